@@ -57,6 +57,10 @@ def error_document(error, call=None):
     return errors.document(error, advice.selection(call))
 
 
+def finding_document(finding, **_):
+    return documents.finding_document(finding)
+
+
 def worst_finding(shown):
     if not shown.worst or shown.undiagnosed:
         return None
@@ -97,7 +101,7 @@ def advice_document(shown, selection, **_):
 PRINTERS = (
     (errors, "show", "problems", error_document),
     (plans, "refusal_lines", "problems", documents.refusal_document),
-    (diagnosis, "finding_text", "problems", documents.finding_document),
+    (diagnosis, "finding_text", "problems", finding_document),
     (repair_terminal, "finding_text", "problems", documents.finding_document),
     (report, "report_text", "results", moves_document),
     (diagnosis, "next_step_text", "steps", documents.next_step_document),

@@ -16,6 +16,7 @@ from tests.commands_by_output import (
     every_command,
 )
 from tests.simulation.actions import fault
+from tests.simulation.sequence import progress
 from tests.simulation.sharing import edit_keys
 
 COMMANDS = {name: x for name, x, _ in every_command() if not isinstance(x, click.Group)}
@@ -46,13 +47,18 @@ def prepare(user, step):
                 fault(user, "damage", number)
 
 
+def files_of(site):
+    paths = (x for x in site.home.rglob("*") if x.name not in ("lock", "lock.json", ".writing"))
+    return {path: path.read_bytes() for path in paths if path.is_file()}
+
+
 def test_every_command_is_run_with_json_or_has_a_reason_to_print_none():
     """See tests/commands_by_output.py."""
     assert sorted(chain(WITH_JSON, *WITHOUT_JSON.values())) == sorted(COMMANDS)
 
 
 @pytest.mark.parametrize("name", SIMULATED)
-def test_a_command_that_succeeds_prints_json(begin, name):
+def test_a_command_prints_json_and_its_dry_run_changes_nothing(begin, name):
     *steps, last = SIMULATED[name]
     user = begin(**({"tls": "requested"} if "!request_certificates" in steps else {}))
     site = user.site
@@ -67,8 +73,16 @@ def test_a_command_that_succeeds_prints_json(begin, name):
             prepare(user, step)
         else:
             site.must(*shlex.split(step.format(**places)))
+    words = [*shlex.split(last.format(**places)), "-o", "json"]
+    if any("--dry-run" in each.opts for each in COMMANDS[name].params):
+        before = files_of(site), progress(user)
+        dry = site.run([*words, "--dry-run"])
+        assert dry.code == (name == "repair"), dry.text
+        assert len(documents_in(dry.out)) == 1 and not dry.events("started")
+        assert {path for path, _ in files_of(site).items() ^ before[0].items()} == set()
+        assert progress(user) == before[1]
     user.announce(name, ())
-    result = site.run([*shlex.split(last.format(**places)), "-o", "json"])
+    result = site.run(words)
     assert result.code == 0, result.text
     assert documents_in(result.out)
 

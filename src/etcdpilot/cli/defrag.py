@@ -5,19 +5,12 @@ from typing import Any
 import click
 
 from etcdpilot.console.changes import maintain
-from etcdpilot.console.invocation import (
-    CHANGES,
-    ENDPOINTS,
-    FILE,
-    HostListCommand,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import CHANGES, ENDPOINTS, FILE, Invocation, shared
 
 NOTHING = "Nothing to do: no database has much free space in it. To defragment anyway, pass --all."
 
 
-@click.command(cls=HostListCommand)
+@click.command()
 @shared(FILE, ENDPOINTS)
 @click.option("--member", multiple=True, metavar="NAME", help="Only this member. Can be repeated.")
 @click.option(

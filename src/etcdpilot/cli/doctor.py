@@ -9,18 +9,11 @@ import click
 from etcdpilot.console.advice import say
 from etcdpilot.console.cluster_queries import find_diagnosis
 from etcdpilot.console.groups import renamed_option
-from etcdpilot.console.invocation import (
-    ENDPOINTS,
-    FILE,
-    OUTPUT,
-    HostListCommand,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.errors import SpecError
 
 
-@click.command(cls=HostListCommand)
+@click.command()
 @shared(FILE, OUTPUT)
 @click.option(
     "--watch",

@@ -12,7 +12,7 @@ from etcdpilot.console.advice import say
 from etcdpilot.console.changes import format_for
 from etcdpilot.console.cluster_selection import LOCAL_FOLDER, require_no_member, select_cluster
 from etcdpilot.console.dialog import Terminal, confirm_name
-from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.options import yes_i_mean
 from etcdpilot.model.advice import Command
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 @click.command()
 @click.argument("name", required=False)
-@shared(FILE, OUTPUT)
+@shared(FILE, OUTPUT, DRY_RUN)
 @click.option(
     "--yes",
     is_flag=True,

@@ -27,61 +27,61 @@ if TYPE_CHECKING:
 COMPATIBILITY = "In place of other tools"
 
 # In the order of `--help`. Command: (the module that defines this name, one line of help).
-SECTIONS: dict[str, dict[str, tuple[str, str]]] = {
-    "In an outage": {
-        "doctor": ("cli.doctor", "Find out what is wrong, why, and what to do."),
-        "repair": ("cli.repair", "Repair it, least loss first."),
+MAIN_SECTIONS = {
+    "Check and fix": {
+        "status": ("cli.status", "Show whether the cluster is healthy."),
+        "doctor": ("cli.doctor", "Find out what is wrong, and why."),
+        "repair": ("cli.repair", "Fix what doctor finds."),
+        "explain": ("cli.explain", "Explain an error message, a log, or a code."),
+        "logs": ("cli.logs", "Show the log of a member."),
+        "dashboard": ("features.dashboard.command", "Watch and repair clusters in a browser."),
     },
-    "Build and change a cluster": {
+    "Build and change": {
         "up": ("cli.up", "Start a TLS cluster on this machine, or start it again."),
-        "apply": ("cli.apply", "Make the cluster match its file."),
         "init": ("cli.init", "Print a cluster file for your hosts."),
         "adopt": ("cli.adopt", "Print the cluster file of a cluster that you have."),
-        "plan": ("cli.plan", "Show what `apply` would do."),
+        "apply": ("cli.apply", "Make the cluster match its file."),
         "member": ("cli.member", "Add, remove, replace, stop, start and list members."),
-        "migrate": ("cli.migrate", "Move a running cluster to other hosts."),
-        "restart": ("cli.restart", "Restart the members one at a time, the leader last."),
         "upgrade": ("cli.upgrade", "Move all members to another release of etcd."),
-        "operator": ("features.operator.command", "Install and run the operator for Kubernetes."),
+        "restart": ("cli.restart", "Restart the members one at a time, the leader last."),
         "down": ("cli.down", "Stop all members. The data is kept."),
         "destroy": ("cli.destroy", "End a cluster and free its hosts. The data is kept."),
     },
-    "Check": {
-        "status": ("cli.status", "Show the state of every member."),
-        "top": ("features.top.command", "Watch members, requests and writes live."),
-        "dashboard": (
-            "features.dashboard.command",
-            "Show clusters in a browser, and approve plans there.",
-        ),
-        "upkeep": ("cli.upkeep", "Do the regular maintenance, or show what is due."),
-        "check": ("cli.check", "Measure hosts and the speed of a cluster."),
-        "monitor": ("features.monitor.command", "Watch a cluster with Prometheus and Grafana."),
-        "lint": ("features.lint.command", "Find errors in units, files and scripts for etcd."),
-        "logs": ("cli.logs", "Show the log of a member."),
-        "journal": ("cli.journal", "Show what was changed, when and by whom."),
+    "Protect": {
+        "upkeep": ("cli.upkeep", "Install one timer for backups, certificates and defrag."),
+        "backup": ("cli.backup", "Save, check, inspect and delete backups."),
+        "restore": ("cli.restore", "Restore the whole cluster from a snapshot."),
+        "pki": ("cli.pki", "Show, renew, issue and replace certificates."),
     },
     "Use": {
-        "kv": ("features.keys.command", "Read, write, watch, export and compare keys."),
+        "kv": ("features.keys.command", "Read and write keys, and see what fills the database."),
         "ctl": ("cli.ctl", "Run etcdctl with endpoints and certificates set."),
         "env": ("cli.env", "Print the environment variables for etcdctl."),
     },
-    "Back up and recover": {
-        "backup": ("cli.backup", "Save, check, inspect and delete backups."),
-        "restore": ("cli.restore", "Restore the whole cluster from a snapshot."),
-        "recover": ("cli.recover", "Recover from a lost quorum, damaged data or NOSPACE."),
+}
+# `help` shows these too.
+SECTIONS = MAIN_SECTIONS | {
+    "Look closer": {
+        "top": ("features.top.command", "Watch members, requests and writes live."),
+        "journal": ("cli.journal", "Show what was changed, when and by whom."),
+        "check": ("cli.check", "Measure hosts and the speed of a cluster."),
+        "monitor": ("features.monitor.command", "Watch a cluster with Prometheus and Grafana."),
+        "lint": ("features.lint.command", "Find errors in units, files and scripts for etcd."),
+    },
+    "Less common changes": {
+        "plan": ("cli.plan", "Show what `apply` would do."),
+        "migrate": ("cli.migrate", "Move a running cluster to other hosts."),
+        "recover": ("cli.recover", "Run one recovery by hand. `repair` chooses it for you."),
         "defrag": ("cli.defrag", "Return free space in the databases to the disks."),
         "state": ("cli.state", "Copy or share the CA keys and records, or take them over."),
-    },
-    "Certificates and DNS": {
-        "pki": ("cli.pki", "Show, renew, issue and replace certificates."),
         "dns": ("cli.dns", "Print and check the SRV records for a bootstrap through DNS."),
+        "operator": ("features.operator.command", "Install and run the operator for Kubernetes."),
     },
     COMPATIBILITY: {
         "confd": ("features.confd.command", "Write files from templates and keys, like confd."),
         "discovery": ("features.discovery.command", "Run a discovery service, or create tokens."),
     },
     "etcdpilot itself": {
-        "explain": ("cli.explain", "Explain a code, a message of etcd, or a log."),
         "schema": ("cli.schema", "Print the JSON schema of the cluster file."),
         "completion": ("cli.completion", "Set up the TAB key for bash, zsh or fish."),
         "version": ("cli.version", "Print the version."),
@@ -161,17 +161,19 @@ class LazyGroup(SuggestingGroup):
         formatter.write_paragraph()
         formatter.write_usage("etcdpilot", "[OPTIONS] COMMAND …")
         width = max(map(len, (*SHOWN, LIKE_CFSSL[0])))
-        for title, commands in SECTIONS.items():
+        is_whole = ctx.meta.get(conventions.WHOLE_HELP)
+        for title, commands in (SECTIONS if is_whole else MAIN_SECTIONS).items():
             with formatter.section(title):
                 rows = [(name, text) for name, (_, text) in commands.items()]
                 rows += [LIKE_CFSSL] if title == COMPATIBILITY else []
                 formatter.write_dl([(name.ljust(width), text) for name, text in rows])
-        with formatter.section("Options"):
-            formatter.write_dl(
-                [record for option in self.params if (record := option.get_help_record(ctx))]
-            )
+        if is_whole:
+            click.Command.format_options(self, ctx, formatter)
         formatter.write_paragraph()
+        formatter.write_text("To preview a change, add --dry-run.")
         formatter.write_text("For details: etcdpilot COMMAND --help")
+        if not is_whole:
+            formatter.write_text("All commands and options: etcdpilot help")
 
 
 PIPE_CLOSED = 141  # what a shell shows for a program whose output was closed

@@ -22,6 +22,7 @@ from etcdpilot.console.endpoints import ExternalCluster, execute_on, if_managed
 from etcdpilot.console.groups import Verbs, renamed_option
 from etcdpilot.console.invocation import (
     CHANGES,
+    DRY_RUN,
     ENDPOINTS,
     ENDPOINTS_OR_VIA,
     FILE,
@@ -113,7 +114,7 @@ def add(call: Invocation, name: str, host: str | None, wait_for_dns: float, **op
             )
         if isinstance(chosen.wanted.bootstrap, Dns):
             grown = membership.cluster_with(chosen, name, host, client_port, peer_port)
-            ask_for_dns_records(chosen, grown, name, wait_for_dns)
+            ask_for_dns_records(chosen, grown, name, 0 if call.dry_run else wait_for_dns)
     change_members(call, chosen, change, partial(texts.added_text, name))
 
 
@@ -238,7 +239,7 @@ def promote(call: Invocation) -> None:
 
 @member.command("move-leader")
 @click.argument("name", required=False, shell_complete=complete_members)
-@shared(FILE, OUTPUT, ENDPOINTS)
+@shared(FILE, OUTPUT, ENDPOINTS, DRY_RUN)
 def move_leader(call: Invocation, name: str | None) -> None:
     """Hand the leadership to NAME. Without NAME, any other voter gets it. Does not edit the cluster
     file."""

@@ -10,7 +10,7 @@ import click
 
 from etcdpilot.console.advice import say
 from etcdpilot.console.changes import change_cluster
-from etcdpilot.console.cluster_selection import NoClusterFile, select_cluster
+from etcdpilot.console.cluster_selection import NoClusterFile, place_for_file, select_cluster
 from etcdpilot.console.dialog import confirm, confirm_steps, wait_for_answer
 from etcdpilot.console.groups import renamed_option
 from etcdpilot.console.invocation import CHANGES, FILE, Invocation, checked_pods, shared
@@ -51,13 +51,13 @@ KUBEADM = (
 
 
 @click.command()
-@click.option("--to", multiple=True, metavar="HOST", help="A new host. Repeat it for each.")
+@click.option("--to", multiple=True, metavar="HOST…", help="The new hosts.")
 @click.option(
     "--from",
     "source",
     multiple=True,
-    metavar="HOST",
-    help="A host of the running cluster, if there is no cluster file yet. Repeat it for each.",
+    metavar="HOST…",
+    help="The hosts of the running cluster, if there is no cluster file yet.",
 )
 @click.option(
     "--pods",
@@ -104,8 +104,7 @@ def migrate(
     name: str,
     **options: Any,
 ) -> None:
-    """Move a running cluster to other hosts: etcdpilot migrate --to 10.0.2.10 --to 10.0.2.11 --to
-    10.0.2.12
+    """Move a running cluster to other hosts: etcdpilot migrate --to 10.0.2.10 10.0.2.11 10.0.2.12
 
     New members join first. Then etcdpilot switches the clients that the cluster file lists under
     `consumers` to the new members. If this list is empty, etcdpilot asks whether all clients use
@@ -137,13 +136,13 @@ def move_in(call: Invocation, asked: PodsAsked, name: str, image: str) -> None:
     """The cluster file is written first, unless there is one."""
     from etcdpilot.workflows.members import chart_migration
 
-    path = Path(call.file or "cluster.yaml")
+    path = place_for_file(Path(call.file or "cluster.yaml"))
     if not path.exists():
         write_private(
             path, asyncio.run(chart_migration.describe(asked, name, image)).encode(), 0o644
         )
         click.echo(f"{path} describes the new members. To edit it first, answer no.", err=True)
-    chosen = select_cluster(call.file or str(path), call.state)
+    chosen = select_cluster(str(path), call.state)
     change = chart_migration.taking_over(asked, encrypted=chosen.wanted.encrypted)
     outcome = change_cluster(call, chosen, change, confirm_steps(yes=call.yes))
     if outcome.steps and call.prints_text:
@@ -160,7 +159,7 @@ def selected(file: str | None, state: str | None, asked: AdoptionOptions) -> Sel
     """The cluster of the cluster file, which is written first if only the old hosts are known."""
     from etcdpilot.workflows.members.adopt import describe
 
-    path = Path(file or "cluster.yaml")
+    path = place_for_file(Path(file or "cluster.yaml"))
     if asked.hosts and not path.exists():
         write_private(path, asyncio.run(describe(asked)).text.encode(), 0o644)
         click.echo(f"{path} describes the running cluster now.", err=True)

@@ -14,11 +14,13 @@ FOLDER = click.Path(exists=True, file_okay=False, resolve_path=True)
 PATH = click.Path(exists=True, resolve_path=True)
 
 
-@click.command(cls=invocation.HostListCommand)
+@click.command()
 @invocation.shared(invocation.FILE, invocation.OUTPUT, invocation.YES, invocation.DIFF)
 @click.option("--dry-run", is_flag=True, help="Show the cause and the first plan. Change nothing.")
 @LOST
-@click.option("--new-host", multiple=True, help="Host for a member that is --lost. Repeatable.")
+@click.option(
+    "--new-host", multiple=True, metavar="HOST…", help="Hosts for the members that are --lost."
+)
 @click.option("--member", help="Of separate clusters, keep this member's data.")
 @click.option("--rebuild", is_flag=True, help="Allow a new cluster from the data that is left.")
 @click.option("--accept-data-loss", is_flag=True, help="Allow a repair that loses writes.")
@@ -50,7 +52,7 @@ def repair(
     tools_image: str,
     **allowed: bool,
 ) -> None:
-    """Repair what `doctor` finds, least loss first. Shows each cause and plan, and asks.
+    """Fix what `doctor` finds. Shows each cause and plan, and asks first.
 
     Selects the cluster as `doctor` does. --yes confirms plans, but never accepts a loss, a lost
     host, one of several histories, or a guess: these have their own options. Exits with 1 if a

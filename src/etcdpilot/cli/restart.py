@@ -1,11 +1,7 @@
 """`restart`: one member at a time, the leader last."""
 
-import asyncio
-import sys
-
 import click
 
-from etcdpilot.cli.plan import text_of
 from etcdpilot.console.changes import maintain
 from etcdpilot.console.completion import complete_members
 from etcdpilot.console.invocation import CHANGES, FILE, Invocation, shared
@@ -22,24 +18,16 @@ from etcdpilot.model.advice import Command, Remedy
     shell_complete=complete_members,
     help="Only this member, like MEMBER. Can be repeated.",
 )
-@click.option("--dry-run", is_flag=True, help="Show the plan, and change nothing.")
 @shared(FILE, CHANGES)
-def restart(
-    call: Invocation, members: tuple[str, ...], names: tuple[str, ...], dry_run: bool
-) -> None:
+def restart(call: Invocation, members: tuple[str, ...], names: tuple[str, ...]) -> None:
     """Restart these members or all, one at a time. The leader restarts last, after it has handed
     over the leadership. Does not edit the cluster file."""
     from etcdpilot.model.steps.steps import RestartMember
-    from etcdpilot.workflows.change.execute import preview
     from etcdpilot.workflows.commands import changes
     from etcdpilot.workflows.context.time_limit import TimedOut
 
     chosen = call.select_cluster()
     change = changes.restart(member=(*members, *names))
-    if dry_run:
-        plan = asyncio.run(preview(chosen.file, chosen.state, change))
-        click.echo(text_of(plan, call))
-        sys.exit(3 if plan.refusals else 0)
     try:
         maintain(call, chosen, change)
     except TimedOut as error:  # the same command would begin again with the first member

@@ -11,10 +11,11 @@ from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import find_where, with_lineage, with_store
 from etcdpilot.console.dialog import confirm
 from etcdpilot.console.groups import Verbs, renamed_option
-from etcdpilot.console.invocation import FILE, OUTPUT, YES, Invocation, shared
+from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, YES, Invocation, shared
 from etcdpilot.console.state_copies import TRUST_STATE_COPY, believes, passphrase
 from etcdpilot.console.text import clean
 from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.workflows.context.dry_run import end_if_dry
 
 
 @click.group(cls=Verbs)
@@ -26,7 +27,7 @@ def state() -> None:
 
 
 @state.command()
-@shared(FILE, OUTPUT, YES)
+@shared(FILE, OUTPUT, YES, DRY_RUN)
 def share(call: Invocation) -> None:
     """Move the state to the store in `state.store`, encrypted for the keys in `state.encrypt-to`.
 
@@ -56,7 +57,7 @@ def history(call: Invocation) -> None:
 
 @state.command()
 @click.argument("number", metavar="[VERSION]", type=click.IntRange(1), required=False)
-@shared(FILE, OUTPUT, YES)
+@shared(FILE, OUTPUT, YES, DRY_RUN)
 def revert(call: Invocation, number: int | None) -> None:
     """Put an earlier version of a shared state back, as a new version. This changes no member.
 
@@ -73,7 +74,7 @@ def revert(call: Invocation, number: int | None) -> None:
 
 @state.command()
 @click.argument("names", metavar="RECORD…", nargs=-1, required=True)
-@shared(FILE, OUTPUT, YES)
+@shared(FILE, OUTPUT, YES, DRY_RUN)
 def remove(call: Invocation, names: tuple[str, ...]) -> None:
     """Remove records from a shared state, as `rm` does in a state directory. Earlier versions keep
     them."""
@@ -87,6 +88,7 @@ def remove(call: Invocation, names: tuple[str, ...]) -> None:
 
 
 def agree(call: Invocation, text: Advice) -> None:
+    end_if_dry(text)
     say(text)
     if not call.yes:
         confirm("Go on?")

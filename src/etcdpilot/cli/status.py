@@ -10,19 +10,12 @@ from etcdpilot.console import status as looks
 from etcdpilot.console.advice import say
 from etcdpilot.console.cluster_queries import judge_status, run_check
 from etcdpilot.console.endpoints import ExternalCluster
-from etcdpilot.console.invocation import (
-    ENDPOINTS,
-    FILE,
-    OUTPUT,
-    HostListCommand,
-    Invocation,
-    shared,
-)
+from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.reports.status import Status
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 
-@click.command(cls=HostListCommand)
+@click.command()
 @shared(FILE, OUTPUT, ENDPOINTS)
 def status(call: Invocation) -> None:
     """Show the state of every member. If something is wrong, also the first finding of `doctor`.

@@ -16,7 +16,7 @@ from etcdpilot.console.advice import as_called
 from etcdpilot.console.changes import format_for
 from etcdpilot.console.dialog import Terminal, ignoring_closed_output
 from etcdpilot.console.groups import renamed_option
-from etcdpilot.console.invocation import FILE, OUTPUT, Format, Invocation, shared
+from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Format, Invocation, shared
 from etcdpilot.files.user_files import folder_of
 from etcdpilot.hosts.local import refuse_sudo
 from etcdpilot.model.addresses import MemberUrl
@@ -83,7 +83,7 @@ class UpOptions:
 @click.option(
     "--no-tls", is_flag=True, help="Use http without certificates. For trying things out only."
 )
-@shared(OUTPUT)
+@shared(OUTPUT, DRY_RUN)
 @click.option(
     "--events",
     is_flag=True,
@@ -129,6 +129,7 @@ def local_cluster(
 
     called = name_of(name, directory)
     file = Path(directory or cluster_selection.LOCAL_FOLDER / called, "cluster.yaml").absolute()
+    file = cluster_selection.place_for_file(file)
     folder = folder_of(file)
     refuse_sudo(folder)
     if name and not directory and not file.exists():

@@ -404,7 +404,7 @@ class BackupSection(StoreSection):
         "Public keys of the machines whose backups are trusted. The first encrypted backup prints that of this machine."
     )
     schedule: Annotated[str, AfterValidator(plain_schedule)] | None = optional(
-        "hourly, daily, weekly, or an interval such as 6h. To install the timer, run `etcdpilot backup schedule`."
+        "hourly, daily, weekly, or an interval such as 6h. To install the timer, run `etcdpilot upkeep install`."
     )
     keep: KeepSection | None = None
     recovery_key: Annotated[str, AfterValidator(fields.recovery_key)] | None = optional(

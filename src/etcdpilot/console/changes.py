@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console import plans, status
-from etcdpilot.console.advice import say
+from etcdpilot.console import documents, plans, status
+from etcdpilot.console.advice import say, shown
 from etcdpilot.console.dialog import Question, Terminal, confirm_steps, require_named_removals
 from etcdpilot.console.endpoints import ExternalCluster, execute_on
-from etcdpilot.console.invocation import Format, Invocation
+from etcdpilot.console.invocation import Format, Invocation, wants_details
+from etcdpilot.model.advice import Remedy
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.steps.steps import SaveSnapshot
+from etcdpilot.workflows.context.dry_run import DryRunEnded
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
@@ -76,3 +79,19 @@ def maintain(
 def format_for(call: Invocation) -> Format:
     """For commands that print one JSON document at their end with `-o json`."""
     return Format.NOTHING if call.wants_json and not call.events else call.format
+
+
+def show_dry_run(call: Invocation, ended: DryRunEnded) -> None:
+    """Exit with 3 if the plan would be refused."""
+    text, plan = Remedy(ended.text, "Dry run: nothing was changed."), ended.plan
+    if plan is None:
+        call.print_result({"dry_run": True, "what": shown(ended.text)}, text)
+        return
+    if plan.refusals:
+        plan = replace(plan, refusals=plans.advised_refusals(plan))
+    steps = plans.plan_text(plan, details=wants_details())
+    if plan.changes_nothing:  # which says nothing about the rest of the cluster file
+        steps = "\n".join([*plans.warning_lines(plan), "The plan has no steps."])
+    call.print_result(documents.plan_document(plan), Remedy(steps, text))
+    if plan.refusals:
+        raise SystemExit(3)

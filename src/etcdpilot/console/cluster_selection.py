@@ -23,6 +23,7 @@ from etcdpilot.model.spec.interfaces import unread, with_addresses
 from etcdpilot.state.directory import state_root
 from etcdpilot.state.places import PLAIN_COPIES
 from etcdpilot.state.records import ADDRESSES, IDENTITY
+from etcdpilot.workflows.context.dry_run import IS_DRY_RUN
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.context.state_places import state_of
 
@@ -275,3 +276,12 @@ def read(path: Path) -> tuple[ClusterSpec, tuple[Problem, ...]]:
         for problem in error.problems:
             say(f"! {clean(str(problem))}", err=True)
         return found
+
+
+def place_for_file(path: Path) -> Path:
+    """Return where a command writes this cluster file. A dry run leaves no new one behind."""
+    if path.exists() or not IS_DRY_RUN.get():
+        return path
+    from etcdpilot.files.scratch import scratch_folder
+
+    return get_current_context().with_resource(scratch_folder()) / path.name

@@ -17,6 +17,7 @@ from etcdpilot.diagnosing.log_events import side_notes
 from etcdpilot.model.advice import Command, Remedy, rendered
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.next_step import is_repairable, names_repair
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import MemberEvidence
 from etcdpilot.model.reports.finding_groups import FindingGroup, folded, held_back
@@ -61,7 +62,12 @@ def paths_document(member: MemberEvidence) -> dict[str, Any]:
 def diagnosis_text(diagnosis: Diagnosis) -> str:
     parts = [headline(diagnosis)]
     reminders = held_back(diagnosis.findings)
-    parts += map(group_text, folded([x for x in diagnosis.findings if x not in reminders]))
+    step = diagnosis.next_step
+    for group in folded([x for x in diagnosis.findings if x not in reminders]):
+        is_covered = (
+            step is not None and is_repairable(step) and group.alike[0].rule == step.cause.rule
+        )
+        parts.append(group_text(group, is_covered=is_covered))
     if reminders:
         codes = ", ".join(dict.fromkeys(each.rule for each in reminders))
         parts.append(f"Reminders that can wait until this is fixed: {codes}")
@@ -105,15 +111,19 @@ def counted(diagnosis: Diagnosis) -> str:
     return ", ".join(found) or "nothing is wrong"
 
 
-def group_text(group: FindingGroup) -> str:
+def group_text(group: FindingGroup, *, is_covered: bool = False) -> str:
+    """`is_covered`: the next step is `repair`, which makes the group's own remedy needless."""
     first, alike = group.alike[0], group.alike
     places = tuple(dict.fromkeys(each.where for each in alike))
     whats = list(dict.fromkeys(each.what for each in alike))
     if len(whats) > 1 and len(places) > 1:
         whats = [f"{each.where}: {each.what}" for each in alike]
     remedy = Remedy(*dict.fromkeys(each.remedy for each in alike))
+    lead = "By hand" if is_covered and not names_repair(remedy) else "To do"
     lines = [
-        finding_text(replace(first, where=listed(places), what="\n".join(whats), remedy=remedy))
+        finding_text(
+            replace(first, where=listed(places), what="\n".join(whats), remedy=remedy), lead=lead
+        )
     ]
     for each in group.consequences:
         lines.append(wrapped("  As a result: ", clean(f"{each.where}: {each.what} [{each.rule}]")))
@@ -122,7 +132,7 @@ def group_text(group: FindingGroup) -> str:
     return "\n".join(dict.fromkeys(lines))
 
 
-def finding_text(finding: Finding) -> str:
+def finding_text(finding: Finding, *, lead: str = "To do") -> str:
     label = click.style(finding.severity.value.upper(), fg=COLOURS[finding.severity], bold=True)
     lines = [
         f"{label}  {clean(finding.subject)}  {finding.rule}",
@@ -131,7 +141,7 @@ def finding_text(finding: Finding) -> str:
     if finding.why:
         lines.append(wrapped("  ", clean(finding.why)))
     if finding.remedy:
-        lines.append(wrapped("  To do: ", Remedy(finding.remedy)))
+        lines.append(wrapped(f"  {lead}: ", Remedy(finding.remedy)))
     return "\n".join(lines)
 
 

@@ -1,5 +1,8 @@
 """Translates options that people know from etcdctl and kubectl. Help shows only our own."""
 
+import math
+import re
+
 import click
 
 # A habit, and our words for it. It applies to the commands that have the option of ours.
@@ -12,23 +15,30 @@ SYNONYMS = {
     "--tail": ("--last",),
     "--rev": ("--revision",),
 }
+HOSTS = re.compile(r"[\w\[,][\w.:@%=\[\], -]*")
 HUMAN_FORMATS = ("table", "simple")
 # By the name of the command: what it does anyway, or takes as an argument.
 NEEDLESS = {"defrag": "--cluster", "add": "--peer-urls", "update": "--peer-urls"}
 
 
 def in_own_words(command: click.Command, typed: list[str]) -> list[str]:
-    """Return the words after the name of a command. Values and arguments stay as they are."""
+    """Return the words after the name of a command. Each host becomes a value of its own."""
     if isinstance(command, click.Group) or command.context_settings.get("ignore_unknown_options"):
         return typed
     options = {name: x for x in command.params if isinstance(x, click.Option) for name in x.opts}
     rest = list(typed)
     words: list[str] = []
+    missing = most_arguments(command)
     while rest and rest[0] != "--":
         word = rest.pop(0)
         name, has_value, value = word.partition("=")
         values = [value] if has_value else []
-        if word in options and not options[word].is_flag and rest:
+        if name in options and takes_hosts(options[name]) and (values or rest):
+            hosts = split_hosts(value if has_value else rest.pop(0))
+            while missing <= 0 and rest and HOSTS.fullmatch(rest[0]):  # else it is an argument
+                hosts += rest.pop(0).replace(",", " ").split()
+            words += [each for host in hosts for each in (name, host)]
+        elif word in options and not options[word].is_flag and rest:
             value = rest.pop(0)
             is_format = word == "--output" and value in HUMAN_FORMATS
             words += [word, "human" if is_format else value]
@@ -38,5 +48,22 @@ def in_own_words(command: click.Command, typed: list[str]) -> list[str]:
         elif name == NEEDLESS.get(command.name or ""):
             words += values
         else:
-            words.append(word)
+            missing -= not word.startswith("-")
+            is_host = any(each.name == "hosts" for each in command.params)
+            words += split_hosts(word) if is_host else [word]
     return words + rest
+
+
+def takes_hosts(option: click.Option) -> bool:
+    return option.multiple and bool(re.fullmatch(r".*HOST.*…", option.metavar or ""))
+
+
+def split_hosts(word: str) -> list[str]:
+    """Leave anything else whole, so that the command can say what is wrong with it."""
+    return (HOSTS.fullmatch(word) and word.replace(",", " ").split()) or [word]
+
+
+def most_arguments(command: click.Command) -> float:
+    """Count them in the usage line, because `kv` accepts any number to explain the mistake."""
+    names = [each.metavar or "ONE" for each in command.params if isinstance(each, click.Argument)]
+    return math.inf if any("..." in each for each in names) else len(" ".join(names).split())

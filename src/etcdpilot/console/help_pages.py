@@ -9,8 +9,14 @@ import click
 from etcdpilot.console.groups import spelling_of
 
 EXAMPLES = files("etcdpilot.console") / "examples.txt"
-SCREEN_LINES = 24
+SCREEN_LINES = 40
 SHARED_NAMES = ("own_", "external_")  # see `console.invocation`
+SELECTORS = {
+    "own_file": "-f/--file FILE",
+    "external_hosts": "{} HOST…",
+    "external_endpoints": "{} URL",
+    "external_pods": "{} NAME",
+}
 SHARED_OPTIONS = (
     *("--diff", "--verbose", "--timeout", "--help"),
     *("--store", "--decrypt-with", "--without-signature", "--lineage", "--cluster"),
@@ -28,22 +34,25 @@ def examples_text(ctx: click.Context) -> str:
 
 
 def short_help(ctx: click.Context) -> str:
-    """Return the fullest page that fits a screen."""
+    """Return the fullest page that fits a screen, or else the brief one."""
     description = cleandoc(ctx.command.help or "")
     summary = description.partition("\n\n")[0]
     brief = page_with(summary, ctx, is_brief=True)
     pages = (page_with(description, ctx), page_with(summary, ctx), brief)
     fitting = (page for page in pages if len(page.splitlines()) <= SCREEN_LINES)
-    return next(fitting, brief.replace("\n\n", "\n"))
+    return next(fitting, brief)
 
 
 def page_with(description: str, ctx: click.Context, *, is_brief: bool = False) -> str:
-    """A brief page has one sentence for each option, and does not list the shared ones."""
+    """A brief page has one sentence for each option."""
     own: list[tuple[str, str]] = []
+    selectors: list[str] = []
     shared: list[str] = []
     for option in ctx.command.get_params(ctx):
         record = option.get_help_record(ctx) if isinstance(option, click.Option) else None
-        if record and is_shared(option):
+        if option.name in SELECTORS:
+            selectors.append(SELECTORS[option.name].format(spelling_of(option)))
+        elif record and is_shared(option):
             shared.append(spelling_of(option))
         elif record:
             text = re.split(r"(?<=\.) ", record[1])[0] if is_brief else record[1]
@@ -58,8 +67,9 @@ def page_with(description: str, ctx: click.Context, *, is_brief: bool = False) -
         with formatter.section("Options"):
             formatter.write_dl(own, col_max=22)
     formatter.write_paragraph()
-    if not is_brief:
-        formatter.write_text(f"Shared options: {' '.join(shared)}")
+    if selectors:
+        formatter.write_text(f"Cluster options: {' | '.join(selectors)}")
+    formatter.write_text(f"Shared options: {' '.join(shared)}")
     program = ctx.find_root().command_path
     formatter.write_text(f"All options: {program} help{ctx.command_path.removeprefix(program)}")
     return formatter.getvalue().rstrip("\n")

@@ -59,7 +59,7 @@ def instead_of(command: str, manager: Manager, *, has_file: bool) -> Remedy:
             "To see when they expire:",
             Command("pki status"),
         ),
-        "backup schedule": Remedy("Take the backups from this machine:", Command("backup schedule"))
+        "backup schedule": Remedy("Take the backups from this machine:", Command("upkeep install"))
         if has_file
         else Remedy("Let cron or a timer run this:", Command("backup save --store URL")),
         "backup": Remedy("Take a backup from here:", save),

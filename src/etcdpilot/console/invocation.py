@@ -17,6 +17,7 @@ from etcdpilot.console.endpoints import PASSWORD, ExternalCluster, choose_cluste
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.selection import HostsAsked, PodsAsked
+from etcdpilot.workflows.context.dry_run import IS_DRY_RUN, DryRunEnded
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 Callback = Callable[..., Any]
@@ -43,6 +44,7 @@ class Invocation:
     yes: bool = False
     events: bool = False
     wants_markdown: bool = False
+    dry_run: bool = False
 
     @property
     def format(self) -> Format:
@@ -74,18 +76,6 @@ class Invocation:
         return choose_cluster(self.file, self.state, self.external)
 
 
-class HostListCommand(click.Command):
-    """It has no arguments of its own, so it also takes `--host A B C`."""
-
-    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        words: list[str] = []
-        for word in args:
-            if words[-2:-1] == ["--host"] and not word.startswith("-"):
-                words.append("--host")
-            words.append(word)
-        return super().parse_args(ctx, words)
-
-
 def shared(*options: Decorator) -> Decorator:
     """Add these options, in this order. The first argument of the command is an `Invocation`."""
 
@@ -114,9 +104,18 @@ def with_invocation(command: Callback) -> Callback:
             given.pop("yes", False),
             given.pop("events", False),
             output == "markdown",
+            given.pop("only_preview", False),
         )
         before[FOR_PROGRAM] = not call.prints_text
-        return command(call, **given)
+        token = IS_DRY_RUN.set(call.dry_run)
+        try:
+            return command(call, **given)
+        except DryRunEnded as ended:
+            from etcdpilot.console.changes import show_dry_run
+
+            return show_dry_run(call, ended)
+        finally:
+            IS_DRY_RUN.reset(token)
 
     wrapped.__dict__["takes_invocation"] = True
     return wrapped
@@ -238,9 +237,9 @@ def over_ssh(name: str) -> Decorator:
             name,
             "external_hosts",
             multiple=True,
-            metavar="[USER@]HOST[:PORT]",
-            help="Find etcd on this host over SSH, and reach it from there. No cluster file is needed. "
-            "For several hosts, repeat it or use commas.",
+            metavar="[USER@]HOST[:PORT]…",
+            help="Find etcd on these hosts over SSH, and reach it from there. No cluster file is needed. "
+            "Separate them with commas, or with spaces after all arguments.",
         ),
         click.option(
             "--identity",
@@ -260,8 +259,11 @@ def over_ssh(name: str) -> Decorator:
 ENDPOINTS = together(ENDPOINTS_ONLY, over_ssh("--host"))
 ENDPOINTS_OR_VIA = together(ENDPOINTS_ONLY, over_ssh("--via"))  # if --host means something else
 YES = click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+DRY_RUN = click.option(
+    "--dry-run", "only_preview", is_flag=True, help="Show what would be done, and change nothing."
+)
 # Of a command that changes a cluster: its JSON is the plan, then one event a line.
-EVENTS = together(OUTPUT, click.option("--events", is_flag=True, hidden=True))
+EVENTS = together(OUTPUT, DRY_RUN, click.option("--events", is_flag=True, hidden=True))
 DIFF = click.option(
     "--diff",
     is_flag=True,

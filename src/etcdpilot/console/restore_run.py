@@ -161,7 +161,7 @@ class RestoreRun:
         target = self.target()
         terminal = Terminal(confirm_restore(self.meant, yes=self.call.yes), self.call.format)
         change = restore.restoring(target.state, file, self.options, continues=continues)
-        if self.site is not None:
+        if self.site is not None and not self.call.dry_run:
             await preview(target.file, target.state, change, terminal)
             self.assumed.close()
             self.site.install()

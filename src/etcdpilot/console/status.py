@@ -5,7 +5,7 @@ from etcdpilot.console.text import clean, columns, mark, marked, wrapped
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.next_step import NextStep
+from etcdpilot.model.next_step import NextStep, for_people, is_repairable
 from etcdpilot.model.reports.backups import Backups
 from etcdpilot.model.reports.certificate_rows import is_of_expiry
 from etcdpilot.model.reports.health import Health
@@ -91,7 +91,7 @@ def findings_text(status: Status) -> str:
     urgent = [each for each in others if each.severity.is_bad or is_of_expiry(each)]
     step = status.next_step
     is_external = status.diagnosis is not None and not status.diagnosis.evidence.managed
-    shows_own = first.remedy and (step is None or is_external)
+    shows_own = first.remedy and (step is None or (is_external and not is_repairable(step)))
     lines = [
         headline(first),
         wrapped("  ", clean(first.why)) if first.why else "",
@@ -103,7 +103,7 @@ def findings_text(status: Status) -> str:
 
 
 def next_step_text(step: NextStep) -> str:
-    return wrapped("Next step: ", step.remedy)
+    return wrapped("Next step: ", for_people(step))
 
 
 def headline(finding: Finding) -> str:

@@ -46,6 +46,8 @@ def print_installed(call: Invocation, done: TimerChange) -> None:
     if done.cron_line:
         say("Run " + Command.shell("crontab -e") + ", and add this line:", err=True)
         click.echo(done.cron_line)
+    if done.earlier_line not in ("", done.cron_line):
+        say(f"It replaces this line, so delete that:\n    {done.earlier_line}", err=True)
     if done.covered_by:
         click.echo(
             f"{mark(True)} {done.covered_by}.timer takes the backups already, as `backup.schedule` in the cluster file says."

@@ -71,6 +71,7 @@ class Repair:
     options: tuple[Option, ...] = ()  # together, they give this answer
     shown_loss: tuple[str, ...] | None = None  # the lines to which a person has said yes
     move: Move = MENDING_MOVE
+    is_rollout: bool = False  # of edits in the cluster file, which `repair` leaves to `apply`
 
     @classmethod
     def by(cls, cause: Finding, command: Command, purpose: str = "", loses: str = "") -> Self:
@@ -154,3 +155,24 @@ def cautions_in(advice: Advice) -> Remedy:
 def agrees(advice: Advice, step: NextStep) -> bool:
     has_edits = set(step.remedy.edits) <= set(Remedy(advice).edits)
     return has_edits and first_repair(advice) == first_repair(step.remedy)
+
+
+def is_repairable(step: NextStep | None) -> bool:
+    """Tell whether `repair` takes this step, if necessary after its question."""
+    if isinstance(step, Question):
+        return any(map(is_repairable, step.offered))
+    return isinstance(step, Repair) and not step.is_rollout
+
+
+def names_repair(advice: Advice) -> bool:
+    return any(each.verb == "repair" for each in Remedy(advice).commands)
+
+
+def for_people(step: NextStep) -> Remedy:
+    """Advise `repair` wherever it works. Programs get the single command, in `step.remedy`."""
+    if not is_repairable(step) or names_repair(step.remedy):
+        return step.remedy
+    if isinstance(step, Question):
+        tasks = (each.remedy for each in step.offered if isinstance(each, ManualTask))
+        return Remedy(step.text, *tasks, "To see the choices and what each loses:", REPAIR)
+    return Remedy("Repair the cluster. This shows its plan, and asks first:", REPAIR)

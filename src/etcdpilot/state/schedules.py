@@ -91,7 +91,7 @@ def missing_schedules(wanted: ClusterSpec, state: StateFolder) -> Iterator[Missi
         if not noted.cron_line:
             yield MissingSchedule(
                 f"No schedule is installed: backup.schedule is {wanted.backup.schedule}, but nothing takes these backups.",
-                Command("backup schedule").plus(cron),
+                Command("upkeep install").plus(cron),
             )
         elif not noted.cron_runs:
             yield MissingSchedule(

@@ -273,9 +273,9 @@ def test_plan_and_status_report_a_schedule_that_is_not_installed(cluster: Folder
     assert file.read_text().endswith("backup: {schedule: daily, keep: {daily: 14}}\n")
     (file.parent / "schedules.json").unlink()
     for command in ("plan", "status"):
-        assert "Run: etcdpilot backup schedule" in cluster.run(command).out
+        assert "Run: etcdpilot upkeep install" in cluster.run(command).out
     cluster.run("backup", "schedule", "--cron")
-    assert "backup schedule" not in cluster.run("plan").out
+    assert "upkeep install" not in cluster.run("plan").out
     assert "delete this line" in cluster.run("backup", "schedule", "--remove").out
     assert file.read_text().endswith("backup: {keep: {daily: 14}}\n")
     assert "cron" not in cluster.run("status").out.lower()

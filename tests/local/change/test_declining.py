@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.etcd_versions import all_versions
+from tests.extent import only_long
 from tests.local.changing import Cluster, reserve_port_pairs
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(240)]
@@ -96,6 +97,19 @@ def test_without_a_terminal_and_without_yes_nothing_is_changed(cluster: Cluster,
     ended = cluster.run(*CHANGES[change], code=REFUSED)
     assert "--yes" in ended.err
     assert everything(cluster) == before
+
+
+@only_long
+def test_a_dry_run_changes_nothing_even_with_yes(cluster: Cluster):
+    (cluster.path / "keys.jsonl").write_text(cluster.run("kv", "export").out)
+    (cluster.path / "network.json").write_text('{"Network": "10.5.0.0/16"}')
+    unasked = ("up other", "down", "destroy", "upkeep run", "upkeep install", "upkeep install --cron",
+        "backup schedule daily", "kv put a b", "kv import keys.jsonl", "kv flannel network.json")  # fmt: skip
+    before = everything(cluster), cluster.run("kv", "get", "--prefix").out
+    for words in (*((*each, "--yes") for each in CHANGES.values()), *map(str.split, unasked)):
+        assert "Dry run: nothing was changed." in cluster.run(*words, "--dry-run").out, words
+    assert (everything(cluster), cluster.run("kv", "get", "--prefix").out) == before
+    assert not (cluster.state.parent / "other").exists()
 
 
 def test_declining_a_first_apply_leaves_nothing_but_the_cluster_file(

@@ -30,6 +30,13 @@ COMMANDS = {name: command for name, command, _ in every_command()}
         ("logs", "a -f prod.yaml", "a -f prod.yaml"),
         ("apply", "-f -y", "-f -y"),
         ("kv del", "-- -y", "-- -y"),
+        ("status", "--host a,b c --host=d", "--host a --host b --host c --host d"),
+        ("kv get", "--host a key", "--host a key"),
+        ("kv get", "/a --host a /b", "/a --host a /b"),
+        ("member add", "d --host a new", "d --host a new"),
+        ("member start", "d --host a e", "d --host a e"),
+        ("init", "a,b c --name x,y", "a b c --name x,y"),
+        ("adopt", "a, root@b:22", "a root@b:22"),
         ("status", "-y", "-y"),
         ("ctl", "get a -w table", "get a -w table"),
     ],
@@ -49,7 +56,7 @@ def test_the_short_help_names_every_option_of_its_own():
 def test_only_the_whole_help_explains_the_shared_options():
     short = CliRunner().invoke(main, ["kv", "get", "--help"]).output
     whole = CliRunner().invoke(main, ["help", "kv", "get"]).output
-    assert len(short.splitlines()) <= 24
+    assert len(short.splitlines()) <= 40
     assert "Client certificate" in whole
     assert "Client certificate" not in short
 

@@ -288,7 +288,7 @@ def test_a_line_for_cron_is_repeated_until_it_has_started_a_run(
         return [str(each.command) for each in missing_schedules(wanted, state)]
 
     note_scheduled_run(state)
-    assert reminders() == ["etcdpilot backup schedule"]
+    assert reminders() == ["etcdpilot upkeep install"]
     note_cron_line(state, line)
     (reminder,) = reminders()
     assert reminder.startswith("crontab -e\n") and reminder.endswith(f"\n    {line}")
@@ -299,7 +299,7 @@ def test_a_line_for_cron_is_repeated_until_it_has_started_a_run(
     note_cron_line(state, line)
     assert reminders() == [], "the line is in the crontab already"
     note_cron_line(state, "")
-    assert reminders() == ["etcdpilot backup schedule"]
+    assert reminders() == ["etcdpilot upkeep install"]
 
 
 def test_a_line_for_cron_that_was_never_used_is_forgotten_once_members_take_backups(
@@ -456,3 +456,15 @@ def test_timers_are_not_changed_while_another_command_is_at_work(
     with locked(state, "restart", datetime.now(UTC)):
         assert isinstance(CliRunner().invoke(main, command).exception, Busy)
     assert CliRunner().invoke(main, command).exit_code == 0
+
+
+def test_cron_gets_one_line_whichever_command_comes_first(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(systemd_timer, "own_command", lambda: "/bin/x")
+    write_built_cluster(tmp_path)
+    first = run_schedule(tmp_path, "daily", "--cron").stdout
+    upkeep = run(tmp_path, "upkeep", "install", "--cron")
+    assert f"delete that:\n    {first}" in upkeep.stderr
+    assert run_schedule(tmp_path, "daily", "--cron").stdout == upkeep.stdout
+    assert "*/10 " in run_schedule(tmp_path, "10m", "--cron").stdout

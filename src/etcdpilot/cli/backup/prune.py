@@ -10,14 +10,15 @@ from etcdpilot.console import documents
 from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import find_where, with_lineage, with_store, without_signature
 from etcdpilot.console.dialog import confirm
-from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.retention import KEEP, RULES
 from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.model.errors import HostFailed
+from etcdpilot.workflows.context.dry_run import end_if_dry
 
 
 @click.command()
-@shared(FILE, OUTPUT)
+@shared(FILE, OUTPUT, DRY_RUN)
 @with_store
 @with_lineage
 @without_signature
@@ -39,16 +40,18 @@ def prune(call: Invocation, url: str | None, old_cluster_ended: bool, **keep: in
     where = find_where(call.file, call.state, url)
     numbers = [keep[each] for each in RULES]
     policy = RetentionPolicy(*numbers) if any(numbers) else None
+    deletes = call.yes and not call.dry_run
     if old_cluster_ended:
+        end_if_dry("Would record that the old cluster has ended, so that its backups can expire.")
         if not call.yes:
             confirm("Is the old cluster gone for good?")
         end_old_cluster(where.chosen)
         say("The old cluster counts as ended. The next backup records that in the store.", err=True)
     settings, pruned = where.chosen.wanted.backup, Pruned((), ())
     if policy or (settings and settings.keep) or not old_cluster_ended:
-        pruned = asyncio.run(prune_store(where.chosen, where.store, policy, delete=call.yes))
+        pruned = asyncio.run(prune_store(where.chosen, where.store, policy, delete=deletes))
     if call.wants_json:
-        click.echo(documents.dump(views.pruned_document(pruned, done=call.yes)))
+        click.echo(documents.dump(views.pruned_document(pruned, done=deletes)))
     else:
-        say(views.pruned_text(pruned, done=call.yes))
+        say(views.pruned_text(pruned, done=deletes))
     sys.exit(HostFailed.exit_code if pruned.has_failed else 0)

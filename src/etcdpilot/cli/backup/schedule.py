@@ -2,7 +2,6 @@
 
 import asyncio
 import re
-import sys
 from functools import partial
 
 import click
@@ -11,7 +10,6 @@ from etcdpilot.console.advice import say
 from etcdpilot.console.as_root import continue_as_root
 from etcdpilot.console.changes import maintain
 from etcdpilot.console.cluster_selection import read
-from etcdpilot.console.dialog import ask
 from etcdpilot.console.invocation import CHANGES, FILE, Invocation, shared
 from etcdpilot.console.retention import KEEP
 from etcdpilot.console.timers import print_installed, print_removed
@@ -42,7 +40,7 @@ def read_keep(ctx: click.Context, option: click.Parameter, text: str | None) -> 
     "--on-members",
     "on_members",
     is_flag=True,
-    help="Install a timer on every member's host instead. It only needs etcdctl there.",
+    help="Install a timer on every member's host. It only needs etcdctl there.",
 )
 @click.option("--remove", "removing", is_flag=True, help="Remove the schedule. Backups are kept.")
 @shared(CHANGES)
@@ -56,41 +54,25 @@ def schedule(
     removing: bool,
     **numbers: int,
 ) -> None:
-    """Take backups regularly: with a systemd timer on this machine, with cron, or on the members.
+    """Let the members take snapshots on their own hosts, with --on-members. For regular backups
+    from this machine, use `upkeep install`.
 
     SCHEDULE is hourly, daily, weekly, or an interval such as 6h. SCHEDULE and the --keep options
-    are written into the cluster file. Without them, and without `backup.keep` in that file, all
-    backups are kept; with --on-members, 7 on each host. On this machine, prefer `upkeep install`,
-    whose timer also takes the backups.
+    are written into the cluster file. By default, each host keeps 7 snapshots. They stay there
+    until `backup collect` copies them. `apply` installs the timer on new members too.
 
-    Backups taken on this machine are verified and stored. Those taken on members are only on their
-    hosts until `backup collect` copies them. `apply` installs the timers of --on-members on new
-    members too.
+    Without --on-members, this machine gets a timer for backups alone, unless it has that of
+    `upkeep install`.
     """
     chosen, when = call.select_cluster(needs_hosts=on_members), schedule_ or when or ""
     keep |= {rule: number for rule, number in numbers.items() if number}
     if removing:
         (remove_from_members if on_members else remove_here)(call, chosen)
         return
-    if not (on_members or cron or call.yes) and call.prints_text and lacks_timer(chosen):
-        click.echo(
-            "This machine does not run systemd, so it cannot install a timer for the backups.",
-            err=True,
-        )
-        may_snapshot = chosen.wanted.auth is None or chosen.wanted.tls.has_client_file
-        on_members = may_snapshot and ask("Let the members take the backups instead?")
-        cron = not may_snapshot and ask("Print a line for cron instead?")
     if on_members:
         install_on_members(call, chosen, when, keep)
     else:
         install_here(call, chosen, when, keep, cron=cron)
-
-
-def lacks_timer(chosen: SelectedCluster) -> bool:
-    """Tell whether to offer another way. Without a terminal, the error names all of them."""
-    from etcdpilot.workflows.timers.systemd_timer import has_systemd
-
-    return not has_systemd() and chosen.wanted.abilities.has_timers and sys.stdin.isatty()
 
 
 def install_here(
@@ -104,7 +86,7 @@ def install_here(
 
     edit = schedule_edit(chosen.wanted, when, keep, on_members=False)
     require_records(chosen, "No backups can be taken yet.")
-    if not cron:
+    if not (cron or call.dry_run):
         kept = [word for rule, number in keep.items() for word in (f"--keep-{rule}", number)]
         again = Command("backup schedule {}", [when] if when else []).plus("{}", kept)
         require_systemd(again, on_hosts=chosen.wanted.abilities.has_timers)

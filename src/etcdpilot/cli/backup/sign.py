@@ -6,12 +6,13 @@ import click
 
 from etcdpilot.console.cluster_selection import select_cluster
 from etcdpilot.console.dialog import confirm
-from etcdpilot.console.invocation import FILE, OUTPUT, YES, Invocation, shared
+from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, YES, Invocation, shared
 from etcdpilot.model.units import plural
+from etcdpilot.workflows.context.dry_run import end_if_dry
 
 
 @click.command()
-@shared(FILE, OUTPUT, YES)
+@shared(FILE, OUTPUT, YES, DRY_RUN)
 @click.argument("words", metavar="OLD-KEY", nargs=-1, required=True)
 def sign(call: Invocation, words: tuple[str, ...]) -> None:
     """Sign again what OLD-KEY has signed, so that it can leave `backup.signed-by`."""
@@ -23,6 +24,7 @@ def sign(call: Invocation, words: tuple[str, ...]) -> None:
     except ValueError as error:
         raise click.BadParameter(str(error), param_hint="OLD-KEY") from None
     cluster = select_cluster(call.file, call.state, needs_hosts=False)
+    end_if_dry(f"Would sign again every backup that {former} has signed.")
     if not call.yes:
         confirm("Backups that somebody has forged with the old key stay trusted too. Sign all?")
     count, signer = asyncio.run(sign_again(cluster, former))

@@ -20,6 +20,7 @@ from etcdpilot.console.restores import CONFIRMED, KEEP_REVISIONS, LOST, MEANT
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.survivors import RECOVER_DATA
+from etcdpilot.workflows.context.dry_run import end_if_dry
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.backup.salvage import SalvagedFile, SalvageOrder
@@ -110,6 +111,7 @@ def data(
             "The option --out is missing: where should the snapshot be written?",
             remedy=Remedy(Command("recover data {} --out salvaged.db", path, again=True)),
         )
+    end_if_dry(f"Would salvage {path} into {out}.")
     order = SalvageOrder(path, out, None, wal_dir, keys, not committed_only)
     saved = asyncio.run(to_file(call, order, base))
     call.print_report(salvaged_file_document(saved), salvaged_file_text(saved))

@@ -10,7 +10,7 @@ import click
 
 from etcdpilot.console.advice import say
 from etcdpilot.console.as_root import continue_as_root
-from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.timers import print_installed, print_removed
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 @click.command()
-@shared(FILE, OUTPUT)
+@shared(FILE, OUTPUT, DRY_RUN)
 @click.option(
     "--every",
     "schedule",
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 def install(
     call: Invocation, schedule: str | None, cron: bool, force: bool, removing: bool
 ) -> None:
-    """Run `upkeep run` regularly, with a systemd timer on this machine.
+    """Install the timer that takes backups and does all other maintenance, with `upkeep run`.
 
     First checks that the timer can log in to the hosts and write to the backup store. The timer has
     no SSH agent and no terminal. Replaces the timer of `backup schedule`. If the cluster file has
@@ -49,7 +49,7 @@ def install(
         print_removed(call, asyncio.run(remove_timer(chosen, continue_as_root, of_backups=False)))
         return
     job = upkeep_job(chosen, schedule)
-    if not cron:
+    if not (cron or call.dry_run):
         check_as_root(chosen, job, force=force)
     print_installed(call, asyncio.run(install_timer(chosen, job, cron=cron)))
 

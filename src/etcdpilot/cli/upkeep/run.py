@@ -12,7 +12,7 @@ from etcdpilot.console import documents, endpoints
 from etcdpilot.console import maintenance as texts
 from etcdpilot.console.advice import say
 from etcdpilot.console.cluster_queries import find_diagnosis
-from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.reports.maintenance import Task, TaskResult
 from etcdpilot.model.reports.progress import report
@@ -29,7 +29,7 @@ NO_AGENT = (
 
 
 @click.command()
-@shared(FILE, OUTPUT)
+@shared(FILE, OUTPUT, DRY_RUN)
 @click.option(
     "--only",
     "names",

@@ -22,6 +22,6 @@ def replace_in_pods(call: Invocation, pods: ExternalCluster, name: str, tools_im
     if not (pods.in_pods and isinstance(pods.manager, InPods)) or pods.manager.obstacle:
         return False
     cluster = ForeignCluster(pods.config(), pods.name, pods.state, pods.in_pods)
-    user = ReplacementTerminal(call, dry_run=False)
-    run = RepairRun(user, [], AdoptionOptions(()), tools_image=tools_image)
+    user = ReplacementTerminal(call, call.dry_run)
+    run = RepairRun(user, [], AdoptionOptions(()), dry_run=call.dry_run, tools_image=tools_image)
     return asyncio.run(replace_pod(cluster, name, run))

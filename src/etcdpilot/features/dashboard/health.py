@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple
 
+from etcdpilot.console.space import percent
 from etcdpilot.diagnosing.forecast import TOO_LITTLE_DATA, Forecast, forecast_from
 from etcdpilot.diagnosing.thresholds import QUOTA_ERROR, QUOTA_WARNING
 from etcdpilot.features.dashboard.changes import BECOMING, UNSEEN, quorum_word
@@ -211,10 +212,6 @@ def largest_size(cluster: WatchedCluster) -> int | None:
 
 def fullness(share: float) -> str:
     return "bad" if share > QUOTA_ERROR else "warn" if share > QUOTA_WARNING else "good"
-
-
-def percent(share: float) -> str:
-    return "<1 %" if 0 < share < 0.01 else f"{share * 100:.0f} %"
 
 
 def quota_days(cluster: WatchedCluster) -> KeyFigure:

@@ -5,10 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from etcdpilot.console.documents import member_document
+from etcdpilot.console.space import percent
 from etcdpilot.diagnosing.thresholds import LAGGING, SLOW_SYNC
 from etcdpilot.features.dashboard.actions import DashboardAction
 from etcdpilot.features.dashboard.charts import bar, shown_value
-from etcdpilot.features.dashboard.health import fullness, percent, quota_of
+from etcdpilot.features.dashboard.health import fullness, quota_of
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.layout import member_address, plan_address
 from etcdpilot.features.dashboard.member_charts import colour_of, swatch

@@ -17,8 +17,9 @@ from etcdpilot.console import documents as document
 from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import with_keys, with_store
 from etcdpilot.console.groups import Verbs, renamed_option
+from etcdpilot.console.invocation import DRY_RUN
 from etcdpilot.console.moments import IGNORE_HASH, at_option, one_moment
-from etcdpilot.console.text import printable
+from etcdpilot.console.text import columns, printable
 from etcdpilot.features.keys.arguments import PREFIX, SECRETS, KeyCluster, of_cluster, only, surplus
 from etcdpilot.features.keys.export_commands import diff, export, import_
 from etcdpilot.features.keys.undo_command import undo
@@ -28,6 +29,7 @@ from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.inputs import FLANNEL_NETWORK, FLANNEL_PREFIX, KEY_VALUE
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.units import size, time_text
+from etcdpilot.workflows.context.dry_run import end_if_dry
 
 
 @click.group(cls=Verbs, commands=[export, import_, diff, undo])
@@ -140,6 +142,7 @@ async def show_keys(
     type=click.IntRange(0),
     help="Write only if the key was last changed at this revision; 0: only if it does not exist.",
 )
+@DRY_RUN
 def put(
     where: KeyCluster,
     output: str,
@@ -156,6 +159,7 @@ def put(
         raise surplus("put", words)
     key = os.fsencode(words[0])
     value = os.fsencode(words[1]) if len(words) == 2 else standard_input()
+    end_if_dry(f"Would write {size(len(value))} to {printable(key)}.")
 
     async def do() -> Any:
         async with where.client() as client:
@@ -232,12 +236,18 @@ def delete(
     type=click.IntRange(1, 50),
     help="Levels of the tree.",
 )
-def ls(where: KeyCluster, output: str, names: tuple[str, ...], depth: int) -> None:
-    """Show keys as a tree, with their number and size."""
+@click.option("--sizes", is_flag=True, help="Show how much space each prefix takes.")
+def ls(where: KeyCluster, output: str, names: tuple[str, ...], depth: int, sizes: bool) -> None:
+    """Show keys as a tree. With --sizes, show what fills the database."""
     from etcdpilot.features.keys import views
     from etcdpilot.features.keys.queries import tree
 
     prefix = only(names, "ls", optional=True)
+    if sizes and prefix:
+        raise click.UsageError("--sizes covers the whole database, so it takes no PREFIX.")
+    if sizes:
+        asyncio.run(show_sizes(where, output))
+        return
 
     async def look() -> Any:
         async with where.client() as client:
@@ -250,6 +260,23 @@ def ls(where: KeyCluster, output: str, names: tuple[str, ...], depth: int) -> No
         lines = views.tree_lines(root, prefix)
         while some := list(islice(lines, 1000)):
             click.echo("\n".join(some))
+
+
+async def show_sizes(where: KeyCluster, output: str) -> None:
+    from etcdpilot.console.space import PREFIX_COLUMNS, prefix_document, prefix_rows
+    from etcdpilot.observing.keys.contents import scan
+
+    async with where.client() as client:
+        contents = await scan(client, only_sizes=True)
+        status = await client.maintenance.status()
+    total, in_use = status.db_size, status.db_size_in_use or status.db_size
+    if output == "json":
+        prefixes = [prefix_document(each) for each in contents.prefixes]
+        click.echo(document.dump({"size": total, "in_use": in_use, "prefixes": prefixes}))
+        return
+    click.echo(f"Database: {size(total)}, of which {size(in_use)} are in use.\n")
+    click.echo(columns(PREFIX_COLUMNS, prefix_rows(contents)))
+    click.echo("\nDeleted keys are not listed. They take space until the next compaction.")
 
 
 @kv.command()
@@ -364,6 +391,7 @@ def history(
     show_default=True,
     help="As the option of flannel.",
 )
+@DRY_RUN
 def flannel(where: KeyCluster, output: str, source: Path, prefix: str) -> None:
     """Check flannel's network configuration in a file, and write it to the key PREFIX/config."""
     from etcdpilot.features.keys.flannel import read_network
@@ -371,6 +399,7 @@ def flannel(where: KeyCluster, output: str, source: Path, prefix: str) -> None:
     raw = read_text(source, FLANNEL_NETWORK).encode()
     network = read_network(raw, str(source))
     key = prefix.rstrip("/") + "/config"
+    end_if_dry(f"Would write the network {network.network} to {key}.")
     revision, second = asyncio.run(put_network(where, key, raw))
     if output == "json":
         settings = {name: getattr(network, name) for name in type(network).__dataclass_fields__}

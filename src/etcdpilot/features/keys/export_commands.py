@@ -13,6 +13,7 @@ import click
 
 from etcdpilot.console import documents as document
 from etcdpilot.console.backup_stores import with_keys, with_store
+from etcdpilot.console.invocation import DRY_RUN
 from etcdpilot.console.moments import IGNORE_HASH, at_option, one_moment
 from etcdpilot.console.text import clean
 from etcdpilot.features.keys.arguments import BACKUP, KeyCluster, of_cluster, only
@@ -20,6 +21,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, SpecError
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.units import plural
+from etcdpilot.workflows.context.dry_run import IS_DRY_RUN, DryRunEnded
 
 if TYPE_CHECKING:
     from etcdpilot.backups.export_lines import Line
@@ -114,6 +116,7 @@ async def print_export(lines: AsyncIterator[Line]) -> None:
     "--leases", is_flag=True, help="Grant new leases for keys that had one, or a TTL of v2."
 )
 @API(help="With v2, write the keys to etcd's old API, with their directories and TTLs.")
+@DRY_RUN
 def import_(
     where: KeyCluster,
     output: str,
@@ -128,6 +131,8 @@ def import_(
     later. After an interruption, run the same command again with --resume."""
     from etcdpilot.workflows.keys.writes import KeyImport
 
+    if IS_DRY_RUN.get():
+        raise DryRunEnded(f"Would write up to {plural(asyncio.run(count_keys(source)), 'key')}.")
     if api == "v2":
         from etcdpilot.features.keys.v2_keys import import_to_v2
 
@@ -155,6 +160,13 @@ def import_(
             f"! {done.leaseless} keys had a lease or a TTL, and now have none. --leases grants new ones.",
             err=True,
         )
+
+
+async def count_keys(source: str) -> int:
+    from etcdpilot.backups.export_lines import Pair
+    from etcdpilot.features.keys.export_files import Exports, lines_of
+
+    return sum([isinstance(each, Pair) async for each in lines_of(source, Exports())])
 
 
 async def write_import(

@@ -13,7 +13,7 @@ import click
 
 from etcdpilot.console.advice import shown
 from etcdpilot.console.groups import renamed_option
-from etcdpilot.console.invocation import OUTPUT, Invocation, shared
+from etcdpilot.console.invocation import DRY_RUN, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean, more_about
 from etcdpilot.libs.saved_text import changed_lines
 from etcdpilot.model.advice import UNSELECTED, remedy_fields
@@ -39,7 +39,7 @@ PATIENCE = 10.0  # seconds, and as many more for every 200,000 characters
 )
 @click.option("--fix", is_flag=True, help="Write the corrections into the files.")
 @renamed_option("--yes", "-y", is_flag=True, help="With --fix: do not ask.")
-@shared(OUTPUT)
+@shared(OUTPUT, DRY_RUN)
 def lint(call: Invocation, files: tuple[str, ...], release: str | None, fix: bool) -> None:
     """Find what would fail in hand-written files for etcd, and show how to correct it.
 
@@ -54,7 +54,7 @@ def lint(call: Invocation, files: tuple[str, ...], release: str | None, fix: boo
     from etcdpilot.lint.starts import read
     from etcdpilot.lint.unparsed_lines import unchecked, without_etcd
 
-    releases = wanted_releases(release)
+    releases, fix = wanted_releases(release), fix and not call.dry_run
     with at_most(PATIENCE * len(files)):
         documents = read_documents(files)
     with at_most(PATIENCE * (1 + sum(len(each.text) for each in documents) / 200_000)):

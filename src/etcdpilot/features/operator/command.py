@@ -11,9 +11,10 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.groups import Verbs, renamed_option
-from etcdpilot.console.invocation import OUTPUT, Invocation, shared
+from etcdpilot.console.invocation import DRY_RUN, OUTPUT, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, StalePlanError
+from etcdpilot.workflows.context.dry_run import end_if_dry
 
 if TYPE_CHECKING:
     from etcdpilot.features.operator.approval import Approval
@@ -177,7 +178,7 @@ def request(call: Invocation, resource: str, words: tuple[str, ...]) -> None:
 @operator.command()
 @click.argument("resource", metavar="NAMESPACE/NAME")
 @click.argument("digest", required=False)
-@shared(OUTPUT)
+@shared(OUTPUT, DRY_RUN)
 def approve(call: Invocation, resource: str, digest: str | None) -> None:
     """Show the plan that waits for a person, and approve it.
 
@@ -193,6 +194,7 @@ def approve(call: Invocation, resource: str, digest: str | None) -> None:
     approval = waiting_plan(api, name, found)
     plan = fields_of(approval, "digest", "request", "steps", "warnings")
     call.print_result(plan, plan_text(approval))
+    end_if_dry("Would approve this plan.")
     approving = Command("operator approve {} {}", resource, approval.digest)
     if digest is None and not sys.stdin.isatty():
         raise Refused(

@@ -412,7 +412,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "A backup schedule is not installed",
         "The cluster file asks for regular backups, but nothing takes them.",
         "There will be no backup when one is needed.",
-        "`etcdpilot backup schedule` installs the schedule.",
+        "`etcdpilot upkeep install` installs the schedule.",
     ),
     "BAK-004": Explanation(
         "A backup on a member's host failed",

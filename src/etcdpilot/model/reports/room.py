@@ -65,7 +65,7 @@ def room_remedy(
         return Remedy(
             DELETE_HISTORY,
             "If that is not enough, delete keys. To see which take the space, as a user who may read all keys:",
-            Command("kv ls"),
+            Command("kv ls --sizes"),
         )
     has_history = has_much_history(contents.value, in_use)
     needed = contents.value.live_bytes if has_history else in_use

@@ -77,7 +77,7 @@ def access_refusals(wanted: ClusterSpec) -> Iterator[Refusal]:
     """The timers use the members' own certificates, which do not belong to a user of etcd."""
     if wanted.tls.has_client_file:
         return
-    here = Remedy("Let this machine take the backups:", Command("backup schedule"))
+    here = Remedy("Let this machine take the backups:", Command("upkeep install"))
     if wanted.issues_certificates:
         here = Remedy(
             "Put a client certificate for root on the hosts: write `client-file: client` below `tls` in the "
@@ -85,7 +85,7 @@ def access_refusals(wanted: ClusterSpec) -> Iterator[Refusal]:
             Command("apply"),
             Command("backup schedule --on-members"),
             "Or let this machine take the backups:",
-            Command("backup schedule"),
+            Command("upkeep install"),
         )
     yield Refusal(
         "The members are not allowed to take snapshots.",

@@ -216,5 +216,5 @@ def require_timers(wanted: ClusterSpec) -> None:
             "Members in pods cannot take backups of their own."
             if wanted.pods
             else "Local clusters cannot take backups on their members' hosts.",
-            remedy=Remedy("Install the schedule on this machine:", Command("backup schedule")),
+            remedy=Remedy("Install the schedule on this machine:", Command("upkeep install")),
         )

@@ -25,10 +25,16 @@ from etcdpilot.workflows.change.edited_file import EditedFile, read_and_edit
 from etcdpilot.workflows.change.final_checks import require_complete
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Dialog, Goal
 from etcdpilot.workflows.change.outdated_copies import if_current, outdated_first
-from etcdpilot.workflows.change.plan_loop import Stage, plan_if_allowed, require_no_refusals
+from etcdpilot.workflows.change.plan_loop import (
+    Stage,
+    plan_if_allowed,
+    require_as_saved,
+    require_no_refusals,
+)
 from etcdpilot.workflows.change.stages import run_external_stage, run_stage
 from etcdpilot.workflows.context import cluster_context
 from etcdpilot.workflows.context.cluster_context import LockedContext
+from etcdpilot.workflows.context.dry_run import IS_DRY_RUN, DryRunEnded
 
 
 async def execute(
@@ -45,6 +51,11 @@ async def execute(
     declines; StalePlanError if the cluster or its file keep changing; HostFailed and ClusterFailed
     if a step fails, or the cluster is worse off than planned. Running it again continues.
     """
+    if IS_DRY_RUN.get():
+        plan = await preview(path, root, change)
+        require_as_saved(plan, change.expected)
+        later = "This is the first stage. Any further ones are planned when it is done."
+        raise DryRunEnded(later if change.then else "", plan)
     clock = SystemClock()
     async with AsyncExitStack() as held:
         state = held.enter_context(locked(StateFolder(root), change.title, clock.now()))
@@ -119,6 +130,8 @@ async def execute_external(
     """Change an external cluster, which has no desired state in a cluster file."""
     assert change.then is None
     async with cluster_context.open_external(config, name, root) as opened:
+        if IS_DRY_RUN.get():
+            raise DryRunEnded("", await plan_if_allowed(opened, change))
         with (
             locked(opened.state, change.title, opened.clock.now()) as state,
             recorded(state, change.title, opened.clock.now) as record,

@@ -77,7 +77,7 @@ async def advised_step(
         if desired.plan.refusals:
             return task_for(cause, desired.plan.refusals[0].error)
         apply = Command("apply").option("--allow-removal", *voters_given_up(desired.plan))
-        return in_words_of_cause(Repair.by(cause, apply))
+        return in_words_of_cause(replace(Repair.by(cause, apply), is_rollout=True))
     return ManualTask(cause, Remedy(cause.remedy))
 
 

@@ -18,9 +18,11 @@ from etcdpilot.state.schedules import (
 )
 from etcdpilot.workflows.backup.backup_schedule import edit_file, end_schedule_in
 from etcdpilot.workflows.change.interface import Edit
+from etcdpilot.workflows.context.cluster_file import read_file
+from etcdpilot.workflows.context.dry_run import end_if_dry
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.timers import systemd_timer
-from etcdpilot.workflows.timers.jobs import cron_text, require_files_of_root, stream_job
+from etcdpilot.workflows.timers.jobs import cron_text, require_files_of_root, stream_job, upkeep_job
 from etcdpilot.workflows.timers.store_access import require_store_credentials
 from etcdpilot.workflows.timers.systemd_timer import Installed
 
@@ -37,6 +39,7 @@ class TimerChange:
     recorder: Installed | None = None  # the service for `backup stream`
     recorder_removed: tuple[str, ...] = ()  # its files
     lacks_recorder: bool = False  # cron cannot keep it running
+    earlier_line: str = ""  # for cron
 
 
 async def try_out(chosen: SelectedCluster, job: Job) -> str:
@@ -57,13 +60,18 @@ async def install_timer(
     timer of `upkeep install` takes backups too, so it replaces that of `backup schedule`."""
     backups, upkeep = timer_name(job.cluster), upkeep_timer(job.cluster)
     line = cron_text(chosen, job) if cron else ""
+    end_if_dry(line or f"Would install {job.unit}.timer ({job.schedule}): {' '.join(job.command)}")
     await require_store_credentials(chosen.wanted, chosen.state)
     with locked(StateFolder(chosen.state), job.writer, SystemClock().now()) as state:
         edited = edit is not None and await edit_file(chosen.file, state, edit)
         if cron:
+            earlier = state.read(SCHEDULES).cron_line
+            if job.unit == backups and " upkeep run " in earlier:
+                current = replace(chosen, wanted=read_file(chosen.file)[0])
+                line = cron_text(current, upkeep_job(current, None))
             note_cron_line(state, line)
             lacks_recorder = job.unit == upkeep and stream_job(chosen, job) is not None
-            return TimerChange(edited, line, lacks_recorder=lacks_recorder)
+            return TimerChange(edited, line, lacks_recorder=lacks_recorder, earlier_line=earlier)
         if job.unit == backups and is_installed(upkeep):
             return TimerChange(edited, covered_by=upkeep)
         if not job.user:
@@ -91,6 +99,7 @@ async def remove_timer(
     """That of `backup schedule`, or else that of `upkeep install`."""
     name = chosen.wanted.name
     unit = timer_name(name) if of_backups else upkeep_timer(name)
+    end_if_dry(f"Would remove {unit}.timer, or forget its line for cron.")
     if is_installed(unit):
         become_root()
     command = "backup schedule" if of_backups else "upkeep install"

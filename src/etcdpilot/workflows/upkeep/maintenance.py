@@ -26,6 +26,7 @@ from etcdpilot.state.schedules import note_scheduled_run
 from etcdpilot.state.upkeep import TASKS, only_run
 from etcdpilot.workflows.change.status import health_of_cluster
 from etcdpilot.workflows.context.backup_stores import store_of
+from etcdpilot.workflows.context.dry_run import IS_DRY_RUN, DryRunEnded
 from etcdpilot.workflows.upkeep.expiry import certificates_result
 from etcdpilot.workflows.upkeep.notifications import notify
 from etcdpilot.workflows.upkeep.repairs import repair_problems
@@ -260,6 +261,9 @@ async def run_alone(
 ) -> bool:
     """False if another run is at work: then nothing is done."""
     state = StateFolder(cluster.root)
+    if IS_DRY_RUN.get():
+        tasks = only or due_tasks(intervals(cluster.wanted), state.read(TASKS), now())
+        raise DryRunEnded(f"Would run: {', '.join(each.value for each in Task if each in tasks)}.")
     with only_run(state) as alone:
         if alone:
             await run(cluster, only, show)

@@ -5,10 +5,10 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from etcdpilot.console.text import printable
+from etcdpilot.console.space import PREFIX_COLUMNS, percent, prefix_document, prefix_rows
 from etcdpilot.features.dashboard.actions import DashboardAction
 from etcdpilot.features.dashboard.charts import bar
-from etcdpilot.features.dashboard.health import fullness, percent, quota_forecast, quota_of
+from etcdpilot.features.dashboard.health import fullness, quota_forecast, quota_of
 from etcdpilot.features.dashboard.history import DAY
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.layout import Page, Visit, link_to, plan_address
@@ -24,11 +24,10 @@ from etcdpilot.features.dashboard.pieces import (
     notice,
     paragraphs,
     table,
-    whole,
 )
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.reports.contents import Contents
-from etcdpilot.model.reports.room import has_much_history, prefix_name, usage_text
+from etcdpilot.model.reports.room import has_much_history, usage_text
 from etcdpilot.model.units import size
 from etcdpilot.observing.keys.contents import scan
 
@@ -37,7 +36,6 @@ if TYPE_CHECKING:
     from etcdpilot.model.errors import EtcdpilotError
     from etcdpilot.model.reports.status import MemberRow
 
-SHOWN = 30
 CHEAP_BYTES = 32 * 2**20  # of a database whose keys are read without being asked for
 WORTH_FREEING = 2**20
 
@@ -69,22 +67,12 @@ async def space_page(visit: Visit) -> Page:
         "growth": forecast and forecast.growth,
         "growth_period": forecast and forecast.period,
         "members": {row.name: {"size": row.db_size, "in_use": row.db_size_in_use} for row in rows},
-        "prefixes": prefixes
-        and [
-            {
-                "prefix": printable(x.prefix),
-                "keys": x.keys,
-                "size": x.live_bytes,
-                "size_with_history": x.record_bytes,
-                "is_rest": x.is_rest,
-            }
-            for x in prefixes
-        ],
+        "prefixes": prefixes and [prefix_document(each) for each in prefixes],
     }
     defragment = button("Plan a defragmentation", plan_address(cluster, DashboardAction("defrag")))
     is_fragmented = any((x.db_size or 0) - (x.db_size_in_use or 0) > WORTH_FREEING for x in rows)
     buttons = defragment if visit.changes and is_fragmented else NOTHING
-    return Page("Space", parts, document, Command("top"), buttons=buttons)
+    return Page("Space", parts, document, Command("kv ls --sizes"), buttons=buttons)
 
 
 def members_view(cluster: WatchedCluster, rows: list[MemberRow]) -> Html:
@@ -147,12 +135,10 @@ def prefixes_view(
         return card("Largest prefixes", not_yet(found, "Values are being read…", cluster)[0])
     total = sum(each.record_bytes for each in found.prefixes)
     rows: list[list[Content]] = []
-    for each in found.prefixes[:SHOWN]:
-        taken = each.record_bytes
-        share = [bar([("used", taken)], total), tag("small", percent(taken / total))]
-        link = tag("a", prefix_name(each), href=link_to(cluster, "keys", prefix=each.prefix))
-        counts = whole(each.keys), whole(each.records - each.keys)
-        rows.append([link, tag("span", share, class_="gauge"), *counts, f"≈ {size(taken)}"])
+    for each, (name, share, *numbers) in zip(found.prefixes, prefix_rows(found), strict=False):
+        gauge = [bar([("used", each.record_bytes)], total), tag("small", share)]
+        link = tag("a", name, href=link_to(cluster, "keys", prefix=each.prefix))
+        rows.append([link, tag("span", gauge, class_="gauge"), *numbers])
     advice = None
     revision = cluster.status and cluster.status.revision
     if revision and has_much_history(found, in_use) and in_use - found.live_bytes > WORTH_FREEING:
@@ -162,6 +148,6 @@ def prefixes_view(
             Command("ctl -- compact {}", revision),
         )
         advice = notice("note", usage_text(found, in_use), paragraphs(compact, cluster))
-    head = ("Prefix", "Share", "Keys", "Old revisions", "On disk, with history")
+    head = PREFIX_COLUMNS
     prefixes = table("Largest prefixes", head, rows, numbers=head[2:], kind="shares")
     return joined(prefixes if rows else empty("The cluster has no keys."), advice)
