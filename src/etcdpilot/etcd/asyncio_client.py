@@ -14,6 +14,7 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.joined_members import JoinedMembers
 from etcdpilot.etcd.keys import queue_of
 from etcdpilot.etcd.kv import Kv
+from etcdpilot.etcd.other_names import with_hints
 from etcdpilot.etcd.txn import SortBy
 from etcdpilot.libs.key_value import KeyValue
 
@@ -36,6 +37,7 @@ class Client(core.CoreClient, Kv):
     it may have been carried out. `Rejected` and its subclasses: etcd refused it.
     """
 
+    @with_hints
     def __init__(
         self,
         endpoints: str | Endpoint | Iterable[str | Endpoint],
@@ -48,6 +50,7 @@ class Client(core.CoreClient, Kv):
         super().__init__(endpoints, tls, user=user, password=password, timeout=timeout)
         self._calls.members = JoinedMembers(self._calls)
 
+    @with_hints
     def lock(
         self, name: str, *, ttl: int = 10, wait: float | None = None, value: str | bytes = ""
     ) -> Lock:
@@ -62,6 +65,7 @@ class Client(core.CoreClient, Kv):
 
         return Lock(self, name, value, ttl, wait)
 
+    @with_hints
     def lead(
         self, name: str, value: str | bytes = "", *, ttl: int = 10, wait: float | None = None
     ) -> Lock:

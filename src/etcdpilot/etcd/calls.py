@@ -203,7 +203,7 @@ class Calls:
             tries = Tries(method.name, deadline, len(self.endpoints), repeatable=repeatable)
             tries.failures.append(failed.failure)
         while True:
-            await self._wait_or_raise(connection, method, tries)
+            await self._wait_or_raise(connection, method, request, tries)
             connection = self.current
             try:
                 return await self._try(connection, method, request, tries.next_limit())
@@ -211,7 +211,11 @@ class Calls:
                 tries.failures.append(failed.failure)
 
     async def _wait_or_raise(
-        self, connection: Connection, method: RpcMethod[Request, Answer], tries: Tries
+        self,
+        connection: Connection,
+        method: RpcMethod[Request, Answer],
+        request: Request,
+        tries: Tries,
     ) -> None:
         """Return when the call can be tried again, or raise its error."""
         meaning = classify_failure(tries.failures[-1])
@@ -228,7 +232,10 @@ class Calls:
         pause = tries.pause()
         if not may_retry or self.pinned or tries.remaining() <= pause:
             raise error_of(
-                method.name, tuple(tries.failures), changes_something=not method.repeatable
+                method.name,
+                tuple(tries.failures),
+                changes_something=not method.repeatable,
+                request=request,
             )
         await asyncio.sleep(pause)
 

@@ -87,12 +87,16 @@ def classify_failure(failure: errors.Failure) -> FailureMeaning:
 
 
 def error_of(
-    call: str, failures: tuple[errors.Failure, ...], *, changes_something: bool
+    call: str,
+    failures: tuple[errors.Failure, ...],
+    *,
+    changes_something: bool,
+    request: object = None,
 ) -> errors.EtcdError:
     """The error for a call whose last attempt failed. `changes_something` is False for reads:
     without an answer, they are Unavailable instead of UnknownOutcome."""
     if classify_failure(failures[-1]) in (FailureMeaning.REJECTED, FailureMeaning.LOG_IN):
-        return _rejected(call, failures[-1])
+        return _rejected(call, failures[-1], request)
     # Any of the attempts may have been carried out, not only the last one.
     unknown = [each for each in failures if classify_failure(each) is FailureMeaning.UNKNOWN]
     if changes_something and unknown:
@@ -105,7 +109,7 @@ def error_of(
     return _unavailable(call, failures)
 
 
-def _rejected(call: str, last: errors.Failure) -> errors.Rejected:
+def _rejected(call: str, last: errors.Failure, request: object) -> errors.Rejected:
     what = f"etcd refused {call}: {last.text or last.code}"
     if "has been compacted" in last.text:
         return errors.Compacted(call, what, last, remedy=_advice(last))
@@ -116,7 +120,7 @@ def _rejected(call: str, last: errors.Failure) -> errors.Rejected:
     # In a call that names no user, the missing one is the CN of the client's certificate.
     is_stranger = "user name not found" in last.text and call not in ABOUT_USERS
     if _says(last, DENIED) or last.code == "PERMISSION_DENIED" or is_stranger:
-        what, remedy = explain_refusal(call, last.text)
+        what, remedy = explain_refusal(call, last.text, request)
         return (errors.NoSuchLogin if is_stranger else errors.Denied)(
             call, what, last, remedy=remedy
         )

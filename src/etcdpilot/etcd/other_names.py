@@ -2,6 +2,12 @@
 
 from __future__ import annotations
 
+import functools
+from collections.abc import Callable
+from typing import Any, TypeVar, cast
+
+Method = TypeVar("Method", bound=Callable[..., Any])
+
 CLIENT = {
     "aclose": "await client.close()",
     "add_member": "client.cluster.add(PEER_URLS)",
@@ -124,6 +130,11 @@ MODULES = {
 
 
 ARGUMENTS = {
+    ("__init__", "host"): 'endpoints="http://HOST:2379", or a list of such URLs',
+    ("__init__", "port"): 'endpoints="http://HOST:PORT"',
+    ("__init__", "ca_cert"): "tls=Tls.from_files(CA, CERTIFICATE, KEY)",
+    ("lead", "timeout"): "lead(NAME, wait=SECONDS)",
+    ("lock", "timeout"): "lock(NAME, wait=SECONDS)",
     ("get", "prefix"): "client.scan(PREFIX), or client.range(PREFIX, prefix=True)",
     ("get", "range_end"): "client.scan(START, range_end=END)",
     ("put", "prev_kv"): "put(KEY, VALUE, previous=True)",
@@ -138,6 +149,19 @@ def no_argument(method: str, name: str) -> TypeError:
     call = ARGUMENTS.get((method, name))
     text = f"{method}() got an unexpected keyword argument {name!r}"
     return TypeError(text + (f". Use: {call}" if call else ""))
+
+
+def with_hints(method: Method) -> Method:
+    """Answer the ARGUMENTS of other clients, even if a required argument is missing too."""
+
+    @functools.wraps(method)
+    def checked(*arguments: Any, **named: Any) -> Any:
+        for name in named:
+            if (method.__name__, name) in ARGUMENTS:
+                raise no_argument(method.__name__, name)
+        return method(*arguments, **named)
+
+    return cast("Method", checked)
 
 
 def no_attribute(thing: object, name: str) -> AttributeError:

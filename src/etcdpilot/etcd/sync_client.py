@@ -27,7 +27,7 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.keep_alive import KeptLease
 from etcdpilot.etcd.leases import Leases
 from etcdpilot.etcd.maintenance import Maintenance
-from etcdpilot.etcd.other_names import no_attribute
+from etcdpilot.etcd.other_names import no_attribute, with_hints
 from etcdpilot.etcd.watch import Item, Watcher
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import WatchEvent
@@ -321,6 +321,7 @@ class SyncClient(SyncPart):
 
     _wrapped: Client
 
+    @with_hints
     def __init__(
         self,
         endpoints: str | Endpoint | Iterable[str | Endpoint],
@@ -391,6 +392,7 @@ class SyncClient(SyncPart):
         )
         return SyncWatcher(self._worker, watcher)
 
+    @with_hints
     def lock(
         self, name: str, *, ttl: int = 10, wait: float | None = None, value: str | bytes = ""
     ) -> AbstractContextManager[Held]:
@@ -416,6 +418,7 @@ class SyncClient(SyncPart):
             locks.remove(held)
             self._worker.end(claim.release())
 
+    @with_hints
     def lead(
         self, name: str, value: str | bytes = "", *, ttl: int = 10, wait: float | None = None
     ) -> AbstractContextManager[Held]:

@@ -323,7 +323,7 @@ class WatchReader:
     def _raise_if_final(self, failure: Failure) -> None:
         meaning = classify_failure(failure)
         if self._calls.pinned or meaning in (FailureMeaning.REJECTED, FailureMeaning.LOG_IN):
-            raise error_of(WATCH.name, (failure,), changes_something=False)
+            raise error_of(WATCH.name, (failure,), changes_something=False, request=self._interest)
 
 
 @dataclass(slots=True)

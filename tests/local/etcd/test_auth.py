@@ -8,6 +8,7 @@ from functools import partial
 
 import pytest
 
+from etcdpilot import If, Put
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Denied, NotFound, Unsupported
 from etcdpilot.model.etcd.answers import Access, Permission, WatchEvent
@@ -93,12 +94,16 @@ async def test_a_certificate_s_name_decides_what_is_allowed(
         assert await reader.kv.get("seen/a") is not None
         with pytest.raises(Denied, match="permission denied"):
             await reader.kv.put("seen/a", "2")
-        with pytest.raises(Denied):
+        with pytest.raises(Denied, match="at least one of seen/a, other"):
+            await reader.kv.txn([If.missing("seen/a")], [Put("other", "1")])
+        with pytest.raises(Denied, match="may not read the keys below un/"):
+            await reader.kv.range("un/", prefix=True)
+        with pytest.raises(Denied, match="may not read unseen"):
             await reader.kv.get("unseen")
         async with reader.watch("seen/", prefix=True) as events:
             await root.kv.put("seen/b", "1")
             assert (await anext(events)).revision
-        with pytest.raises(Denied):
+        with pytest.raises(Denied, match="may not read unseen"):
             async with reader.watch("unseen"):
                 pass
     async with CoreClient(cluster.endpoints, tls_of(cluster, "nobody"), timeout=10) as nobody:

@@ -175,6 +175,14 @@ def test_an_argument_of_another_client_is_refused_with_what_to_use() -> None:
         client.put("a", "1", colour="blue")
 
 
+@pytest.mark.parametrize("kind", [etcdpilot.Client, etcdpilot.SyncClient])
+def test_host_and_the_timeout_of_a_lock_are_refused_with_what_to_use(kind: Any) -> None:
+    with pytest.raises(TypeError, match='Use: endpoints="http://HOST'):
+        kind(host="localhost", port=2379)
+    with pytest.raises(TypeError, match=r"Use: lock\(NAME, wait="):
+        kind(endpoints="http://localhost:2379", timeout=1).lock("a", timeout=5)
+
+
 async def test_registering_a_service_with_a_closed_client_raises_an_error() -> None:
     client = etcdpilot.Client("localhost")
     await client.close()
