@@ -51,7 +51,7 @@ def photograph(chromium: str, login_link: str, picture: Path) -> None:
         window = driver.chromium.launch(executable_path=chromium, args=["--no-sandbox"])
         page = window.new_page(viewport={"width": WIDTH, "height": HEIGHT})
         page.goto(login_link)
-        page.locator(".verdict code").wait_for()
+        page.locator(".verdict button").wait_for()
         # WebP is much smaller than PNG, and only Chromium's own protocol offers it.
         session = page.context.new_cdp_session(page)
         taken = session.send("Page.captureScreenshot", {"format": "webp", "quality": 80})

@@ -89,6 +89,11 @@ class Repair:
         """Tell whether a member that is only starting could be mistaken for its fault."""
         return self.command == REPAIR and self.move.cure not in (Cure.REMOVE, Cure.DISARM)
 
+    def on_host(self, host: str) -> Self:
+        """Fill in the new host that a person has named."""
+        named = (NEW_HOST[0], host)
+        return replace(self, options=tuple(named if x == NEW_HOST else x for x in self.options))
+
     def is_same(self, other: object) -> bool:
         return isinstance(other, Repair) and self.doing == other.doing
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shutil
 from collections.abc import Iterator
 from typing import Any
 
@@ -54,7 +55,9 @@ def expect_overview(page: Any, verdict: str, word: str, roles: dict[str, str]) -
 def expect_first_screen(page: Any) -> None:
     expect(page.locator("table.members tbody tr")).to_have_count(5)
     expect(page.locator(".chart")).to_have_count(6)
-    for each in page.locator(".verdict, table.members tbody tr, #findings").all():
+    for each in page.locator(
+        ".verdict, table.members tbody tr, #findings, .chart:first-child"
+    ).all():
         expect(each).to_be_in_viewport(ratio=1)
     assert page.evaluate("scrollY") == 0
 
@@ -110,8 +113,7 @@ def test_the_overview_is_right_at_each_moment_and_the_timeline_survives_a_restar
     roles = dict.fromkeys((first, second, third), "down") | dict.fromkeys(survivors, "no leader")
     expect_overview(page, "dev cannot accept writes", "No quorum", roles)
     expect(page.locator(".verdict")).to_contain_text("2 of 5 voters run")
-    # Starting them loses nothing, unlike `recover quorum`.
-    expect(page.locator(".verdict code")).to_have_text(re.compile("^etcdpilot (apply|up)$"))
+    expect(page.locator(".verdict button")).to_have_text("Repair")
     assert shortcomings(server.ask("GET", "/")[2]) == []
 
     page.goto(f"{overview}key?key=kept&show=value")
@@ -148,11 +150,11 @@ def test_the_overview_is_right_at_each_moment_and_the_timeline_survives_a_restar
 
     page.get_by_role("link", name="Timeline").click()
     events = page.locator("table.list")
-    for what in (*before, "Plan: up"):
+    for what in (*before, "Started etcd-"):
         expect(events).to_contain_text(what)
     story = "\n".join(told())
     assert re.search(
-        rf"(?s){first} is down.*The quorum is lost.*Plan: up.*The quorum is back", story
+        rf"(?s){first} is down.*The quorum is lost.*Started etcd-.*The quorum is back", story
     ), story
     assert all(re.search(rf"{name}.* down", story) for name in (second, third)), story
     assert not any(re.search(rf"{name}.* down", story) for name in survivors), story
@@ -160,3 +162,43 @@ def test_the_overview_is_right_at_each_moment_and_the_timeline_survives_a_restar
     lost = next(x["at"] for x in server.document("/c/dev/timeline.json") if "is lost" in x["what"])
     readings = server.document("/c/dev/history.json")["readings"]
     assert {each["member"] for each in readings if each["at"] < lost} == set(NAMES)
+
+
+def approve_plans(page: Any) -> None:
+    approve = page.get_by_role("button", name="Approve and carry out")
+    back = page.get_by_role("link", name="Back to the overview")
+    for _ in range(8):
+        approve.or_(back).wait_for()
+        if back.count():
+            break
+        approve.click()
+    expect(page.locator("pre").last).to_contain_text("Repaired")
+    back.click()
+    expect_health(page)
+
+
+@only_long
+def test_the_repair_button_ends_an_outage_and_asks_before_a_loss(server: Server, page: Any):
+    cluster, repair = server.cluster, page.get_by_role("button", name="Repair", exact=True)
+    page.goto(f"http://127.0.0.1:{server.port}/c/dev/")
+    cluster.run("backup", "save")
+    for name in NAMES[:3]:
+        cluster.kill(name)
+    shutil.rmtree(cluster.state / "members/etcd-0/data")
+    expect(page.locator(".verdict")).to_contain_text(re.compile("no quorum.*Cause:"))
+    repair.click()
+    page.get_by_role("button", name="Cancel").click()
+    expect(page.locator("main")).to_contain_text("cancelled")
+    assert sorted(cluster.members()) == NAMES[3:]
+    repair.click()
+    approve_plans(page)
+
+    for name in NAMES:
+        cluster.kill(name)
+        shutil.rmtree(cluster.state / "members" / name / "data")
+    repair.click()
+    page.get_by_label("Type dev to confirm").fill("dev")
+    assert not cluster.members()
+    page.get_by_role("button", name="Accept, and show the plan").click()
+    approve_plans(page)
+    assert "the beginning" in cluster.run("kv", "get", "kept").out

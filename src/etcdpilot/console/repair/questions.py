@@ -47,7 +47,4 @@ def ask_on_terminal(question: Question) -> Repair:
     if not number:
         raise Refused("This was not carried out, because you answered no.", code="REF-002")
     repair = repairs[number - 1]
-    if NEW_HOST not in repair.options:
-        return repair
-    host = (NEW_HOST[0], click.prompt("HOST", err=True))
-    return replace(repair, options=tuple(host if x == NEW_HOST else x for x in repair.options))
+    return repair.on_host(click.prompt("HOST", err=True)) if NEW_HOST in repair.options else repair

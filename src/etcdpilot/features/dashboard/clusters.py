@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.console.backup_stores import find_where
 from etcdpilot.console.endpoints import ExternalCluster, opened
 from etcdpilot.console.errors import unforeseen
+from etcdpilot.features.dashboard.happenings import backup_happenings
 from etcdpilot.features.dashboard.history import STEP
 from etcdpilot.features.dashboard.history_recorder import HistoryWriter
 from etcdpilot.features.dashboard.news import News
@@ -29,6 +30,7 @@ from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 if TYPE_CHECKING:
     from etcdpilot.backups.catalogue import StoredBackups
     from etcdpilot.backups.interface import SnapshotStore
+    from etcdpilot.features.dashboard.repairs import PageRepair
     from etcdpilot.model.plans.runs import RecordedRun
     from etcdpilot.model.reports.certificate_rows import CertificateReport
     from etcdpilot.model.reports.diagnosis import Diagnosis
@@ -75,6 +77,7 @@ class WatchedCluster:
     chosen: Chosen | None = None
     context: ClusterContext | None = None  # while the cluster is open
     root: Path | None = None  # the state directory
+    repair: PageRepair | None = None  # the last one that a page has started
     _told: object = None
     _diagnosed: tuple[object, float] | None = None  # the members then, and when
     _ended_runs: dict[str, RecordedRun] = field(default_factory=dict)
@@ -112,6 +115,12 @@ class WatchedCluster:
     def is_managed(self) -> bool:
         """Whether there is a cluster file, and etcdpilot reaches the hosts."""
         return isinstance(self.chosen, SelectedCluster)
+
+    @property
+    def can_repair(self) -> bool:
+        """Other people's pods and containers are found only once, but change during a repair."""
+        chosen = self.chosen
+        return not (isinstance(chosen, ExternalCluster) and (chosen.in_pods or chosen.on_hosts))
 
     @property
     def is_out_of_service(self) -> bool:
@@ -311,10 +320,12 @@ class WatchedCluster:
     async def _diagnosis_of(self, context: ClusterContext) -> Diagnosis:
         from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
         from etcdpilot.workflows.doctor.external import diagnose_external_cluster
-        from etcdpilot.workflows.repair.advice import with_next_step
+        from etcdpilot.workflows.repair.advice import with_external_step, with_next_step
 
         if isinstance(self.chosen, ExternalCluster):
-            return await diagnose_external_cluster(self.chosen.config(), self.name, self.diagnosis)
+            config = self.chosen.config()
+            diagnosis = await diagnose_external_cluster(config, self.name, self.diagnosis)
+            return await with_external_step(config, diagnosis)
         assert self.chosen is not None
         diagnosis = await diagnose_cluster(context, self.diagnosis)
         return await with_next_step(self.chosen, context, diagnosis)
@@ -340,6 +351,7 @@ class WatchedCluster:
         try:
             async with asyncio.timeout(LONGEST_LOOK * 3):
                 self.backups = await backups(store := self.store(), self.name)
+            self.writer.remember(backup_happenings(self))
             self.store_warnings = store.pair.warnings if store.pair else ()
             self.no_backups, self.backups_at = None, time.time()
         except TimeoutError:

@@ -1,4 +1,4 @@
-"""Findings as cards: one for each cause, with its members and its consequences."""
+"""Findings as rows that open: one for each cause, with its members and its consequences."""
 
 from __future__ import annotations
 
@@ -8,10 +8,11 @@ from typing import TYPE_CHECKING
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.features.dashboard.actions import WITHOUT_HOSTS, suggested_action
 from etcdpilot.features.dashboard.health import title_of
-from etcdpilot.features.dashboard.html import Content, Html, tag
-from etcdpilot.features.dashboard.layout import member_address, plan_address
-from etcdpilot.features.dashboard.pieces import button, label, paragraphs, with_code
+from etcdpilot.features.dashboard.html import Content, Html, joined, tag
+from etcdpilot.features.dashboard.layout import hash_of, member_address, plan_address
+from etcdpilot.features.dashboard.pieces import button, paragraphs, sign, with_code
 from etcdpilot.model.codes.codes import EXPLANATIONS
+from etcdpilot.model.next_step import is_repairable
 from etcdpilot.model.reports.finding_groups import FindingGroup, folded
 
 if TYPE_CHECKING:
@@ -32,13 +33,13 @@ def finding_card(group: FindingGroup, cluster: WatchedCluster, *, changes: bool)
     rule, severity = findings[0].rule, findings[0].severity.value
     title = title_of(findings[0])
     remedies = dict.fromkeys(each.remedy for each in findings if each.remedy)
-    return tag(
-        "li",
-        tag(
-            "h3",
-            label(KINDS[severity], severity.capitalize()),
-            [" ", tag("span", rule, class_="code"), " ", tag("span", with_code(title))],
-        ),
+    places = ", ".join(dict.fromkeys(each.where for each in findings if each.where != CLUSTER))
+    row = [sign(KINDS[severity], severity), tag("h3", with_code(title)), tag("small", places)]
+    if cluster.diagnosis and is_repairable(cluster.diagnosis.next_step):
+        changes = False  # the banner has the one button
+    details = tag(
+        "details",
+        tag("summary", row),
         tag("ul", list(statements(findings + group.consequences, cluster)), class_="statements"),
         [tag("p", with_code(x), class_="why") for x in dict.fromkeys(x.why for x in findings) if x],
         [
@@ -46,8 +47,9 @@ def finding_card(group: FindingGroup, cluster: WatchedCluster, *, changes: bool)
             for each in remedies
         ],
         explanation_view(findings, cluster),
-        class_=KINDS[severity],
+        id=f"finding-{hash_of(joined(rule, places))}",
     )
+    return tag("li", details, class_=KINDS[severity])
 
 
 def statements(findings: Sequence[Finding], cluster: WatchedCluster) -> Iterator[Html]:
@@ -70,12 +72,12 @@ def explanation_view(findings: Sequence[Finding], cluster: WatchedCluster) -> Ht
         return None
     details = dict.fromkeys((*(x for each in findings for x in each.details), *explanation.details))
     return tag(
-        "details",
-        tag("summary", f"What {rule} means"),
+        "div",
+        tag("p", tag("strong", f"What {rule} means")),
         list(paragraphs(explanation.meaning, cluster)),
         tag("p", with_code(explanation.matters)),
         tag("ul", [tag("li", with_code(each)) for each in details]) if details else None,
-        id=f"about-{rule}",
+        class_="why",
     )
 
 

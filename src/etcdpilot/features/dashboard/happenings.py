@@ -1,10 +1,9 @@
-"""All events of a cluster: those of the history, and plans, backups and certificates."""
+"""All events of a cluster: those of the history, changes and backups."""
 
 from __future__ import annotations
 
 import asyncio
 import math
-from collections import Counter
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
@@ -14,13 +13,43 @@ from etcdpilot.features.dashboard.history import MOST_EVENTS
 from etcdpilot.features.dashboard.html import Html, tag
 from etcdpilot.features.dashboard.layout import address, link_to
 from etcdpilot.features.dashboard.pieces import card, local, sign
+from etcdpilot.model.advice import Command
 from etcdpilot.model.plans.runs import RecordedRun
-from etcdpilot.model.units import plural, size, time_text
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.units import size, time_text
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
 
 AROUND_SECONDS = 300
+# By command. The first blank is its arguments, the second the members that its steps change.
+DEEDS = {
+    "apply": "Applied the cluster file",
+    "backup schedule": "Changed the backup schedule",
+    "defrag": "Defragmented {1}",
+    "down": "Stopped the cluster",
+    "member add": "Added {0}",
+    "member move-leader": "Moved the leadership",
+    "member promote": "Promoted a learner",
+    "member remove": "Removed {0}",
+    "member replace": "Replaced {0}",
+    "member start": "Started {1}",
+    "member stop": "Stopped {1}",
+    "member update": "Changed the address of {0}",
+    "migrate": "Migrated the cluster",
+    "pki renew": "Renewed the certificates",
+    "pki rescue": "Replaced the certificates",
+    "pki rotate-ca": "Advanced the CA rotation",
+    "recover data": "Salvaged the data",
+    "recover nospace": "Freed space",
+    "recover password": "Reset the password of root",
+    "recover quorum": "Recovered the quorum",
+    "repair": "Ran repair on {1}",
+    "restart": "Restarted {1}",
+    "restore": "Restored a backup",
+    "up": "Started {1}",
+    "upgrade": "Upgraded to {0}",
+}
 
 
 async def happenings(
@@ -29,15 +58,16 @@ async def happenings(
     """The newest first."""
 
     def collect() -> list[Happening]:
-        others = (each for each in not_in_history(cluster) if begin <= each.at <= end)
-        found = [*cluster.writer.history.events(begin, end, most), *others]
-        return sorted(found, key=lambda each: -each.at)[:most]
+        runs = (run_happening(run, cluster) for run in cluster.runs())
+        linked = [x for x in (*runs, *backup_happenings(cluster)) if begin <= x.at <= end]
+        known = {each._replace(page="") for each in linked}
+        found = [x for x in cluster.writer.history.events(begin, end, most) if x not in known]
+        return sorted(found + linked, key=lambda each: -each.at)[:most]
 
     return await asyncio.to_thread(collect)
 
 
-def not_in_history(cluster: WatchedCluster) -> Iterator[Happening]:
-    yield from (run_happening(run, cluster) for run in cluster.runs())
+def backup_happenings(cluster: WatchedCluster) -> Iterator[Happening]:
     for backup in cluster.backups.backups if cluster.backups else ():
         page = link_to(cluster, "backup", name=backup.name.partition("/")[2])
         what = f"Backup of revision {backup.revision:,}"
@@ -46,7 +76,6 @@ def not_in_history(cluster: WatchedCluster) -> Iterator[Happening]:
         if backup.proved_at:
             proved = backup.proved_at.timestamp()
             yield Happening(proved, "backup", f"{what} was restored in a test", page=page)
-    yield from issued_certificates(cluster)
 
 
 def run_state(run: RecordedRun) -> tuple[str, str]:
@@ -62,30 +91,14 @@ def run_happening(run: RecordedRun, cluster: WatchedCluster) -> Happening:
     kind, state = run_state(run)
     steps = [step for plan in run.plans for step in plan.outline.steps]
     names = tuple(sorted({name for step in steps for name in step.hosts}))
-    what = f"Plan: {run.command}" + ("" if run.succeeded else f" ({state})")
-    if main := next((step for step in steps if step.reason), steps[0] if steps else None):
-        what += f" – {main.title}" + (f", because {main.reason}" if main.reason else "")
-        what += f" ({plural(len(steps), 'step')})"
+    command, what = Command.recorded(run.command), f"{state.capitalize()}: {run.command}"
+    if run.succeeded and command.verb in DEEDS:
+        arguments = " ".join(map(str, command.arguments)) or "a member"
+        what = DEEDS[command.verb].format(arguments, listed(names) if names else "the cluster")
+        if command.verb == "upgrade" and any(step.kind == "EnableDowngrade" for step in steps):
+            what = f"Downgraded to {arguments}"
     page = address(cluster, f"plans/{run.id}")
     return Happening(run.began.timestamp(), "plan", what, kind == "bad", page, names)
-
-
-def issued_certificates(cluster: WatchedCluster) -> Iterator[Happening]:
-    """Ours are valid from a little before they were issued. Of others, that time is not known."""
-    if cluster.certificates is None or not cluster.is_managed:
-        return
-    from etcdpilot.pki.authority import CLOCK_TOLERANCE
-
-    rows = cluster.certificates.rows  # each member has a copy of the CAs
-    facts = {row.facts.fingerprint: row.facts for row in rows if row.facts is not None}.values()
-    times = sorted((each.not_before + CLOCK_TOLERANCE).timestamp() for each in facts)
-    groups: Counter[float] = Counter()
-    for at in times:
-        groups[next((first for first in groups if at - first < 60), at)] += 1
-    for at, number in groups.items():
-        what = f"{plural(number, 'certificate was', 'certificates were')} issued"
-        if at <= cluster.certificates.now.timestamp():
-            yield Happening(at, "certificate", what, page=address(cluster, "certificates"))
 
 
 def happening_document(event: Happening) -> dict[str, Any]:

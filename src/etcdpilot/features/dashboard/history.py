@@ -202,7 +202,7 @@ class StoredHistory:
         """The time of the first reading or event since then."""
         rows = self._read(
             "SELECT min(at) FROM readings WHERE step = :step AND at >= :begin "
-            "UNION ALL SELECT min(at) FROM events WHERE at >= :begin",
+            "UNION ALL SELECT min(at) FROM events WHERE at >= :begin AND kind != 'backup'",
             {"step": step_for(begin, STEP, now), "begin": begin},
         )
         return min((at for (at,) in rows if at is not None), default=None)
@@ -280,11 +280,16 @@ def note_sight(
 
 
 def add_events(db: sqlite3.Connection, events: Sequence[Happening]) -> None:
+    """Every dashboard finds the same backups, and each is stored once."""
     rows = [
         (x.at, x.kind, storable(x.what)[:LONGEST_EVENT], x.bad, storable("\n".join(x.members)))
         for x in events
     ]
-    db.executemany("INSERT INTO events VALUES (?, ?, ?, ?, ?)", rows)
+    db.executemany(
+        "INSERT INTO events SELECT ?, ?, ?, ?, ? "
+        "EXCEPT SELECT * FROM events WHERE at = ? AND kind = 'backup'",
+        [(*row, row[0]) for row in rows],
+    )
     if rows:
         db.execute(
             "DELETE FROM events WHERE rowid <= (SELECT max(rowid) FROM events) - ?", (MOST_EVENTS,)

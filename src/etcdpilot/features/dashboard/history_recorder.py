@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.features.dashboard.changes import ClusterSight, Happening, sight_of
-from etcdpilot.features.dashboard.history import DAY, STEP, StoredHistory
+from etcdpilot.features.dashboard.history import DAY, KEPT_SECONDS, STEP, StoredHistory
 from etcdpilot.features.dashboard.readings import MeasuredValues, readings_between
 from etcdpilot.model.knowledge import Known
 from etcdpilot.workflows.live.sampler import MemberSample, TopSample, take_sample, timed_read
@@ -36,6 +36,7 @@ class HistoryWriter:
     )  # over the last minute, by member
     sizes: tuple[tuple[float, int], ...] = ()  # of the largest database
     sight: ClusterSight | None = None
+    _remembered: set[Happening] = field(default_factory=set)
     _sizes_at: float = 0.0
     _waiting: deque[Callable[[], None]] = field(default_factory=lambda: deque(maxlen=1000))
     _woken: asyncio.Event = field(default_factory=asyncio.Event)
@@ -53,6 +54,13 @@ class HistoryWriter:
     def did(self, kind: str, what: str) -> None:
         event = Happening(time.time(), kind, what)
         self._later(lambda: self.history.add(event))
+
+    def remember(self, events: Iterable[Happening]) -> None:
+        """Keep events whose source may go away, as a backup does when it is pruned."""
+        oldest = time.time() - KEPT_SECONDS
+        if new := {each for each in events if each.at > oldest} - self._remembered:
+            self._remembered |= new
+            self._later(lambda: self.history.add(*new))
 
     def _note(self, sight: ClusterSight, at: float) -> None:
         if sight != self.sight:

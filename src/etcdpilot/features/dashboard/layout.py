@@ -43,6 +43,7 @@ MENU = (
 # The tab of the pages that have none of their own.
 TABS = {
     "overview": "",
+    "repair": "",
     "member": "members",
     "plan": "timeline",
     "plans": "timeline",

@@ -52,6 +52,7 @@ from etcdpilot.features.dashboard.pages.member import member_page
 from etcdpilot.features.dashboard.pages.members import members_page
 from etcdpilot.features.dashboard.pages.overview import clusters_page, overview_page
 from etcdpilot.features.dashboard.pages.plans import proposal_page, run_page
+from etcdpilot.features.dashboard.pages.repair import repair_page, start_or_answer
 from etcdpilot.features.dashboard.pages.space import space_page
 from etcdpilot.features.dashboard.pages.timeline import history_document, plans_page, timeline_page
 from etcdpilot.features.dashboard.pages.undo import carry_out, undo_page
@@ -89,6 +90,7 @@ PAGES: dict[str, Callable[[Visit], Page | Awaitable[Page]]] = {
     "member": member_page,
     "timeline": timeline_page,
     "plans": plans_page,
+    "repair": repair_page,
     "space": space_page,
     "keys": keys_page,
     "key": key_page,
@@ -178,6 +180,7 @@ class Dashboard:
             Route(f"{cluster}/plan.json", self.show(self.proposal)),
             Route(f"{cluster}/plan", self.changing(self.approve), methods=["POST"]),
             Route(f"{cluster}/backups", self.changing(self.save_backup), methods=["POST"]),
+            Route(f"{cluster}/repair", self.changing(self.repair), methods=["POST"]),
             Route(f"{cluster}/key", self.changing(self.change_key), methods=["POST"]),
             Route(f"{cluster}/undo", self.changing(self.undo), methods=["POST"]),
             Route(f"{cluster}/plans/{{run}}/stop", self.changing(self.stop_run), methods=["POST"]),
@@ -366,6 +369,10 @@ class Dashboard:
             )
         run = await self.planners[cluster.slug].approve(action, str(form.get("approve", "")))
         return address(cluster, f"plans/{run}") if run else plan_address(cluster, action)
+
+    async def repair(self, request: Request, form: Form) -> str:
+        start_or_answer(cluster := self.cluster(request), form)
+        return address(cluster, "repair")
 
     async def save_backup(self, request: Request, form: Form) -> str:
         return await save_backup(self.cluster(request))

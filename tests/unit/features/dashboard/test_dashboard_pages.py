@@ -21,6 +21,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.errors import Problem, SpecError
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.next_step import Repair
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence
@@ -71,12 +72,12 @@ async def test_findings_from_before_the_members_changed_are_not_shown(
     evidence = ClusterEvidence(
         name="prod", now=datetime.now(UTC), members=(), entries=NOT_ASKED, alarms=NOT_ASKED
     )
-    cluster.diagnosis = Diagnosis(evidence, Quorum(3, 2), (finding,))
-    cluster._diagnosed = cluster._members(), time.time()
-    assert (
-        "<code>etcdpilot apply</code>"
-        in (await browser.get("/")).text.partition("Members</caption>")[0]
+    cluster.diagnosis = Diagnosis(
+        evidence, Quorum(3, 2), (finding,), next_step=Repair.by(finding, Command("apply"))
     )
+    cluster._diagnosed = cluster._members(), time.time()
+    banner = (await browser.get("/")).text.partition("Members</caption>")[0]
+    assert "etcd-2: It is down." in banner and ">Repair</button>" in banner
     cluster.status = status()
     assert "CLU-004" not in (await browser.get("/")).text and verdict(cluster).kind == "work"
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from etcdpilot.console.diagnosis import diagnosis_document
 from etcdpilot.console.documents import status_document
+from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.features.dashboard import health
 from etcdpilot.features.dashboard.findings import finding_cards, plan_button
 from etcdpilot.features.dashboard.happenings import happening_document, happenings, last_events_view
@@ -17,14 +17,17 @@ from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.layout import Page, Visit, address, badness
 from etcdpilot.features.dashboard.member_charts import charts_view, recollect, spans_view
 from etcdpilot.features.dashboard.member_rows import member_documents, members_table
+from etcdpilot.features.dashboard.pages.repair import repair_button
 from etcdpilot.features.dashboard.periods import HOUR, asked_period
 from etcdpilot.features.dashboard.pieces import (
     NOTHING,
+    button,
     command_box,
     error_details,
     error_view,
     label,
     notice,
+    paragraphs,
     quorum_view,
     sign,
     table,
@@ -33,7 +36,7 @@ from etcdpilot.features.dashboard.pieces import (
 )
 from etcdpilot.model.advice import Command, Remedy, rendered
 from etcdpilot.model.findings import Severity
-from etcdpilot.model.next_step import Question
+from etcdpilot.model.next_step import REPAIR, is_repairable
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
@@ -112,11 +115,25 @@ def verdict_view(cluster: WatchedCluster, *, changes: bool) -> Html:
     return tag(
         "section",
         sign(kind),
-        tag("div", tag("p", with_code(sentence), role="status"), more),
+        tag("div", tag("p", with_code(sentence), role="status"), cause_view(cluster), more),
         next_step(cluster, changes=changes) if cluster.problem is None else None,
         class_=f"verdict {kind}",
         aria_label="Verdict",
     )
+
+
+def cause_view(cluster: WatchedCluster) -> Content:
+    diagnosis = cluster.present_diagnosis
+    if diagnosis is None or not diagnosis.is_bad or cluster.problem is not None:
+        return None
+    step = diagnosis.next_step
+    cause = step.cause if step else diagnosis.findings[0]
+    where = "" if cause.where == CLUSTER else f"{cause.subject}: "
+    text = tag("p", tag("strong", "Cause: "), with_code(where + cause.what), class_="cause")
+    if step is None or is_repairable(step):
+        return text
+    task = tag("details", tag("summary", "What to do"), paragraphs(step.remedy, cluster), id="task")
+    return [text, task]
 
 
 def file_view(cluster: WatchedCluster) -> Html | None:
@@ -128,26 +145,25 @@ def file_view(cluster: WatchedCluster) -> Html | None:
 
 
 def next_step(cluster: WatchedCluster, *, changes: bool) -> Html | None:
-    """Show the first command of the next step. A finding has the conditions and alternatives."""
+    """Offer `repair`. What it cannot do is in the findings, with hosts and conditions."""
+    if cluster.repair is not None and cluster.repair.doing:
+        return tag(
+            "div",
+            button("Show the running repair", address(cluster, "repair"), "main"),
+            class_="next",
+        )
     if cluster.status is not None and cluster.status.is_missing and cluster.is_managed:
         build = Command("apply")
         plan = plan_button(Remedy(build), cluster) if changes else None
         box = command_box(build.line(cluster.selection))
         return tag("div", tag("p", "To build it:"), box, plan, class_="next")
-    worst = next(iter(health.findings_of(cluster)), None)
-    if worst is None or verdict(cluster).kind == "good":
+    if not (cluster.present_diagnosis and is_repairable(cluster.present_diagnosis.next_step)):
         return None
-    step = cluster.present_diagnosis.next_step if cluster.present_diagnosis else None
-    if step is not None:
-        worst = replace(step.cause, remedy=step.remedy)
-    question = [step.text, " "] if isinstance(step, Question) else None
-    link = tag("a", f"{worst.rule}: cause and advice", href="#findings")
-    first = next(iter(Remedy(worst.remedy).commands), None)
-    if first is None or not worst.severity.is_bad or cluster.present_diagnosis is None:
-        return tag("div", tag("p", tag("a", "See the findings", href="#findings")), class_="next")
-    plan = plan_button(Remedy(first), cluster) if changes else None
-    box = command_box(first.line(cluster.selection))
-    return tag("div", tag("p", question, link), box, plan, class_="next")
+    if changes and cluster.can_repair:
+        return tag(
+            "div", repair_button(cluster), tag("p", "It shows its plan first."), class_="next"
+        )
+    return tag("div", command_box(REPAIR.line(cluster.selection)), class_="next")
 
 
 def numbers_view(cluster: WatchedCluster) -> Html:

@@ -1,0 +1,134 @@
+"""Repair: what it has found and done, and the plan or the question that waits for an answer."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import TYPE_CHECKING
+
+from etcdpilot.features.dashboard.html import Content, Html, joined, tag
+from etcdpilot.features.dashboard.layout import Page, Visit, address
+from etcdpilot.features.dashboard.pages.plans import ShownStep, plan_view
+from etcdpilot.features.dashboard.pieces import (
+    actions,
+    button,
+    card,
+    error_view,
+    form_field,
+    hidden_fields,
+    notice,
+    paragraphs,
+    post_form,
+    waiting,
+)
+from etcdpilot.model.advice import is_option, rendered
+from etcdpilot.model.errors import Refused, SpecError, StalePlanError
+from etcdpilot.model.next_step import NEW_HOST, REPAIR, ManualTask, Question, Repair, Topic
+from etcdpilot.model.plans.runs import outline
+from etcdpilot.model.units import plural
+
+if TYPE_CHECKING:
+    from etcdpilot.features.dashboard.clusters import WatchedCluster
+    from etcdpilot.features.dashboard.repairs import RepairPrompt
+
+CONFIRMED_BY_NAME = (Topic.LOST_HOST, Topic.HISTORY, Topic.DATA_LOSS)
+
+
+def repair_button(cluster: WatchedCluster) -> Html:
+    return post_form(address(cluster, "repair"), tag("button", "Repair", class_="main"))
+
+
+def repair_page(visit: Visit) -> Page:
+    cluster, repair = visit.cluster, visit.cluster.repair
+    start = repair_button(cluster) if visit.changes and cluster.can_repair else None
+    if repair is None:
+        idle = joined(tag("p", "No repair is running in this dashboard."), start)
+        return Page("Repair", [("idle", idle)], {"state": "idle"}, REPAIR, layout="plan")
+    doing, prompt, error = repair.doing, repair.prompt, repair.run.report.error
+    summary = tag("pre", repair.summary) if repair.summary else None
+    back = button("Back to the overview", address(cluster))
+    if prompt is not None and not prompt.answer.done():
+        state, view = "waiting", prompt_view(cluster, prompt)
+    elif doing:
+        state, view = "running", waiting(doing)
+    elif error is not None:
+        state, view = "failed", joined(error_view(error, cluster), summary, actions(start, back))
+    else:
+        state, view = "done", joined(card("Summary", summary), back)
+    document = {"state": state, "error": error and rendered(error.whole, cluster.selection)}
+    parts = [("log", joined(repair.log)), ("state", view)]
+    return Page("Repair", parts, document, REPAIR, layout="plan")
+
+
+def prompt_view(cluster: WatchedCluster, prompt: RepairPrompt) -> Html:
+    def form(answer: object, *content: Content) -> Html:
+        fields = hidden_fields(prompt=prompt.id, answer=answer)
+        return post_form(address(cluster, "repair"), fields, content)
+
+    subject, cancel = prompt.subject, form("no", tag("button", "Cancel"))
+    body: Content
+    if isinstance(subject, Question):
+        answers = [
+            notice("note", paragraphs(each.remedy, cluster))
+            if isinstance(each, ManualTask)
+            else notice("warn", form(number, answer_view(cluster, subject, each, number)))
+            for number, each in enumerate(subject.offered)
+        ]
+        title, _, more = subject.text.partition("\n")
+        body = card(title, paragraphs(more, cluster), answers, cancel)
+    else:
+        plan = outline(subject)
+        text = f"Approve and carry out {plural(len(plan.steps), 'step')}"
+        approval = form("yes", tag("button", text, class_="main"))
+        steps = plan_view(cluster, [plan], [ShownStep(each) for each in plan.steps])
+        body = card("Plan", steps, actions(approval, cancel))
+    return tag("div", body, id=f"prompt-{prompt.id}")  # an update never reuses its buttons
+
+
+def answer_view(
+    cluster: WatchedCluster, question: Question, answer: Repair, number: int
+) -> Iterator[Html]:
+    def asking(name: str, title: str) -> Html:
+        control = tag("input", name=name, id=f"{name}-{number}", autocomplete="off", required=True)
+        return form_field(title, control, f"{name}-{number}")
+
+    yield from paragraphs(answer.label or answer.remedy, cluster)
+    if answer.consent.keeps:
+        yield tag("p", f"This keeps the data of {', '.join(answer.consent.keeps)}. {answer.loses}")
+    if NEW_HOST in answer.options:
+        yield asking("host", "New host")
+    if question.topic in CONFIRMED_BY_NAME:
+        yield asking("name", f"Type {cluster.name} to confirm")
+    yield tag("button", "Accept, and show the plan", class_="danger")
+
+
+def start_or_answer(cluster: WatchedCluster, form: Mapping[str, str]) -> None:
+    from etcdpilot.features.dashboard.repairs import PageRepair
+
+    if "prompt" not in form:
+        if cluster.can_repair and not (cluster.repair and cluster.repair.doing):
+            cluster.repair = PageRepair(cluster)
+            cluster.repair.start()
+        return
+    prompt = cluster.repair.prompt if cluster.repair else None
+    if prompt is None or prompt.id != form["prompt"] or prompt.answer.done():
+        raise StalePlanError("This question is no longer open, so your answer was ignored.")
+    if isinstance(prompt.subject, Question) and form.get("answer") != "no":
+        prompt.answer.set_result(read_answer(prompt.subject, form, cluster.name))
+    elif form.get("answer") == "yes":
+        prompt.answer.set_result(None)
+    else:
+        prompt.answer.set_exception(Refused("You have cancelled the repair.", code="REF-002"))
+
+
+def read_answer(question: Question, form: Mapping[str, str], name: str) -> Repair:
+    """After an error, the question stays open."""
+    offered = {str(number): each for number, each in enumerate(question.offered)}
+    answer, host = offered.get(form.get("answer", "")), form.get("host", "").strip()
+    again = "Go back, and answer again."
+    if not isinstance(answer, Repair):
+        raise SpecError("This question has no such answer.", remedy=again)
+    if question.topic in CONFIRMED_BY_NAME and form.get("name", "").strip() != name:
+        raise Refused(f"You did not type `{name}`.", remedy=again, code="REF-001")
+    if NEW_HOST in answer.options and (not host or is_option(host)):
+        raise SpecError(f"{host!r} is not a host.", remedy=again)
+    return answer.on_host(host)

@@ -1,0 +1,163 @@
+"""Runs the loop of `repair` for a page, which shows its plans and answers its questions.
+
+The loop blocks, so it has its own thread. It gets no option, so every plan and every loss needs an
+answer. If the dashboard ends meanwhile, that is an interruption like any other.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import contextvars
+import secrets
+import threading
+from collections.abc import Collection, Iterator
+from concurrent.futures import Future
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING
+
+import click
+
+from etcdpilot.console.endpoints import ExternalCluster, choose_cluster
+from etcdpilot.console.errors import unforeseen
+from etcdpilot.console.invocation import Invocation
+from etcdpilot.console.recoveries import survivors_text
+from etcdpilot.console.repair.report import report_text
+from etcdpilot.console.repair.terminal import RepairTerminal
+from etcdpilot.console.restores import after_text
+from etcdpilot.features.dashboard.html import Html, joined, tag
+from etcdpilot.features.dashboard.pieces import label, notice, paragraphs, with_code
+from etcdpilot.model.errors import ClusterFailed, Refused
+from etcdpilot.model.next_step import Option, Question, Repair
+from etcdpilot.model.plans.events import Done, Event, Failed, Started, Waiting
+from etcdpilot.workflows.backup.restore import completed_restore
+from etcdpilot.workflows.context.prompts import ask_in_own_thread
+from etcdpilot.workflows.members.adopt import AdoptionOptions
+from etcdpilot.workflows.repair.interface import ForeignCluster, RepairRun
+from etcdpilot.workflows.repair.loop import RepairLoop
+
+if TYPE_CHECKING:
+    from etcdpilot.features.dashboard.clusters import WatchedCluster
+    from etcdpilot.model.advice import Advice
+    from etcdpilot.model.findings import Finding
+    from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.model.reports.survivors import Survivor
+    from etcdpilot.workflows.backup.survivors import SurvivorCollector
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
+    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+
+ANSWER_SECONDS = 180.0  # a waiting plan holds the lock, and its tab may have been closed
+LOOKING = "Checking the cluster…"
+
+
+@dataclass(frozen=True)
+class RepairPrompt:
+    """An answer names the `id`, so that an old page cannot agree to a later question."""
+
+    subject: Question | Plan
+    id: str = field(default_factory=lambda: secrets.token_hex(8))
+    answer: Future[Repair | None] = field(default_factory=Future)
+
+
+class PageRepair(RepairTerminal):
+    """Is the user of one repair. Pages read its attributes."""
+
+    def __init__(self, cluster: WatchedCluster) -> None:
+        super().__init__(Invocation(cluster.file, external=cluster.external), dry_run=False)
+        self.cluster, self.server = cluster, asyncio.get_running_loop()
+        self.log: list[Html] = []
+        self.doing = LOOKING  # empty when it has ended
+        self.prompt: RepairPrompt | None = None
+        self.summary = ""
+        self.run = RepairRun(self, [], AdoptionOptions(()))
+
+    def start(self) -> None:
+        variables = contextvars.copy_context()  # such as the keys of --decrypt-with
+        threading.Thread(target=variables.run, args=(self.work,), daemon=True).start()
+
+    def work(self) -> None:
+        with click.Context(click.Command("repair"), obj={"selection": self.cluster.selection}):
+            try:
+                RepairLoop(self.run).repair()
+            except Exception as error:
+                self.run.report.error = unforeseen(error)
+            self.summary = click.unstyle(report_text(self.run.report)).strip()
+        self.doing = ""
+        self.publish()
+
+    def publish(self, *entries: Html) -> None:
+        self.log += entries
+        with suppress(RuntimeError):  # the dashboard has ended
+            self.server.call_soon_threadsafe(self.cluster.news.tell)
+
+    def answer_to(self, subject: Question | Plan) -> Repair | None:
+        prompt = self.prompt = RepairPrompt(subject)
+        self.publish()
+        try:
+            return prompt.answer.result(ANSWER_SECONDS)
+        except TimeoutError:
+            what = f"Stopped, because nobody answered within {ANSWER_SECONDS / 60:g} minutes."
+            raise Refused(what, code="REF-001") from None
+        finally:
+            self.prompt = None
+            self.publish()
+
+    @contextmanager
+    def select(self, file: str | None) -> Iterator[SelectedCluster | ForeignCluster]:
+        login = ExternalCluster(user=self.call.external.user)
+        cluster = choose_cluster(file, None, login) if file else self.cluster.choose()
+        if isinstance(cluster, ExternalCluster):
+            user, password = cluster.login()
+            self.run.adoption = replace(self.run.adoption, user=user or "", password=password)
+            yield ForeignCluster(cluster.config(), cluster.name, cluster.state)
+        else:
+            yield cluster
+
+    def tell(self, advice: Advice, mark: str = "! ") -> None:
+        text = joined(paragraphs(advice, self.cluster))
+        self.publish(notice("warn", text) if mark == "! " else text)
+
+    def show_finding(self, finding: Finding) -> None:
+        cause = tag("p", tag("strong", with_code(f"{finding.subject}: {finding.what}")))
+        why = tag("p", with_code(f"{finding.why} [{finding.rule}]"))
+        self.publish(notice("note", cause, why, paragraphs(finding.remedy, self.cluster)))
+
+    def show_copies(self, copies: SurvivorCollector, best: Survivor | None) -> None:
+        self.publish(tag("pre", survivors_text(copies, best).strip()))
+
+    def show_restored(self, cluster: SelectedCluster) -> None:
+        self.tell(after_text(cluster.wanted, completed_restore(cluster.state)), "")
+
+    def ask(self, question: Question, given: Collection[Option]) -> Repair:
+        answer = self.answer_to(question)
+        assert answer is not None
+        return answer
+
+    def dialog(self) -> PageDialog:
+        return PageDialog(self)
+
+
+@dataclass
+class PageDialog:
+    repair: PageRepair
+
+    def show_plan(self, plan: Plan) -> None:
+        """Its prompt shows it."""
+
+    async def ask(self, context: ClusterContext, plan: Plan) -> None:
+        await ask_in_own_thread(lambda: self.repair.answer_to(plan))
+
+    def show_event(self, event: Event) -> None:
+        match event:
+            case Started():
+                self.repair.doing = event.step.title
+            case Waiting():
+                self.repair.doing = f"{event.step.title}: waiting for {event.on}"
+            case Done() | Failed():
+                kind = "good" if isinstance(event, Done) else "bad"
+                self.repair.log.append(tag("p", label(kind, event.step.title)))
+                self.repair.doing = LOOKING
+        self.repair.publish()
+
+    def conclude(self, unhealthy: ClusterFailed | None) -> None:
+        """The next look of the loop judges the cluster."""

@@ -1,0 +1,61 @@
+"""The page of a repair gives only the answers that a person has given, and the past stays."""
+
+import asyncio
+import time
+
+import pytest
+
+from etcdpilot.features.dashboard import repairs
+from etcdpilot.features.dashboard.changes import Happening
+from etcdpilot.features.dashboard.happenings import DEEDS, happenings
+from etcdpilot.features.dashboard.history_recorder import HistoryWriter
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.errors import Refused
+from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.next_step import NEW_HOST, ManualTask, Question, Repair, Topic
+from etcdpilot.workflows.commands.table import TABLE
+from tests.accessibility import shortcomings
+from tests.unit.features.dashboard.sample_dashboard import Browser, browser, cluster
+
+__all__ = ["browser", "cluster"]  # fixtures
+
+PAGE = "/c/prod/repair"
+CAUSE = Finding("CLU-004", Severity.ERROR, "etcd-2", "It is down.")
+ANSWERS = (ManualTask(CAUSE, Remedy("No")), Repair(CAUSE, Remedy("Yes"), options=(NEW_HOST,)))
+QUESTION = Question(CAUSE, Topic.LOST_HOST, "Is it gone?", ANSWERS)
+
+
+async def test_a_loss_needs_the_open_question_an_offered_answer_and_the_name(browser, cluster):
+    cluster.repair = repairs.PageRepair(cluster)
+    prompt = cluster.repair.prompt = repairs.RepairPrompt(QUESTION)
+    assert shortcomings((await browser.get(PAGE)).text) == []
+    right = f"prompt={prompt.id}&answer=1&name=prod&host=h"
+    for mistake in ("prompt=old", "answer=0", "answer=yes", "name=dev", "host=", "host=-x"):
+        assert (await browser.post(PAGE, f"{right}&{mistake}")).status == 400
+    await browser.post(PAGE)  # a second click on Repair joins this one
+    assert cluster.repair.prompt is prompt and not prompt.answer.done()
+    assert [(await browser.post(PAGE, right)).status for _ in range(2)] == [303, 400]
+    assert prompt.answer.result().options == (("--new-host", "h"),)
+
+
+async def test_no_answer_is_a_no(cluster, monkeypatch):
+    monkeypatch.setattr(repairs, "ANSWER_SECONDS", 0.01)
+    with pytest.raises(Refused, match="nobody answered"):
+        await asyncio.to_thread(repairs.PageRepair(cluster).ask, QUESTION, ())
+
+
+async def test_a_read_only_dashboard_starts_no_repair(cluster, tmp_path):
+    assert (await Browser(cluster, tmp_path, changes=False).post(PAGE)).status == 403
+    assert cluster.repair is None
+
+
+def test_every_change_has_words_for_its_event():
+    assert set(TABLE) <= set(DEEDS)
+
+
+async def test_the_event_of_a_pruned_backup_stays_and_a_restart_does_not_repeat_it(cluster):
+    event = Happening(time.time(), "backup", "Backup of revision 7")
+    for writer in (cluster.writer, HistoryWriter(cluster.writer.history)):
+        writer.remember([event])
+        await writer.flush()
+    assert await happenings(cluster) == [event]
