@@ -177,7 +177,10 @@ def for_people(step: NextStep) -> Remedy:
     """Advise `repair` wherever it works. Programs get the single command, in `step.remedy`."""
     if not is_repairable(step) or names_repair(step.remedy):
         return step.remedy
+    prose = (str(Remedy(line)) for line in step.remedy.lines() if not Remedy(line).commands)
+    cautions = [] if step.remedy.edits else [each for each in prose if each.endswith(".")]
     if isinstance(step, Question):
-        tasks = (each.remedy for each in step.offered if isinstance(each, ManualTask))
-        return Remedy(step.text, *tasks, "To see the choices and what each loses:", REPAIR)
-    return Remedy("Repair the cluster. This shows its plan, and asks first:", REPAIR)
+        asked = Remedy(step.text, *(x.remedy for x in step.offered if isinstance(x, ManualTask)))
+        others = (each for each in cautions if (each,) not in asked.lines())
+        return Remedy(asked, *others, "To see the choices and what each loses:", REPAIR)
+    return Remedy(*cautions, "Repair the cluster. This shows its plan, and asks first:", REPAIR)

@@ -34,7 +34,11 @@ def finding_card(group: FindingGroup, cluster: WatchedCluster, *, changes: bool)
     title = title_of(findings[0])
     remedies = dict.fromkeys(each.remedy for each in findings if each.remedy)
     places = ", ".join(dict.fromkeys(each.where for each in findings if each.where != CLUSTER))
-    row = [sign(KINDS[severity], severity), tag("h3", with_code(title)), tag("small", places)]
+    row = [
+        sign(KINDS[severity], severity),
+        tag("h3", with_code(title)),
+        tag("small", f"{places} {rule}"),
+    ]
     if cluster.diagnosis and is_repairable(cluster.diagnosis.next_step):
         changes = False  # the banner has the one button
     details = tag(

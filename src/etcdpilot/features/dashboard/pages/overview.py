@@ -157,7 +157,8 @@ def next_step(cluster: WatchedCluster, *, changes: bool) -> Html | None:
         plan = plan_button(Remedy(build), cluster) if changes else None
         box = command_box(build.line(cluster.selection))
         return tag("div", tag("p", "To build it:"), box, plan, class_="next")
-    if not (cluster.present_diagnosis and is_repairable(cluster.present_diagnosis.next_step)):
+    diagnosis = cluster.present_diagnosis  # nobody waits for it: a repair makes its own
+    if not (is_repairable(diagnosis.next_step) if diagnosis else verdict(cluster).kind == "bad"):
         return None
     if changes and cluster.can_repair:
         return tag(
