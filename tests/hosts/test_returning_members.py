@@ -40,7 +40,7 @@ def test_apply_stops_an_old_majority_also_on_a_host_that_has_left_the_cluster_fi
 
     def old_cluster_is_reported() -> bool:
         said = " ".join(site.run("status", code=1).stdout.split())
-        return "The old cluster has a quorum" in said and "etcdpilot repair" in said
+        return "The old cluster has a quorum" in said and "etcdpilot apply" in said
 
     until(old_cluster_is_reported, 60)
     assert "CLU-027" in site.run("doctor", code=1).stdout

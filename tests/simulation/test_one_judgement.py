@@ -139,13 +139,8 @@ def test_all_give_the_same_verdict_and_the_same_first_remedy(begin, case):
     same = ("rule", "severity", "where", "remedy")
     assert [status["worst"][each] for each in same] == [first[each] for each in same]
     said = user.type("status").text
-    assert said.startswith("✗")
-    if words(first["remedy"]) in words(said):
-        assert advice.suggestions(said)[:1] == advice.suggestions(first["remedy"])[:1], said
-    else:  # `repair` stands for it, and must have a plan or a question
-        assert "repair" in [each[0] for each in advice.suggestions(said)], said
-        error = user.type("repair --dry-run").error
-        assert "topic" in error["facts"] or "A repair is needed" in error["what"], error
+    assert said.startswith("✗") and words(first["remedy"]) in words(said)
+    assert advice.suggestions(said)[:1] == advice.suggestions(first["remedy"])[:1], said
 
     kind, view = on_the_dashboard(user)
     assert kind == "bad" and re.findall(r"\b[A-Z]+-?\d+\b", view)[0] == first["rule"], view

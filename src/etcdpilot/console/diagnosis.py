@@ -11,7 +11,7 @@ import click
 
 from etcdpilot.console.advice import selection, shown
 from etcdpilot.console.documents import fields_of, finding_document, line, next_step_document
-from etcdpilot.console.status import next_step_text, quorum_text
+from etcdpilot.console.status import by_hand_text, next_step_text, quorum_text
 from etcdpilot.console.text import clean, mark, more_about, wrapped
 from etcdpilot.diagnosing.log_events import side_notes
 from etcdpilot.model.advice import Command, Remedy, rendered
@@ -80,8 +80,12 @@ def diagnosis_text(diagnosis: Diagnosis) -> str:
         parts.append(
             "\n".join(["Not checked:", *(f"  {clean(shown(e))}" for e in diagnosis.unchecked)])
         )
-    if diagnosis.next_step:
-        parts.append(next_step_text(diagnosis.next_step))
+    if step:
+        if all(x.remedy != step.remedy for x in diagnosis.findings[:1]) and (
+            by_hand := by_hand_text(step)
+        ):
+            parts.append(by_hand)
+        parts.append(next_step_text(step))
     if diagnosis.findings:
         parts.append(more_about(tuple(dict.fromkeys(each.rule for each in diagnosis.findings))[:1]))
     if not diagnosis.is_bad:

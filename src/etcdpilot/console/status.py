@@ -5,7 +5,7 @@ from etcdpilot.console.text import clean, columns, mark, marked, wrapped
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.next_step import NextStep, for_people, is_repairable
+from etcdpilot.model.next_step import REPAIR, NextStep, is_by_hand
 from etcdpilot.model.reports.backups import Backups
 from etcdpilot.model.reports.certificate_rows import is_of_expiry
 from etcdpilot.model.reports.health import Health
@@ -91,19 +91,26 @@ def findings_text(status: Status) -> str:
     urgent = [each for each in others if each.severity.is_bad or is_of_expiry(each)]
     step = status.next_step
     is_external = status.diagnosis is not None and not status.diagnosis.evidence.managed
-    shows_own = first.remedy and (step is None or (is_external and not is_repairable(step)))
+    shows_own = first.remedy and (step is None or is_external)
     lines = [
         headline(first),
         wrapped("  ", clean(first.why)) if first.why else "",
         wrapped("  To do: ", Remedy(first.remedy)) if shows_own else "",
         *map(headline, urgent[:MOST_FINDINGS]),
+        by_hand_text(step) if step else "",
         next_step_text(step) if step else "",
     ]
     return "\n".join(filter(None, lines)) + (MORE if others else "")
 
 
 def next_step_text(step: NextStep) -> str:
-    return wrapped("Next step: ", for_people(step))
+    repair = Remedy("Repair the cluster. This shows its plan, and asks first:", REPAIR)
+    return wrapped("Next step: ", repair if is_by_hand(step) else step.remedy)
+
+
+def by_hand_text(step: NextStep) -> str:
+    """Its cautions count either way, and scripts find its commands in JSON."""
+    return wrapped("  By hand: ", step.remedy) if is_by_hand(step) else ""
 
 
 def headline(finding: Finding) -> str:

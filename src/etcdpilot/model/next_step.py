@@ -173,14 +173,6 @@ def names_repair(advice: Advice) -> bool:
     return any(each.verb == "repair" for each in Remedy(advice).commands)
 
 
-def for_people(step: NextStep) -> Remedy:
-    """Advise `repair` wherever it works. Programs get the single command, in `step.remedy`."""
-    if not is_repairable(step) or names_repair(step.remedy):
-        return step.remedy
-    prose = (str(Remedy(line)) for line in step.remedy.lines() if not Remedy(line).commands)
-    cautions = [] if step.remedy.edits else [each for each in prose if each.endswith(".")]
-    if isinstance(step, Question):
-        asked = Remedy(step.text, *(x.remedy for x in step.offered if isinstance(x, ManualTask)))
-        others = (each for each in cautions if (each,) not in asked.lines())
-        return Remedy(asked, *others, "To see the choices and what each loses:", REPAIR)
-    return Remedy(*cautions, "Repair the cluster. This shows its plan, and asks first:", REPAIR)
+def is_by_hand(step: NextStep) -> bool:
+    """Tell whether its remedy names other commands for what `repair` would do."""
+    return is_repairable(step) and not names_repair(step.remedy)
