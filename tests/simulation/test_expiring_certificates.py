@@ -55,7 +55,7 @@ def test_upkeep_fails_before_the_certificates_of_adopted_members_expire(begin):
     assert upkeep.code == 1 and VALID not in upkeep.text
     assert f"{company.TLS}/etcd.pem: expires in" in user.type("pki status").text
     assert followable(user, upkeep)[0] == ("restart",)
-    assert followable(user, user.type("status")) == [("restart",)]
+    assert followable(user, user.type("status")) == [("restart",), ("repair", "--yes")]
     assert do(user, first_finding(user)) == "restart"
     is_content(user)
 
@@ -120,7 +120,9 @@ def test_after_all_certificates_have_expired_the_first_remedy_is_a_rescue(begin,
         fault(user, "reboot", number)
     finding = first_finding(user)
     assert "expired on" in finding["what"]
-    assert followable(user, user.type("status")) == [("pki", "rescue")], user.transcript[-1]
+    assert followable(user, user.type("status")) == [("pki", "rescue"), ("repair", "--yes")], (
+        user.transcript[-1]
+    )
     assert do(user, finding) == "pki rescue"
     is_content(user)
 

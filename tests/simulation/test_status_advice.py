@@ -17,6 +17,8 @@ def test_status_names_the_command_that_finishes_a_restore(begin, command):
         fault(user, "lose", 1)
     assert user.type(command, killed_at="configure").code == KILLED
     suggested, *others = followable(user, user.type("status"))
-    assert suggested[0] == command.split()[0] and others == [("repair", "--yes")]
+    assert suggested[0] == command.split()[0] and others == [("repair", "--yes")], user.transcript[
+        -1
+    ]
     assert user.type_literally(suggested).code == 0, user.transcript[-1]
     assert user.world.leader

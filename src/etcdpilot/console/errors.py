@@ -16,14 +16,7 @@ from etcdpilot.console.text import clean, indented, more_about, wrapped
 from etcdpilot.files.atomic_writes import NO_ROOM, no_room
 from etcdpilot.model.advice import Command, Remedy, remedy_fields
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, InternalError, Refused, SpecError
-from etcdpilot.model.next_step import (
-    DISCARDING,
-    PURPOSES,
-    REPAIR,
-    first_repair,
-    is_repairable,
-    names_repair,
-)
+from etcdpilot.model.next_step import DISCARDING, PURPOSES, first_repair
 from etcdpilot.model.selection import Selection
 
 if TYPE_CHECKING:
@@ -47,10 +40,7 @@ def show(error: EtcdpilotError, call: dict[str, object] | None = None) -> None:
     if isinstance(error, SpecError):
         for problem in error.problems:
             click.echo(wrapped("  ", clean(str(problem)), err=True), err=True)
-    advice = Remedy(error.why, error.advice)
-    if is_repairable(error.next_step) and not names_repair(advice):
-        advice = Remedy(advice, "To fix all that is broken with one command:", REPAIR)
-    for line in indented("  ", advice, err=True, cluster=cluster):
+    for line in indented("  ", Remedy(error.why, error.advice), err=True, cluster=cluster):
         click.echo(line, err=True)
     if error.promise:
         click.echo(f"  {more_about([error.promise])}", err=True)
