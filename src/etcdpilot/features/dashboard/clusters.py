@@ -117,6 +117,15 @@ class WatchedCluster:
         return isinstance(self.chosen, SelectedCluster)
 
     @property
+    def is_repairing(self) -> bool:
+        return self.repair is not None and bool(self.repair.doing)
+
+    @property
+    def is_watched_closely(self) -> bool:
+        """Not during a repair, whose probes would compete with ours for this process."""
+        return self.news.has_readers and not self.is_repairing
+
+    @property
     def can_repair(self) -> bool:
         """Other people's pods and containers are found only once, but change during a repair."""
         chosen = self.chosen
@@ -208,7 +217,9 @@ class WatchedCluster:
             entries = members
             self._look_now.clear()
             with suppress(TimeoutError):
-                async with asyncio.timeout(LOOK_SECONDS if self.news.has_readers else IDLE_SECONDS):
+                async with asyncio.timeout(
+                    LOOK_SECONDS if self.is_watched_closely else IDLE_SECONDS
+                ):
                     await self._look_now.wait()
 
     async def _confirmed_look(self, context: ClusterContext) -> Status:
@@ -277,7 +288,7 @@ class WatchedCluster:
         """And sooner if members have changed."""
         while True:
             context, members = self.context, self._members()
-            if context is None or not self.news.has_readers:
+            if context is None or not self.is_watched_closely:
                 await asyncio.sleep(0.2)
                 continue
             try:

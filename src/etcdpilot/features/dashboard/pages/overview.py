@@ -146,7 +146,7 @@ def file_view(cluster: WatchedCluster) -> Html | None:
 
 def next_step(cluster: WatchedCluster, *, changes: bool) -> Html | None:
     """Offer `repair`. What it cannot do is in the findings, with hosts and conditions."""
-    if cluster.repair is not None and cluster.repair.doing:
+    if cluster.is_repairing:
         return tag(
             "div",
             button("Show the running repair", address(cluster, "repair"), "main"),

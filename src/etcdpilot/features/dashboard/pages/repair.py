@@ -105,7 +105,7 @@ def start_or_answer(cluster: WatchedCluster, form: Mapping[str, str]) -> None:
     from etcdpilot.features.dashboard.repairs import PageRepair
 
     if "prompt" not in form:
-        if cluster.can_repair and not (cluster.repair and cluster.repair.doing):
+        if cluster.can_repair and not cluster.is_repairing:
             cluster.repair = PageRepair(cluster)
             cluster.repair.start()
         return
