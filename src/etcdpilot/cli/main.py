@@ -214,8 +214,12 @@ main.params += conventions.COMMON_OPTIONS
 
 @main.result_callback()
 @click.pass_context
-def end_unhealthy(ctx: click.Context, result: object, /, **options: object) -> object:
-    """A change that leaves the cluster unhealthy never exits with 0."""
+def conclude(ctx: click.Context, result: object, /, **options: object) -> object:
+    """Print a dry run. A change that leaves the cluster unhealthy never exits with 0."""
+    if "dry run" in ctx.obj:
+        from etcdpilot.console.changes import show_dry_run
+
+        show_dry_run(*ctx.obj.pop("dry run"))
     if ctx.obj["unhealthy"] is not None:
         raise ctx.obj["unhealthy"]
     return result

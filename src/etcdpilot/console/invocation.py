@@ -111,9 +111,8 @@ def with_invocation(command: Callback) -> Callback:
         try:
             return command(call, **given)
         except DryRunEnded as ended:
-            from etcdpilot.console.changes import show_dry_run
-
-            return show_dry_run(call, ended)
+            before["dry run"] = call, ended  # `cli.main` prints it
+            return None
         finally:
             IS_DRY_RUN.reset(token)
 

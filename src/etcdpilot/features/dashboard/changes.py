@@ -10,8 +10,10 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.units import size
 
 if TYPE_CHECKING:
+    from etcdpilot.libs.snapshot.values import Manifest
     from etcdpilot.model.reports.status import MemberRow, Status
     from etcdpilot.model.state.membership import Quorum
 
@@ -150,3 +152,10 @@ def words_for(before: str, state: str) -> tuple[str, str, bool]:
     if state == "voting" and before in ("", "added", "learning"):
         return PROMOTED if before else JOINED
     return BECOMING.get(state, (f"is {state}", f"are {state}", False))
+
+
+def of_backup(backup: Manifest) -> Iterator[Happening]:
+    what = f"Backup of revision {backup.revision:,}"
+    yield Happening(backup.taken_at.timestamp(), "backup", f"{what}, {size(backup.size)}")
+    if backup.proved_at:
+        yield Happening(backup.proved_at.timestamp(), "backup", f"{what} was restored in a test")

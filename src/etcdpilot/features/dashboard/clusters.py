@@ -8,12 +8,12 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from etcdpilot.console.backup_stores import find_where
 from etcdpilot.console.endpoints import ExternalCluster, opened
 from etcdpilot.console.errors import unforeseen
-from etcdpilot.features.dashboard.happenings import backup_happenings
+from etcdpilot.features.dashboard.changes import of_backup
 from etcdpilot.features.dashboard.history import STEP
 from etcdpilot.features.dashboard.history_recorder import HistoryWriter
 from etcdpilot.features.dashboard.news import News
@@ -30,7 +30,6 @@ from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 if TYPE_CHECKING:
     from etcdpilot.backups.catalogue import StoredBackups
     from etcdpilot.backups.interface import SnapshotStore
-    from etcdpilot.features.dashboard.repairs import PageRepair
     from etcdpilot.model.plans.runs import RecordedRun
     from etcdpilot.model.reports.certificate_rows import CertificateReport
     from etcdpilot.model.reports.diagnosis import Diagnosis
@@ -46,6 +45,10 @@ OLDEST_DIAGNOSIS = 180.0  # none is made while no page is open
 AGAIN_SECONDS = 2.0  # after a cluster could not be opened
 
 Chosen = SelectedCluster | ExternalCluster
+
+
+class StartedRepair(Protocol):
+    doing: str  # empty when it has ended
 
 
 @dataclass
@@ -77,7 +80,7 @@ class WatchedCluster:
     chosen: Chosen | None = None
     context: ClusterContext | None = None  # while the cluster is open
     root: Path | None = None  # the state directory
-    repair: PageRepair | None = None  # the last one that a page has started
+    repair: StartedRepair | None = None  # the last one that a page has started
     _told: object = None
     _diagnosed: tuple[object, float] | None = None  # the members then, and when
     _ended_runs: dict[str, RecordedRun] = field(default_factory=dict)
@@ -362,7 +365,7 @@ class WatchedCluster:
         try:
             async with asyncio.timeout(LONGEST_LOOK * 3):
                 self.backups = await backups(store := self.store(), self.name)
-            self.writer.remember(backup_happenings(self))
+            self.writer.remember(x for each in self.backups.backups for x in of_backup(each))
             self.store_warnings = store.pair.warnings if store.pair else ()
             self.no_backups, self.backups_at = None, time.time()
         except TimeoutError:

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
-from etcdpilot.features.dashboard.changes import Happening
+from etcdpilot.features.dashboard.changes import Happening, of_backup
 from etcdpilot.features.dashboard.history import MOST_EVENTS
 from etcdpilot.features.dashboard.html import Html, tag
 from etcdpilot.features.dashboard.layout import address, link_to
@@ -16,7 +16,7 @@ from etcdpilot.features.dashboard.pieces import card, local, sign
 from etcdpilot.model.advice import Command
 from etcdpilot.model.plans.runs import RecordedRun
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.units import size, time_text
+from etcdpilot.model.units import time_text
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
@@ -70,12 +70,7 @@ async def happenings(
 def backup_happenings(cluster: WatchedCluster) -> Iterator[Happening]:
     for backup in cluster.backups.backups if cluster.backups else ():
         page = link_to(cluster, "backup", name=backup.name.partition("/")[2])
-        what = f"Backup of revision {backup.revision:,}"
-        taken = backup.taken_at.timestamp()
-        yield Happening(taken, "backup", f"{what}, {size(backup.size)}", page=page)
-        if backup.proved_at:
-            proved = backup.proved_at.timestamp()
-            yield Happening(proved, "backup", f"{what} was restored in a test", page=page)
+        yield from (each._replace(page=page) for each in of_backup(backup))
 
 
 def run_state(run: RecordedRun) -> tuple[str, str]:

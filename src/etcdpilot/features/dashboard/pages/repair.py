@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.layout import Page, Visit, address
@@ -28,7 +28,7 @@ from etcdpilot.model.units import plural
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
-    from etcdpilot.features.dashboard.repairs import RepairPrompt
+    from etcdpilot.features.dashboard.repairs import PageRepair, RepairPrompt
 
 CONFIRMED_BY_NAME = (Topic.LOST_HOST, Topic.HISTORY, Topic.DATA_LOSS)
 
@@ -38,7 +38,7 @@ def repair_button(cluster: WatchedCluster) -> Html:
 
 
 def repair_page(visit: Visit) -> Page:
-    cluster, repair = visit.cluster, visit.cluster.repair
+    cluster, repair = visit.cluster, cast("PageRepair | None", visit.cluster.repair)
     start = repair_button(cluster) if visit.changes and cluster.can_repair else None
     if repair is None:
         idle = joined(tag("p", "No repair is running in this dashboard."), start)
@@ -106,10 +106,10 @@ def start_or_answer(cluster: WatchedCluster, form: Mapping[str, str]) -> None:
 
     if "prompt" not in form:
         if cluster.can_repair and not cluster.is_repairing:
-            cluster.repair = PageRepair(cluster)
-            cluster.repair.start()
+            cluster.repair = repair = PageRepair(cluster)
+            repair.start()
         return
-    prompt = cluster.repair.prompt if cluster.repair else None
+    prompt = cluster.repair.prompt if isinstance(cluster.repair, PageRepair) else None
     if prompt is None or prompt.id != form["prompt"] or prompt.answer.done():
         raise StalePlanError("This question is no longer open, so your answer was ignored.")
     if isinstance(prompt.subject, Question) and form.get("answer") != "no":
