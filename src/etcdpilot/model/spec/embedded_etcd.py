@@ -348,13 +348,13 @@ class K0s(Embedded):
     @copy_first
     def joining(self) -> Remedy:
         return Remedy(
-            "On a controller that works, make a new token:",
+            "On a controller that works, wait until `k0s status` answers, and make a new token:",
             self.command("token create --role=controller").plus("> token"),
             "Copy that file and k0s.yaml to the controller that joins. In k0s.yaml, change `spec.api.address` and "
             "`spec.storage.etcd.peerAddress` to its own address. There, with absolute paths, and with any "
             "other flags of the controllers, such as --enable-worker:",
             self.command("install controller --token-file TOKEN-FILE --config CONFIG-FILE"),
-            Command.shell("k0s start"),
+            K0s().start,  # `k0s start` refuses a unit that has failed before
         )
 
     @copy_first
