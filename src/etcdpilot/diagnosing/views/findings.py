@@ -171,7 +171,8 @@ def remedy_for(member: MemberViews, mistakes: Sequence[Mistake]) -> Remedy:
     if is_empty:
         return Remedy(remedy, "Do not start it yet: it has no data.")
     if installed.engine:
-        return Remedy(remedy, "Then, one member at a time:", installed.engine.with_changes)
+        lead = "Then, one member at a time:" if remedy else "Recreate one member at a time:"
+        return Remedy(remedy, lead, installed.engine.with_changes)
     if not installed.log.unit or not (edits or mistakes[0].rule == comparisons.NOT_IN_FORCE):
         return remedy or Remedy("Correct the file, and restart the member.")
     careful = (

@@ -12,7 +12,7 @@ from etcdpilot.observing.installed.containers import find_containers
 from etcdpilot.observing.installed.own_machine import client_url, is_loopback, web_urls
 
 # $1 a service; then the command of Compose. Variables from the shell leave no label.
-CONFIG = OWN_ENGINE + 'x=$1; shift; timeout 9 "$@" config --hash "$x" && timeout 9 "$@" config'
+CONFIG = OWN_ENGINE + 'x=$1; shift; timeout 25 "$@" config --hash "$x" && timeout 25 "$@" config'
 # $1 the engine, $2 the container, $3 its repository, $4 the name of its user, $5 a URL that works
 # only inside, $6 its data; then its mounts. Data may be elsewhere in those, or in one beside them.
 LOOK = r"""
@@ -37,7 +37,9 @@ async def with_container(member: InstalledMember) -> InstalledMember:
     engine, machine = member.engine, member.machine
     if engine and engine.signs:
         with suppress(HostFailed):
-            shown = await machine.run("asking Compose", CONFIG, engine.service, *engine.compose)
+            shown = await machine.run(
+                "asking Compose", CONFIG, engine.service, *engine.compose, seconds=60
+            )
             is_same = engine.signs <= set(shown.decode(errors="replace").split())
             return replace(member, manager=replace(engine, is_reproduced=is_same))
     for each in find_containers(machine) if member.program.endswith(("docker", "podman")) else ():
