@@ -1,9 +1,11 @@
 #!/bin/bash
 # Imitates how k0s 1.34 treats its etcd. The comments name the files of k0s that do the same.
+# What is marked as seen comes from a run of k0s 1.36.3, which also lets members join as learners.
 # It has no Kubernetes. A token is the address of a controller, and works once, as after k0sctl.
 set -eu
 PATH=/opt/embedded:$PATH top=/var/lib/k0s unit=/etc/systemd/system/k0scontroller.service
 address=$(sed -n 's/ *peerAddress: //p' /etc/k0s/k0s.yaml)
+quota=$(sed -n 's/ *quota-backend-bytes: //p' /etc/k0s/k0s.yaml)
 pki=$top/pki/etcd peer=https://$address:2380 client=https://127.0.0.1:2379
 fatal() { echo "Error: $1" >&2 && exit 1; }
 ctl() {
@@ -33,10 +35,15 @@ controller() {
         first=("--initial-cluster=$members" --initial-cluster-state=existing)
     fi
     systemd-socket-activate --listen 9443 --accept --inetd "$0" api 2>/dev/null &
-    trap 'kill $(jobs -p); wait; exit' TERM
+    trap 'kill $(jobs -pr); wait; exit' TERM
+    # Seen: it exits, and stops etcd, if NOSPACE refuses its first write.
+    if ctl --dial-timeout 60s --command-timeout 60s alarm list 2>/dev/null | grep -q NOSPACE; then
+        echo "Error: failed to create EtcdMember object: etcdserver: mvcc: database space exceeded"
+        kill $$
+    fi &
     # pkg/supervisor/supervisor.go: the unit stays active while etcd crashes.
     for _ in $(seq 100); do
-        etcd --name="$HOSTNAME" --data-dir=$top/etcd "${first[@]}" \
+        etcd --name="$HOSTNAME" --data-dir=$top/etcd "${first[@]}" --quota-backend-bytes="${quota:-0}" \
             --listen-client-urls=$client --advertise-client-urls=$client --client-cert-auth=true \
             --listen-peer-urls="$peer" --initial-advertise-peer-urls="$peer" --peer-client-cert-auth=true \
             --trusted-ca-file=$pki/ca.crt --cert-file=$pki/server.crt --key-file=$pki/server.key \
@@ -51,12 +58,15 @@ case "$*" in
 controller*) controller "$@" ;;
 api) api ;;
 "token create"*) echo "$address" ;;
-"install controller"*) # pkg/install/systemd_linux.go
+"install controller"*) # pkg/install/systemd_linux.go. The long pause holds a crash loop still.
     [ ! -e $unit ] || fatal "Init already exists: $unit"
-    printf '[Service]\nExecStart=%s\nKillMode=process\nRestart=always\n' "$0 ${*:2}" >$unit
+    printf '[Service]\nExecStart=%s\nKillMode=process\nRestart=always\nRestartSec=120\n' "$0 ${*:2}" >$unit
     systemctl daemon-reload
     ;;
-start) systemctl start k0scontroller ;;
+start) # Seen: also after a new installation. A stop during its start leaves the unit failed.
+    ! systemctl is-failed -q k0scontroller || fatal "service in failed state"
+    systemctl start k0scontroller
+    ;;
 reset) # docs/reset.md
     ! systemctl is-active -q k0scontroller || fatal "k0s seems to be running"
     rm -rf $top $unit

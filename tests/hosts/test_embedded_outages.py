@@ -106,6 +106,25 @@ def test_a_full_database_that_blocks_the_start_keeps_its_keys(build, size):
 
 
 @only_long
+def test_a_controller_that_crash_loops_with_a_full_database_keeps_its_keys(build):
+    user = build("k0s", 1)
+    (host,) = user.hosts
+    quota = "      extraArgs:\n        quota-backend-bytes: 2000000"
+    host.run(f"echo '{quota}' >>/etc/k0s/k0s.yaml")
+    systemctl(user, "restart", host)
+    put(user, host, "big")
+    host.run("for i in $(seq 20); do seq 70000 | k0s etcdctl put /app/big || break; done")
+    systemctl(user, "restart", host)
+    until(lambda: host.show(UNITS["k0s"], "SubState") == "auto-restart", 60)
+
+    first, last_resort = first_finding(user, "DATA-005")["remedy"].split("never runs long enough")
+    assert "etcdpilot repair --host" in first
+    user.follow(last_resort)
+
+    assert_one_cluster_with(user, "big")
+
+
+@only_long
 @pytest.mark.parametrize("program", UNITS)
 def test_a_survivor_that_has_restarted_becomes_the_cluster(build, program):
     user = build(program)

@@ -155,7 +155,7 @@ def test_embedded_etcd_is_healthy_and_gets_the_advice_of_its_distribution(
 
     hosts[2].run("rke2-killall.sh" if program == "rke2" else f"systemctl stop {UNITS[program]}")
     lines = lines_of(finding_about(site, hosts[:2], "h3"))
-    last = "k0s start" if program == "k0s" else " delete node h3"
+    last = "--config CONFIG-FILE" if program == "k0s" else " delete node h3"
     assert [each for each in lines if each.endswith(last)]
     run_advice(hosts[2], finding_about(site, hosts, "h3"))
     wait_until_healthy(site, hosts)
@@ -195,14 +195,17 @@ def test_a_host_that_forwards_no_connections_is_reached_directly(three_hosts, tm
 
 
 @only_long
-def test_an_empty_host_outside_the_member_list_is_told_to_rejoin(three_hosts, tmp_path):
-    hosts, site = three_hosts.hosts, Site(three_hosts, tmp_path)
+@pytest.mark.parametrize("size", [2, 3])
+def test_an_empty_host_outside_the_member_list_is_told_to_rejoin(three_hosts, tmp_path, size):
+    hosts, site = three_hosts.hosts[:size], Site(three_hosts, tmp_path)
     build_k0s(hosts, ETCD[NEW])
     wait_until_healthy(site, hosts)
+    removal = "k0s etcdctl member remove $(k0s etcdctl member list | grep ' h1,' | cut -d , -f 1)"
+    until(lambda: hosts[1].run(removal, check=False).returncode == 0, 60)
     hosts[0].run(f"systemctl stop {UNITS['k0s']}; mv /var/lib/k0s/etcd/member /root")
-    site.run("member", "remove", "h1", "--yes", *selecting(hosts[1:]))
 
     first, *_ = problems_over_ssh(site, hosts)
 
-    assert first["where"] == "h1" and "k0s start" in lines_of(first), first
+    assert first["where"] == "h1" and "k0s reset" in lines_of(first), first
+    assert lines_of(first)[-1] == "systemctl start k0scontroller"
     assert "restore" not in first["remedy"].lower(), first

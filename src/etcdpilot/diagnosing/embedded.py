@@ -16,6 +16,11 @@ from etcdpilot.model.spec.embedded_etcd import Embedded, K0s
 OF_CLUSTER = ("CLU-003", "CLU-022")
 # k3s exits without a quorum, with a line that is not etcd's.
 OF_MEMBER = ("CLU-004", "CLU-037", "CLU-038")
+BETWEEN_CRASHES = Remedy(
+    "From here, free the space while k0s runs etcd between two crashes. It may take several tries:",
+    Command("repair"),
+    "Only if etcd never runs long enough, do the following.",
+)
 
 
 def with_embedded_outages(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
@@ -23,7 +28,7 @@ def with_embedded_outages(found: list[Finding], evidence: ClusterEvidence) -> li
     if not isinstance(evidence.manager, Embedded):
         return found
     idle = [each for each in failed_members(evidence) if not each.works]
-    causes = [*lost_voters(idle, evidence), *blocked_starts(idle, evidence)]
+    causes = [*lost_voters(idle, evidence), *blocked_starts(idle, found, evidence)]
     if not causes:
         return found
     replaced = {*OF_CLUSTER, *(each.rule for each in causes)}
@@ -55,15 +60,19 @@ def lost_voters(idle: list[FailedMember], evidence: ClusterEvidence) -> Iterator
         )
 
 
-def blocked_starts(idle: list[FailedMember], evidence: ClusterEvidence) -> Iterator[Finding]:
+def blocked_starts(
+    idle: list[FailedMember], found: list[Finding], evidence: ClusterEvidence
+) -> Iterator[Finding]:
     """k3s and RKE2 first open a copy of the data in a temporary etcd, and NOSPACE can keep them
-    there. The client port stays closed, so nobody can disarm the alarm."""
-    manager = evidence.manager
+    there. The client port stays closed, so nobody can disarm the alarm. k0s does start etcd, but
+    exits when its own first write fails. It recovers once the others have disarmed the alarm."""
+    manager, has_quorum = evidence.manager, quorum_of(evidence).holds
+    is_disarmed = has_quorum and all(each.rule != "DATA-005" for each in found)
     blocked = [each for each in idle if each.data.is_full and not each.seen.listeners]
-    if not blocked or isinstance(manager, K0s):
+    if not blocked or (isinstance(manager, K0s) and is_disarmed):
         return
     names, steps = tuple(each.name for each in blocked), manager.recovery
-    if quorum_of(evidence).holds:
+    if has_quorum:
         steps = Remedy(
             "From here, free the space of the others. That deletes old revisions, as Kubernetes does:",
             *(Command("member remove {}", each.name) for each in blocked if each.entry),
@@ -72,12 +81,15 @@ def blocked_starts(idle: list[FailedMember], evidence: ClusterEvidence) -> Itera
         )
         steps = manager.with_caveat(steps)
     stopped = (each for each in blocked if each.seen.runs is False)
-    if starts := Remedy(*(Remedy(f"{on_host(x)}, start it:", manager.start) for x in stopped)):
+    starts = Remedy(*(Remedy(f"{on_host(x)}, start it:", manager.start) for x in stopped))
+    if isinstance(manager, K0s):
+        steps = Remedy(starts, BETWEEN_CRASHES, steps)
+    elif starts:
         steps = Remedy(starts, "Only if its client port stays closed, do the following.", steps)
     yield Finding.critical(
         "DATA-005",
         listed(names),
         "The database was full (alarm NOSPACE), and etcd does not listen.",
-        "With this alarm, k3s and RKE2 can hang before they start etcd.",
+        "With this alarm, k3s and RKE2 can hang before they start etcd, and k0s crash-loops.",
         steps,
     )

@@ -113,6 +113,8 @@ def test_a_server_that_rancher_has_provisioned_gets_no_reset_and_no_edit(rancher
 def test_the_steps_name_their_preconditions():
     assert "before you install" in str(K3s().joining)
     assert "peerAddress" in str(K0s().joining) and "k0s restore" in str(K0s().restoring)
+    assert "k0s status" in str(K0s().joining)
+    assert str(K0s("by-hand").joining).endswith("systemctl start k0scontroller")
     assert "k0s reset --data-dir /k" in str(K0s(data="/k").after_removal("a"))
     assert "initialClusterState: existing" in str(CHART.joining)
 

@@ -322,6 +322,10 @@ class K0s(Embedded):
     by_design = frozenset({"CLU-024"})  # it advertises the loopback address
     client_certificate = "../apiserver-etcd-client.crt"
     options_place = "Change `spec.storage.etcd.extraArgs` in k0s.yaml, and restart k0s."
+    notice = (
+        "Rejoining and quorum recovery were tried with k0s 1.36.3, without workers; other steps were never run. "
+        f"Compare them with {page}"
+    )
 
     @property
     def folders(self) -> tuple[str, ...]:

@@ -90,7 +90,7 @@ class Manager:
         return f"These steps were never run with the real program. Compare them with {self.page}"
 
     def with_caveat(self, steps: Advice) -> Remedy:
-        """Say once that the steps were never run, and put a copy of the data before them."""
+        """Say once how far the steps were tried, and put a copy of the data before them."""
         if not self.page:
             return Remedy(steps)
         caveat = Remedy(self.notice, self.copying).lines()
