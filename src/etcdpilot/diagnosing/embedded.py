@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, quorum_of
 from etcdpilot.diagnosing.data_remedies import on_host
-from etcdpilot.diagnosing.start_faults import FailedMember, failed_members
+from etcdpilot.diagnosing.start_faults import FailedMember, entries_of, failed_members
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding
@@ -28,12 +28,26 @@ def with_embedded_outages(found: list[Finding], evidence: ClusterEvidence) -> li
     if not isinstance(evidence.manager, Embedded):
         return found
     idle = [each for each in failed_members(evidence) if not each.works]
+    found = [*found, *unexplained_outsiders(idle, evidence)]
     causes = [*lost_voters(idle, evidence), *blocked_starts(idle, found, evidence)]
     if not causes:
         return found
     replaced = {*OF_CLUSTER, *(each.rule for each in causes)}
     at = next((i for i, x in enumerate(found) if x.rule in (*replaced, *OF_MEMBER)), 0)
     return [*found[:at], *causes, *(x for x in found[at:] if x.rule not in replaced)]
+
+
+def unexplained_outsiders(idle: list[FailedMember], evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Report a host that the member list lacks, also if its examination has shown no more."""
+    for each in idle if entries_of(evidence) else ():
+        if each.entry is None and each.seen.runs is None and not each.faults:
+            yield Finding.error(
+                "CLU-032",
+                each.name,
+                "It is not in the member list.",
+                "Its host could not be examined, or etcd runs there without its service.",
+                Remedy("Do not start it. When its etcd has exited, look again:", Command("doctor")),
+            )
 
 
 def lost_voters(idle: list[FailedMember], evidence: ClusterEvidence) -> Iterator[Finding]:

@@ -412,6 +412,12 @@ def test_a_host_outside_the_member_list_rejoins_and_nothing_is_restored(data) ->
     assert "backup" not in str(first.remedy) and "--host" not in str(first.remedy)
 
 
+def test_a_controller_outside_the_member_list_is_reported_if_it_cannot_be_examined() -> None:
+    start = replace(outsider(), log=Unknown("too slow"), data=Unknown("too slow"), runs=None)
+    first, *_ = diagnose(cluster_evidence(starts=(start,), shown_manager=K0s()))
+    assert (first.rule, first.where, commands(first)) == ("CLU-032", "m4", ["etcdpilot doctor"])
+
+
 def test_a_host_outside_the_member_list_waits_for_others_that_have_no_quorum() -> None:
     without_quorum = cluster_evidence(dead(1), dead(2), dead(3), starts=(outsider(**EMPTY),))
     for evidence in (without_quorum, all_down(outsider(**EMPTY), seen(2, SERVES, STOPS))):
