@@ -32,6 +32,7 @@ from etcdpilot.model.reports.starts import (
     StartFault,
     StartQuestion,
 )
+from etcdpilot.model.spec.embedded_etcd import K0s
 from etcdpilot.model.units import size
 
 WAL_FILE = 64 * 10**6  # etcd needs room for one at every start
@@ -324,12 +325,10 @@ def data_fault(member: FailedMember, evidence: ClusterEvidence) -> Crash | None:
         return Crash("", data.damage[0].fault, ", and ".join(x.sentence for x in data.damage))
     has_run = bool(member.entry.client_urls) if member.entry else member.log.has_served
     is_out = member.is_supported and member.entry is None
-    if (
-        member.is_empty
-        and has_run
-        and not is_out
-        and not (member.seen.runs is not False and not member.log.crash)
-    ):
+    is_down = member.seen.runs is False or bool(member.log.crash)
+    if member.entry and isinstance(evidence.manager, K0s):  # its unit runs while it tries to join
+        is_down |= member.seen.listeners == ()
+    if member.is_empty and has_run and is_down and not is_out:
         sentence = f"it has lost its data, and {member.asked.data} is empty or missing"
         return Crash("", StartFault.LOST_DATA, sentence)
     return None

@@ -418,6 +418,12 @@ def test_a_controller_outside_the_member_list_is_reported_if_it_cannot_be_examin
     assert (first.rule, first.where, commands(first)) == ("CLU-032", "m4", ["etcdpilot doctor"])
 
 
+def test_lost_data_is_named_while_the_unit_of_k0s_runs_without_etcd() -> None:
+    start = replace(seen(3, SERVES, STOPS, data=EMPTY), runs=True, listeners=())
+    first, *_ = diagnose(cluster_evidence(dead(3), starts=(start,), shown_manager=K0s()))
+    assert (first.rule, first.where) == ("DATA-001", "m3")
+
+
 def test_a_host_outside_the_member_list_waits_for_others_that_have_no_quorum() -> None:
     without_quorum = cluster_evidence(dead(1), dead(2), dead(3), starts=(outsider(**EMPTY),))
     for evidence in (without_quorum, all_down(outsider(**EMPTY), seen(2, SERVES, STOPS))):
