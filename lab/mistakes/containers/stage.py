@@ -25,7 +25,7 @@ from lab.mistakes.table import LATER
 
 PATIENCE = 14  # seconds: a new member may need 7 to publish its URLs
 CLEAR = f"""
-systemctl stop 'shop-*'; systemctl reset-failed
+systemctl stop 'shop-*.socket'; systemctl stop 'shop-*'; systemctl reset-failed
 docker ps -aq | xargs -r docker rm -fv; docker volume prune -af; docker network prune -f
 rm -rf {APP} /var/lib/etcd-* /etc/.etcdpilot* /root/.local; mkdir -p {APP}
 echo VOLUMES=./volumes >{APP}/prod.env
