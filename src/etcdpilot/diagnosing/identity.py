@@ -20,6 +20,7 @@ from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.handshakes import NOT_FOR_US
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.embedded_etcd import Embedded
 from etcdpilot.model.state.member_state import Standing, described
 from etcdpilot.model.state.membership import Quorum
 
@@ -122,10 +123,12 @@ def regaining(voters: dict[str, Standing], quorum: Quorum, evidence: ClusterEvid
     running = (*running, *hung)
     if hung and len(running) >= quorum.needed:
         return Remedy(restarts, keep)
-    if not quorum.voters:  # too little is known to advise a recovery
+    gone, manager = "Only if most machines are gone for good, do the following.", evidence.manager
+    if not quorum.voters:  # only a recovery that takes the voters from the data can be advised
         return Remedy(
             "Start the members that are down. If all run, their logs say why they elect no leader.",
             keep,
+            Remedy(gone, manager.recovery) if isinstance(manager, Embedded) else None,
         )
     if stopped and is_forming(evidence) and not evidence.managed:
         return f"Start {listed(stopped)}. A new cluster waits until most of its members run."
@@ -135,10 +138,6 @@ def regaining(voters: dict[str, Standing], quorum: Quorum, evidence: ClusterEvid
     if not evidence.managed:
         start = f"Start {listed(stopped)}." if stopped else "Start the other members."
         last = without_hosts(answering)
-        gone, manager = (
-            "Only if most machines are gone for good, do the following.",
-            evidence.manager,
-        )
         if evidence.installed and manager.allows_repair:
             last = Remedy(gone, Command("repair"))
         elif manager.owns_members:

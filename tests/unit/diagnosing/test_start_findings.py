@@ -424,6 +424,15 @@ def test_lost_data_is_named_while_the_unit_of_k0s_runs_without_etcd() -> None:
     assert (first.rule, first.where) == ("DATA-001", "m3")
 
 
+def test_an_embedded_survivor_without_a_member_list_has_a_way_out() -> None:
+    evidence = cluster_evidence(shown_manager=K0s())
+    survivor = replace(dead(1), entry=None, signs=replace(dead(1).signs, has_leader=False))
+    evidence = replace(evidence, members=(survivor,), entries=Unknown("no leader"))
+    lost = next(each for each in diagnose(evidence) if each.rule == "CLU-003")
+    assert str(lost.remedy).startswith("Start the members that are down")
+    assert commands(lost)[-1] == "etcdpilot repair --rebuild"
+
+
 def test_a_host_outside_the_member_list_waits_for_others_that_have_no_quorum() -> None:
     without_quorum = cluster_evidence(dead(1), dead(2), dead(3), starts=(outsider(**EMPTY),))
     for evidence in (without_quorum, all_down(outsider(**EMPTY), seen(2, SERVES, STOPS))):
