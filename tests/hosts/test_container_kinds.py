@@ -229,3 +229,10 @@ def test_of_separate_histories_the_named_side_is_kept(site, kept, given_up):
 
     site.down_and_up(*THREE)
     assert all(kept in site.run(f"docker exec {x} etcdctl get side").stdout for x in THREE)
+
+
+def test_a_container_whose_database_is_deleted_is_not_recreated(site):
+    site.compose(CLOSED.replace("127.0.0.1", "0.0.0.0"), "etcd")
+    site.run("rm etcd/member/snap/db")
+    first = site.first_finding()
+    assert "was deleted" in first["what"] and "docker" not in str(lines_of(first)), first

@@ -312,9 +312,10 @@ def on_this_machine(missing: cluster_selection.NoClusterFile) -> ExternalCluster
         find_own_containers,
         find_own_etcds,
         one_of_each_cluster,
+        or_containers,
     )
 
-    members = find_own_etcds() or find_own_containers()
+    members = or_containers(find_own_etcds(), find_own_containers)
     found = one_of_each_cluster(members)
     access = access_to(found[0]) if len(found) == 1 else None
     if access is not None:

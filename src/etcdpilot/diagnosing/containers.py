@@ -72,7 +72,7 @@ def with_run(finding: Finding, engine: Engine, member: InstalledMember) -> Findi
     if engine.service or not edits or not (command := recreation(engine, edits)):
         return finding
     vague = replace(engine, folders=()).with_changes.lines()
-    lines = (command if line in vague else line for line in remedy.lines())
+    lines = (command if line in vague[:1] else line for line in remedy.lines())
     return replace(finding, remedy=Remedy(*lines, edits=remedy.edits))
 
 

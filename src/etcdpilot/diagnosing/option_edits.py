@@ -76,7 +76,7 @@ def recreation(engine: Engine, edits: Sequence[FileEdit]) -> Command | None:
         return engine.up if engine.is_reproduced else None
     if not (engine.is_reproduced and edits):
         return None
-    removal = engine.stop.plus("&& {} rm {}", engine.program, engine.unit)
+    removal = engine.on_its_image(engine.stop).plus("&& {} rm {}", engine.program, engine.unit)
     arguments = run_arguments(edits[-1].after)
     return removal.plus("&& {} run -d --name {} {}", engine.program, engine.unit, arguments)
 

@@ -4,6 +4,7 @@ import posixpath
 import re
 from dataclasses import replace
 
+from etcdpilot.diagnosing.cluster_state import standings_of_voters
 from etcdpilot.diagnosing.managers import ABOUT_RELEASES
 from etcdpilot.diagnosing.option_edits import file_edits, recreation
 from etcdpilot.diagnosing.start_faults import failed_members
@@ -21,11 +22,15 @@ def with_unkept_data(found: list[Finding], evidence: ClusterEvidence) -> list[Fi
     that work wait for those that do not."""
     worst = min((Severity.ERROR, *(x.severity for x in found)), key=lambda each: each.rank)
     failed = {each.asked.name: each for each in failed_members(evidence) if not each.works}
+    absent = (name for name, each in standings_of_voters(evidence).items() if not each.works)
+    awaited = tuple(dict.fromkeys((*failed, *absent)))  # some have no container on these hosts
     misplaced = {
         x for each in found if each.rule == UNUSED_DATA for x in re.split("[ ,]", each.where)
     }
     urgent, waiting = [], []
     for member in evidence.installed:
+        if any(x.is_detached and x.asked.name == member.name for x in evidence.starts):
+            continue  # only its process has its data, so there is nothing to move or to mount
         if engine := member.engine or member.seen.container:
             others = {each.name for each in evidence.installed} - {member.name}
             found = [x if x.where in others else without_loss(x, engine) for x in found]
@@ -37,8 +42,8 @@ def with_unkept_data(found: list[Finding], evidence: ClusterEvidence) -> list[Fi
             f"It is lost if you {'stop' if engine.stop_deletes_data else 'recreate'} the container."
         )
         finding = Finding(NO_VOLUME, worst, member.name, what, why)
-        if failed and own is None:
-            wait = f"Leave it running. First bring back {listed(tuple(failed))}. Then run: "
+        if awaited and member.name not in awaited:
+            wait = f"Leave it running. First bring back {listed(awaited)}. Then run: "
             waiting.append(replace(finding, remedy=wait + Command("doctor")))
             continue
         uncreated = re.search(r"mkdir (\S+): ", own.failure.line) if own and own.failure else None
@@ -64,16 +69,35 @@ def without_loss(finding: Finding, engine: Engine) -> Finding:
     return finding
 
 
+def mount_in_unit(engine: Engine) -> str:
+    how = "a line `Volume=`" if engine.unit_file.endswith(".container") else "an option `-v`"
+    return engine.unit_file and f"That is {how} in {engine.unit_file}."
+
+
+def first_volume(member: InstalledMember, engine: Engine, home: str) -> Remedy:
+    """Give a volume to a member whose data has gone with its last stop."""
+    folders = {f"{home}/{posixpath.basename(each.path)}": each.path for each in engine.unkept}
+    mounts = listed(tuple(map(":".join, folders.items())))
+    return Remedy(
+        f"It has stopped, so a start begins without data. First give it a volume: mount {mounts}.",
+        mount_in_unit(engine),
+        Command.shell("install -d -m 700 -o {} {}", member.user or "0", tuple(folders)),
+        Remedy(Command.shell("systemctl daemon-reload"), Command("repair"))
+        if engine.unit_file
+        else None,
+    )
+
+
 def moving(member: InstalledMember, engine: Engine, *, has_data: bool = True) -> Remedy:
     """Each command needs the success of the one before. A paused member acknowledges no write,
     so its copy is complete."""
     program, name, home = engine.program, engine.unit, f"/var/lib/etcd-{engine.unit}"
     unseen = (each for each in engine.unkept if each.on_host.startswith("/proc/0/"))
-    if any(each.storage is Storage.MEMORY or engine.quadlet for each in unseen):
-        return Remedy("It has stopped, so a start begins without data. First give it a volume.")
+    if any(each.storage is Storage.MEMORY or engine.unit_file for each in unseen):
+        return first_volume(member, engine, home)
     verb = "pause" if engine.stop_deletes_data and engine.is_up else "stop"
     copy = Command.shell("mkdir -m 700 {} && {} {} {}", home, program, verb, name)
-    if engine.quadlet:  # its unit starts it again as soon as it is killed
+    if engine.systemd_unit:  # its unit starts it again as soon as it is killed
         copy = copy.plus("&& systemctl daemon-reload")
     files, mounts = member.files, []
     for each in engine.unkept:
@@ -90,12 +114,12 @@ def moving(member: InstalledMember, engine: Engine, *, has_data: bool = True) ->
     if verb == "pause":
         copy = copy.plus("&& {} kill {}", program, name)
     is_edited = all(any(mount in each.text for each in files) for mount in mounts)
-    edits = list(file_edits(member, files)) if is_edited else []
+    edits = list(file_edits(member, files)) if is_edited and not engine.unit_file else []
     command = recreation(engine, edits)
     return Remedy(
         f"Move the data of one member at a time. Mount {listed(tuple(mounts))}, in place of any mount at that path.",
         *edits,
-        engine.quadlet_file and f"That is a line `Volume=` in {engine.quadlet_file}.",
+        mount_in_unit(engine),
         "Then, as root, copy its data. It must be created again, but only if that succeeds:",
         copy.plus("&& {}", command.words) if command else copy,
         None if command else replace(engine, folders=()).with_changes,

@@ -46,6 +46,11 @@ done 2>/dev/null
     for pid in $(pidof etcd); do
         open=$(find "/proc/$pid/fd" -lname "$database" -o -lname "$database (deleted)")
         for each in $open; do [ "$each" -ef "/proc/$pid/root$database" ] && open=''; done
+        # In a container, the file has another path.
+        if [ -n "$engine" ] && find "/proc/$pid/fd" -lname '*/member/snap/db (deleted)' | grep -q .; then
+            main=$("$engine" inspect -f '{{.State.Pid}}' "$container")
+            [ "/proc/$pid/ns/mnt" -ef "/proc/$main/ns/mnt" ] && open=yes
+        fi
         [ -z "$open" ] || say detached yes
     done
     [ -z "$unit" ] || [ "${user:-root}" = root ] || find "$data/member" ! -user "$user" -printf 'stranger\0yes\0' -quit

@@ -54,6 +54,8 @@ sync -- "${path%/*}"
 # Without a quorum the start job does not end, so it is not awaited. Both halves of a restart happen
 # even if the connection is lost.
 STOP_UNIT = 'systemctl stop -- "$1"'
+# A unit may end only the client of its engine. $1 the engine, $2 the container.
+STOP_LEFTOVER = OWN_ENGINE + 'up=$("$1" ps -qf "name=^$2$") && { [ -z "$up" ] || "$1" stop "$2"; }'
 RESTART_UNIT = r"""
 trap '' HUP PIPE
 systemctl daemon-reload || exit
@@ -197,10 +199,13 @@ class ForeignMember:
 
     async def tell_engine(self, *words: str) -> str:
         program, name = ("systemctl", self.unit) if self.unit else self.installed.log.container
-        if self.unit:  # a quadlet may have hit its start limit
+        if self.unit:  # it may have hit its start limit
             await self.run("resetting its unit", 'systemctl reset-failed -- "$1" || :', name)
         doing = f"running {program} {words[0]} {name}"
-        return (await self.run(doing, OWN_ENGINE + '"$@"', program, *words, name)).decode().strip()
+        said = await self.run(doing, OWN_ENGINE + '"$@"', program, *words, name)
+        if self.unit and words == ("stop",):
+            await self.run("stopping its container", STOP_LEFTOVER, *self.installed.log.container)
+        return said.decode().strip()
 
     async def restart(self) -> None:
         if self.installed.engine and not self.unit:

@@ -14,7 +14,9 @@ from typing import Any, Protocol
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import INDENT, Advice, Command, Remedy
 
-SECRET = re.compile(r"""(?i)(password["']?[=: ]+|ETCDCTL_USER=[^:]*:)("[^"]*"|'[^']*'|\S+)""")
+SECRET = re.compile(
+    r"""(?i)(password["']?[=: ]+|ETCDCTL_USER=[^:]*:|etcdctl .*?--user[= ][^: ]*:)("[^"]*"|'[^']*'|\S+)"""
+)
 
 
 @dataclass(frozen=True, slots=True)

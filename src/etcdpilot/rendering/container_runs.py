@@ -45,6 +45,7 @@ def service_text(container: Mapping[str, Any], command: list[str]) -> str:
         for each in bindings or ()
     )
     policy = host.get("RestartPolicy", {})
+    program = [each for each in command[:1] if not each.startswith("-")]
     service = {
         "image": config.get("Image"),
         "restart": ":".join(str(each) for each in policy.values() if each),
@@ -56,8 +57,8 @@ def service_text(container: Mapping[str, Any], command: list[str]) -> str:
         "ports": list(ports),
         "volumes": host.get("Binds"),
         "environment": config.get("Env"),
-        "entrypoint": command[:1],
-        "command": command[1:],
+        "entrypoint": program,
+        "command": command[len(program) :],
     }
     given = {key: value for key, value in service.items() if value}
     return yaml.safe_dump({"services": {SERVICE: given}}, sort_keys=False, width=1 << 20)

@@ -2,6 +2,7 @@
 
 import json
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 import yaml
@@ -14,14 +15,16 @@ from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.lint.compose_service import ServiceKey
 from etcdpilot.lint.member_files import MemberFiles
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.state.installed import FileRole, StartFile
-from etcdpilot.observing.installed.container_views import with_container
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.state.installed import FileRole, HostView, StartFile
+from etcdpilot.observing.installed.container_views import with_container, with_inner_view
 from etcdpilot.observing.installed.containers import find_containers
 from etcdpilot.observing.installed.own_machine import members_at
 from etcdpilot.observing.starts.container_endings import container_crash
+from etcdpilot.observing.starts.log_endings import log_report
 from etcdpilot.workflows.change.failed_starts import question_about
-from etcdpilot.workflows.repair.containers import rebuild_of
-from tests.unit.start_evidence import LINES, all_down, seen
+from etcdpilot.workflows.repair.containers import ContainerRejoin, rebuild_of
+from tests.unit.start_evidence import LINES, all_down, fatal, one_down, seen
 
 BITNAMI = ("/opt/bitnami/scripts/etcd/entrypoint.sh", "/opt/bitnami/scripts/etcd/run.sh")
 PRIVATE = ("DATA=/d/x", "ETCD_ROOT_PASSWORD=secret")
@@ -255,3 +258,98 @@ def test_a_member_without_a_name_is_called_like_its_container():
     first, *others = diagnose(all_down(start, installed=(member,)))
     assert (first.where, first.subject) == ("default", "store")
     assert not any("default" in str(each.remedy) for each in others)
+
+
+def machine_saying(answer):
+    class Machine(LocalMachine):
+        async def run(self, doing, script, *_, **__):
+            return answer(script).encode()
+
+    return Machine()
+
+
+def test_no_member_is_stopped_for_a_move_while_a_voter_without_a_container_is_down():
+    (member,) = found("etcd", "--name=m1", "--data-dir=/unkept")
+    evidence = replace(one_down(seen(2), installed=(member,)), starts=())
+    (finding,) = (each for each in diagnose(evidence) if each.rule == "DATA-022")
+    assert [each.verb for each in Remedy(finding.remedy).commands] == ["doctor"]
+
+
+@pytest.mark.parametrize(("tagged", "start"), [("0a1", "compose"), ("0b2", "tag 0a1 etcd:v1 &&")])
+async def test_a_new_container_gets_the_same_image_although_its_tag_has_moved(tagged, start):
+    member = await with_container(*found("etcd", "--data-dir=/d", labels=PROJECT, config="abc"))
+    member = replace(member, machine=machine_saying(lambda _: f"tagged\0sha256:{tagged}\0"))
+    member = await with_inner_view(member, replace(member.engine, image_id="0a1"), HostView())
+    assert str(member.engine.with_changes.commands[0]).startswith(f"docker {start}")
+
+
+@pytest.mark.parametrize(("flag", "data"), [("--rm", ["/disk/x"]), ("-d", [])])
+def test_a_container_that_its_unit_has_removed_is_found(tmp_path, flag, data):
+    unit = tmp_path / "store.service"
+    run = (
+        f"/bin/docker run --name store -v ${{DISK}}:/disk:z {flag} etcd:v1 etcd --data-dir /disk/x"
+    )
+    unit.write_text(f"[Service]\nEnvironment=DISK=/disk\nExecStart={run}\n")
+    said = f"docker\0[]\0docker\0[]\0unit\0{unit}\0"
+    members = find_containers(machine_saying(lambda script: said if "ps -aq" in script else ""))
+    assert [each.data for each in members] == data
+    assert all(str(each.engine.stop) == "systemctl stop store.service" for each in members)
+
+
+def test_data_that_two_containers_share_is_named_and_not_changed():
+    (member,) = found("etcd", "--name=m2", "--data-dir=/d")
+    member = replace(member, data_on_host=("/volume", "/volume"))
+    first, *_ = diagnose(all_down(installed=(member,)))
+    assert "Another container" in first.what and not rebuild_of([member])
+
+
+def test_options_in_place_of_the_program_get_an_entrypoint():
+    (member,) = found("-name", "m2", "-data-dir", "/d", env=())
+    first, *_ = diagnose(all_down(installed=(member,)))
+    assert str(first.remedy.commands[-1]).endswith(
+        "--entrypoint etcd etcd:v1 -name m2 -data-dir /d"
+    )
+
+
+def test_a_program_that_the_image_lacks_is_no_missing_certificate():
+    line = (
+        "docker: Error response from daemon: unable to start container process: "
+        'exec: "/bin/etcd": stat /bin/etcd: no such file or directory: unknown.'
+    )
+    ending = "etcd.service: Main process exited, code=exited, status=127/n/a"
+    assert "has no program /bin/etcd" in log_report([line, ending]).crash.sentence
+
+
+@pytest.mark.parametrize("line", ["+ etcdctl --user root:secret get a", "+ ROOT_PASSWORD=secret"])
+def test_the_trace_of_a_script_is_quoted_without_its_password(line):
+    assert container_crash("1 0 false", line, None).line == line.replace("secret", "…")
+
+
+async def test_a_rejoin_ends_when_its_container_keeps_exiting(monkeypatch):
+    (member,) = found("etcd", "--data-dir=/d")
+    rebuild = rebuild_of([replace(member, machine=machine_saying(lambda _: "0"))])
+    rejoin = ContainerRejoin(rebuild.members["default"], None, rebuild.supervisor)
+    added = SimpleNamespace(id=1, name="", is_learner=True)
+
+    async def at_once(*_):
+        return added
+
+    rejoin.entry = at_once
+    monkeypatch.setattr("asyncio.sleep", at_once)
+    with pytest.raises(HostFailed, match="keeps exiting"):
+        await rejoin.see_through(added)
+
+
+def test_an_advertised_url_is_not_the_cause_of_another_crash():
+    urls = (f"ETCD_{x}_CLIENT_URLS=http://0.0.0.0:2379" for x in ("LISTEN", "ADVERTISE"))
+    (member,) = found("etcd", "--name=m2", "--data-dir=/d", env=urls)
+    start = replace(seen(2, fatal("nobody knows this")), asked=question_about(member))
+    assert diagnose(all_down(start, installed=(member,)))[0].rule == "CLU-038"
+
+
+def test_a_url_with_a_published_port_is_no_mistake():
+    urls = ("--listen-peer-urls=http://0.0.0.0:2380", "--initial-advertise-peer-urls=http://h:82")
+    words = ("etcd", "--name=m2", "--data-dir=/d", "--initial-cluster=m2=http://h:82", *urls)
+    (member,) = found(*words, env=(), PortBindings={"2380/tcp": [{"HostPort": "82"}]})
+    start = replace(seen(2, fatal("nobody knows this")), asked=question_about(member))
+    assert not [x for x in diagnose(all_down(start, installed=(member,))) if "peer-urls" in x.what]

@@ -65,6 +65,8 @@ def wrong_urls(member: MemberViews) -> Iterator[Mistake]:
     is_suspect = is_unreached and not member.state.runs_in_vain and not is_served
     theirs = {x for each in member.others for x in each.seen.addresses} - member.seen.addresses
     is_suspect |= not own and any(url.host in theirs for url in advertised)
+    if member.installed.engine and member.client_url.is_loopback:
+        return  # that leads no client into a container
     if (is_half_local or is_suspect) and not (
         is_balanced and not own and advertised and not member.crash
     ):
@@ -84,7 +86,11 @@ def other_than(
     url: MemberUrl, member: MemberViews, advertise: str, listen: str
 ) -> Iterator[Mistake]:
     why = f"by its other options, its host and its peers, the member is at {url}"
-    listeners = member.urls(listen)
+    listeners, engine = member.urls(listen), member.installed.engine
+    if engine and any(x.port in engine.port_targets and not x.is_loopback for x in listeners):
+        outer = (x for x in member.urls(advertise) if x.host not in engine.aliases)
+        if any(each.port in {*engine.published} - {*engine.port_targets} for each in outer):
+            return  # its engine forwards that port
     if not any(member.leads_to(url, each) for each in listeners):
         right = [str(replace(url, host="0.0.0.0"))]
         if (url.host in member.seen.addresses or url.is_loopback) and not member.installed.engine:

@@ -30,6 +30,8 @@ class ContainerCauses:
 
     def before_options(self) -> Iterator[Mistake]:
         yield from self.paused()
+        yield from self.missing_program()
+        yield from self.shared_data()
         yield from self.variables_with_colons()
         yield from self.read_only_mount()
         yield from self.unused_data()
@@ -63,6 +65,23 @@ class ContainerCauses:
                 Command.shell("{} unpause {}", self.engine.program, self.engine.unit),
             )
             yield Mistake(OF_CONTAINER, "Its container is paused.", "", todo=todo)
+
+    def missing_program(self) -> Iterator[Mistake]:
+        if self.engine.lacks_program:
+            files = self.key("entrypoint").with_value("etcd")
+            what = "Its command begins with an option, and its image has no entrypoint."
+            yield Mistake(OF_CONTAINER, what, "", todo=self.editing("Name the program.", files))
+
+    def shared_data(self) -> Iterator[Mistake]:
+        own = self.installed
+        if own.shares_data and not self.member.state.works:
+            users = tuple(x.where for x in self.member.evidence.installed if x.data == own.data)
+            what = f"Another container has its data directory {own.data} too."
+            task = "Leave that data as it is. Give each member its own volume: the one that it had."
+            if unused := self.member.seen.unused_data:
+                task += f" No container uses {listed(unused)}."
+            why = f"Only one member can use it. It is mounted in {listed(users)}."
+            yield Mistake(OF_CONTAINER, what, why, todo=self.editing(task, own.files))
 
     def variables_with_colons(self) -> Iterator[Mistake]:
         variables = self.key("environment")

@@ -33,6 +33,8 @@ def with_mistakes(found: list[Finding], evidence: ClusterEvidence) -> list[Findi
     if shared := shared_name(members, worst):
         return [shared, *(waiting_for(shared, x) if x.severity.is_bad else x for x in found)]
     for member in members:
+        if member.failed and member.failed.seen.is_detached:
+            continue  # every edit implies a restart, and only its process has its data
         mistakes = [*surroundings.unset_variables(member), *mistakes_of(member)]
         if of_container := container_mistake(member, mistakes):
             mistakes = [of_container]

@@ -83,6 +83,7 @@ class MemberViews:
     def fails(self) -> bool:
         """Tell whether it has tried to work, in vain. A member that was stopped has not."""
         runs = self.failed is None or self.failed.seen.runs is not False
+        runs &= self.installed.engine is None or self.installed.engine.is_up
         return self.crash is not None or (runs and not self.state.answers)
 
     @property
@@ -104,6 +105,9 @@ class MemberViews:
         options = {*changes, *linted}
         if not (self.faults and options) or any(each.edits for each in mistakes):
             return True
+        is_advertised = all(each.endswith("advertise-client-urls") for each in options)
+        if is_advertised and self.crash and self.installed.engine:
+            return StartFault.OPTION in self.faults
         if self.faults <= OF_HOST | OF_FILES:
             return not all(each.endswith(("-urls", "initial-cluster")) for each in options)
         if not self.unbound or options != changes.keys():

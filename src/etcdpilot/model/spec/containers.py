@@ -50,15 +50,19 @@ class Engine(Manager):
     folders: tuple[ContainerPath, ...] = ()  # of its data and its WAL; none if they are not known
     signs: frozenset[str] = frozenset()  # words of `compose config` for an unchanged service
     is_reproduced: bool = False  # Compose has shown them, or all of its `docker run` is known
-    quadlet: str = ""  # the unit that creates it at each start
-    quadlet_file: str = ""
+    systemd_unit: str = ""  # that starts it
+    unit_file: str = ""  # if that creates it at each start: the unit's own, or its quadlet
     image: str = ""
+    image_id: str = ""
+    is_tag_moved: bool = False  # `image` names another one now, as after a pull of `latest`
     user: str = ""  # a number, or a name in its image
     mounts: tuple[ContainerPath, ...] = ()  # those that last
     port_targets: tuple[int, ...] = ()  # where its published ports lead
     networks: frozenset[str] = frozenset()
     aliases: frozenset[str] = frozenset()  # its names in them
     is_paused: bool = False
+    has_run: bool = True
+    lacks_program: bool = False  # its command begins with an option
     has_failed: bool = False  # it does not run, or was restarted
     is_bitnami: bool = False
     has_member_id: bool = False  # the file of Bitnami's older scripts
@@ -73,9 +77,9 @@ class Engine(Manager):
         return next((x.path + on_host.removeprefix(x.on_host) for x in above), "")
 
     def telling(self, verb: str, remark: str = "") -> Command:
-        program = "systemctl" if self.quadlet else self.program
+        program = "systemctl" if self.systemd_unit else self.program
         return Command.shell(
-            "{} {} {}", program, verb, self.quadlet or self.container, remark=remark
+            "{} {} {}", program, verb, self.systemd_unit or self.container, remark=remark
         )
 
     @property
@@ -84,7 +88,7 @@ class Engine(Manager):
 
     @property
     def elsewhere(self) -> Manager:
-        return replace(self, unit="", service="", quadlet="")
+        return replace(self, unit="", service="", systemd_unit="")
 
     @property
     def container(self) -> Word:
@@ -96,11 +100,12 @@ class Engine(Manager):
 
     @property
     def unkept(self) -> tuple[ContainerPath, ...]:
-        return tuple(each for each in self.folders if each.storage is not Storage.VOLUME)
+        safe = (Storage.VOLUME,) if self.has_run else (Storage.VOLUME, Storage.CONTAINER)
+        return tuple(each for each in self.folders if each.storage not in safe)
 
     @property
     def stop_deletes_data(self) -> bool:
-        is_removed = bool(self.quadlet) or not self.is_lasting
+        is_removed = bool(self.unit_file) or not self.is_lasting
         return any(each.storage is Storage.MEMORY or is_removed for each in self.unkept)
 
     @property
@@ -109,19 +114,32 @@ class Engine(Manager):
 
     @property
     def up(self) -> Command:
-        return Command.shell("{} up -d --no-deps {}", self.compose, self.service)
+        return self.on_its_image(Command.shell("{} up -d --no-deps {}", self.compose, self.service))
+
+    def on_its_image(self, creation: Command) -> Command:
+        """Point a moved tag back first: another release may refuse the data, or change it."""
+        if not self.is_tag_moved:
+            return creation
+        tagging = Command.shell("{} tag {} {}", self.program, self.image_id, self.image)
+        return tagging.plus("&& {}", creation.words)
 
     @property
     def with_changes(self) -> Remedy:
         """No other advice may replace a container."""
         if self.unkept:
             return Remedy(f"Do not recreate {self.unit} yet: first follow the finding {NO_VOLUME}.")
-        if self.quadlet:
-            restart = Command.shell("systemctl daemon-reload && systemctl restart {}", self.quadlet)
-            return Remedy(f"Make any change in {self.quadlet_file}, and run:", restart)
+        if self.unit_file:
+            restart = Command.shell(
+                "systemctl daemon-reload && systemctl restart {}", self.systemd_unit
+            )
+            return Remedy(
+                f"Make any change in {self.unit_file}, and run:", self.on_its_image(restart)
+            )
+        image = f"Keep its image {self.image_id}: the tag has moved." if self.is_tag_moved else ""
         if not self.service:
             return Remedy(
-                f"Create {self.unit} again. It starts empty unless it gets the same volume and `data-dir`."
+                f"Create {self.unit} again. It starts empty unless it gets the same volume and `data-dir`.",
+                image,
             )
         if self.is_reproduced:
             return Remedy(self.up)
@@ -130,7 +148,7 @@ class Engine(Manager):
         return Remedy(
             f"{risk} Compose has not confirmed them. Set the variables that it was started with. Only if "
             f"this shows both, run it with `up -d --no-deps {self.service}` in place of `config`:",
-            Command.shell("{} config", self.compose),
+            self.on_its_image(Command.shell("{} config", self.compose)),
         )
 
     @property

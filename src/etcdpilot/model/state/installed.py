@@ -50,7 +50,7 @@ class LogSource:
     unit: str = ""
     pods: str = ""
     file: str = ""
-    container: tuple[str, ...] = ()  # the engine, and the name; a quadlet has a `unit` too
+    container: tuple[str, ...] = ()  # the engine, and the name; it may have a `unit` too
 
     @property
     def place(self) -> str:
@@ -138,7 +138,13 @@ class InstalledMember:
     def is_on_volume(self) -> bool:
         """Tell whether it is a container whose data the host can change while it is stopped."""
         engine = self.engine
-        return bool(engine and engine.allows_repair and not self.is_data_guessed)
+        return bool(engine and engine.allows_repair) and not (
+            self.is_data_guessed or self.shares_data
+        )
+
+    @property
+    def shares_data(self) -> bool:
+        return self.data_on_host.count(self.data) > 1
 
     @property
     def can_rejoin_on_volume(self) -> bool:

@@ -14,14 +14,16 @@ from etcdpilot.observing.installed.own_machine import client_url, is_loopback, w
 # $1 a service; then the command of Compose. Variables from the shell leave no label.
 CONFIG = OWN_ENGINE + 'x=$1; shift; timeout 25 "$@" config --hash "$x" && timeout 25 "$@" config'
 # $1 the engine, $2 the container, $3 its repository, $4 the name of its user, $5 a URL that works
-# only inside, $6 its data; then its mounts. Data may be elsewhere in those, or in one beside them.
+# only inside, $6 its data, $7 its image; then its mounts. Data may be elsewhere in those, or in
+# one beside them.
 LOOK = r"""
 say() { printf '%s\0' "$@"; }
 engine="timeout 9 $1" name=$2 data=$6
 [ -z "$3" ] || say images "$($engine images --format '{{.Tag}}' "$3")"
 [ -z "$4" ] || say uid "$($engine cp "$name:/etc/passwd" - | tar -xO | grep "^$4:" | cut -d : -f 3)"
 [ -z "$5" ] || say inside "$($engine exec "$name" etcdctl --endpoints "$5" get '' --from-key --keys-only --limit 1 -w fields)"
-shift 6
+say tagged "$($engine image inspect -f '{{.Id}}' "$7")"
+shift 7
 for mount; do
     volume=${mount%/_data}
     for each in "$mount" "$mount"/* "${volume%/*}"/*"${data#"$volume"}"; do
@@ -56,7 +58,7 @@ async def with_inner_view(
     arguments = (
         *(engine.program, engine.unit, engine.repository if engine.has_failed else ""),
         *("" if member.user else engine.user, client_url(member) if is_closed else ""),
-        *(member.data, *(each.on_host for each in engine.mounts)),
+        *(member.data, engine.image, *(each.on_host for each in engine.mounts)),
     )
     said = answers(await member.machine.run("looking into it", OWN_ENGINE + LOOK, *arguments))
     count = re.search(r'^"Count" : (\d+)', said.first("inside"), re.MULTILINE)
@@ -69,4 +71,6 @@ async def with_inner_view(
         image_tags=tuple(said.first("images").split()),
         keys_inside=int(count[1]) if count else None,
     )
-    return replace(member, seen=view, user=member.user or said.first("uid"))
+    tagged = said.first("tagged")
+    engine = replace(engine, is_tag_moved=bool(tagged) and engine.image_id not in tagged)
+    return replace(member, manager=engine, seen=view, user=member.user or said.first("uid"))

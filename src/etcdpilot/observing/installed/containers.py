@@ -28,8 +28,12 @@ from etcdpilot.model.state.installed import (
     MachineAccess,
     StartFile,
 )
+from etcdpilot.observing.installed.container_units import (
+    ContainerUnit,
+    container_units,
+    planned_container,
+)
 from etcdpilot.observing.installed.installations import start_file, text_or_nothing
-from etcdpilot.observing.installed.quadlets import UNIT_LABEL, planned_container, setting_of
 from etcdpilot.rendering.process_options import (
     configured_options,
     environment_options,
@@ -46,10 +50,12 @@ ask() {
 }
 [ ! -e /run/docker.pid ] && systemctl -q is-active docker.socket || ask docker
 [ "$(id -u)" != 0 ] || ask podman
-cd /run/systemd/generator && grep -ls '^.X-Container' -- *.service | xargs -r grep -il etcd | xargs -r printf 'quadlet\0%s\0'
+grep -lsE '^ExecStart=\S*(docker|podman) +(run|start)' /run/systemd/generator/*.service /etc/systemd/system/*.service |
+    xargs -r grep -il etcd | xargs -r printf 'unit\0%s\0'
 exit 0
 """
-IMAGE = 'timeout 10 podman image inspect -- "$1" || :'
+IMAGE = 'timeout 10 "$1" image inspect -- "$2" || :'
+UNIT_LABEL = "PODMAN_SYSTEMD_UNIT"
 IS_ACTIVE = 'systemctl is-active -- "$1" || :'
 COMPOSE = "com.docker.compose."
 PATHS = {
@@ -62,22 +68,26 @@ BEFORE_PROGRAM = re.compile(r"|exec|--|&&|.*;|.*\.sh")
 
 
 def find_containers(machine: MachineAccess) -> tuple[InstalledMember, ...]:
-    """Of several with the same data, one that is up counts, or else the newest."""
+    """Of several with the same data, each member that is up counts, or else the newest."""
     found: list[InstalledMember] = []
     with suppress(HostFailed, ValueError):
         said = answers(ask(machine, INSPECT))
         for program in filter(said.get, ("docker", "podman")):
             containers, volumes = (json.loads(each or "[]") for each in said[program])
-            for unit in said["quadlet"] if program == "podman" else ():
+            own = (x for x in container_units(said["unit"], machine) if x.program == program)
+            units = {each.container: each for each in own if each.container}
+            for name in units.keys() - {each["Name"].lstrip("/") for each in containers}:
                 with suppress(ValueError):
-                    if all(labels_of(each).get(UNIT_LABEL) != unit for each in containers):
-                        containers.append(
-                            planned_container(unit, machine, partial(image_config, machine))
-                        )
+                    config = partial(image_config, machine, program)
+                    containers.append(planned_container(units[name], machine, config))
+            named = {each["Name"]: each for each in volumes}
             for container in sorted(containers, key=is_up, reverse=True):
-                found += member_in(container, {x["Name"]: x for x in volumes}, program, machine)
-    once = {x.where if x.is_data_guessed else x.data: x for x in reversed(found)}
-    members = (replace(each, data_on_host=tuple(once)) for each in once.values())
+                engine = engine_of(container, program)
+                found += member_in(container, named, engine, units.get(engine.unit), machine)
+    first = {x.where if x.is_data_guessed else x.data: x for x in reversed(found)}
+    up = (x for x in reversed(found) if x.engine and x.engine.is_up and not x.is_data_guessed)
+    once = {(x.data, x.name): x for x in up} | {(at, x.name): x for at, x in first.items()}
+    members = (replace(x, data_on_host=tuple(at for at, _ in once)) for x in once.values())
     return tuple(sorted(members, key=lambda each: each.where))
 
 
@@ -87,8 +97,8 @@ def ask(machine: MachineAccess, script: str, *arguments: str) -> bytes:
         return thread.submit(asyncio.run, asking).result()
 
 
-def image_config(machine: MachineAccess, image: str) -> dict[str, Any]:
-    images = json.loads(ask(machine, IMAGE, image) or "[]")
+def image_config(machine: MachineAccess, program: str, image: str) -> dict[str, Any]:
+    images = json.loads(ask(machine, IMAGE, program, image) or "[]")
     return images[0]["Config"] if images else {}
 
 
@@ -101,13 +111,17 @@ def is_up(container: Inspected) -> bool:
 
 
 def member_in(
-    container: Inspected, volumes: Mapping[str, Inspected], program: str, machine: MachineAccess
+    container: Inspected,
+    volumes: Mapping[str, Inspected],
+    engine: Engine,
+    unit: ContainerUnit | None,
+    machine: MachineAccess,
 ) -> Iterator[InstalledMember]:
     config = container["Config"]
     labels = labels_of(container)
     variables = dict(each.partition("=")[::2] for each in config.get("Env") or ())
     words = [container["Path"], *(container["Args"] or ())]
-    options = options_of(words, variables)
+    options = options_of(["etcd", *words] if engine.lacks_program else words, variables)
     if options is None or "io.kubernetes.pod.name" in labels:
         return
     place = partial(locate, container=container, volumes=volumes)
@@ -129,7 +143,7 @@ def member_in(
     is_known = is_known or "member" in machine.names(options["data-dir"])
     mounts = (place(each["Destination"]) for each in container["Mounts"])
     engine = replace(
-        with_creator(engine_of(container, program), container, machine),
+        with_creator(engine, unit, container, machine),
         mounts=tuple(each for each in mounts if each.storage is Storage.VOLUME),
         is_bitnami=is_bitnami,
         has_member_id=is_bitnami and "member_id" in machine.names(options["data-dir"]),
@@ -143,7 +157,7 @@ def member_in(
         f"container {engine.unit}",
         options,
         engine,
-        LogSource(engine.quadlet, container=(program, engine.unit)),
+        LogSource(engine.systemd_unit, container=(engine.program, engine.unit)),
         machine,
         user=engine.user if engine.user.isdecimal() else "",  # only its image knows a name
         is_data_guessed=not is_known or any(x.on_host.startswith("/proc/") for x in folders),
@@ -244,29 +258,38 @@ def engine_of(container: Inspected, program: str) -> Engine:
         aliases=frozenset(() if is_on_host else aliases),
         image=config.get("Image", ""),
         user=config.get("User", "").partition(":")[0],
+        image_id=container.get("Image", "").removeprefix("sha256:")[:12],
         is_up=is_up(container),
+        has_run=not container["State"].get("StartedAt", "").startswith("0001"),
+        lacks_program=container["Path"].startswith("-") and "etcd" in config.get("Image", ""),
         is_paused=status == "paused",
         has_failed=status != "running" or bool(container.get("RestartCount")),
     )
 
 
-def with_creator(engine: Engine, container: Inspected, machine: MachineAccess) -> Engine:
+def with_creator(
+    engine: Engine, unit: ContainerUnit | None, container: Inspected, machine: MachineAccess
+) -> Engine:
     """Add what has created it. podman-compose names a unit even if there is none."""
     from etcdpilot.rendering.container_runs import is_fully_described
 
     labels = labels_of(container)
-    unit = labels.get(UNIT_LABEL, "")
-    if file := unit and setting_of(unit, "SourcePath", machine):
-        return replace(engine, quadlet=unit, quadlet_file=file)
-    has_unit = unit and ask(machine, IS_ACTIVE, unit).startswith(b"activ")
+    name = unit.name if unit else labels.get(UNIT_LABEL, "")
+    state = ask(machine, IS_ACTIVE, name) if name else b""
+    has_unit = state.startswith((b"activ", b"deactiv"))
+    is_by_hand = "Id" in container and not has_unit and (engine.is_up or b"failed" not in state)
+    if unit and not is_by_hand:
+        engine = replace(engine, systemd_unit=name, unit_file=unit.file)
+        if unit.file:
+            return engine
     if (
-        has_unit
+        (has_unit and not unit)
         or container["HostConfig"].get("AutoRemove")
         or "com.docker.swarm.task.id" in labels
     ):
         engine = replace(engine, is_lasting=False)
     if COMPOSE + "service" not in labels:
-        return replace(engine, is_reproduced=is_fully_described(container))
+        return replace(engine, is_reproduced=not unit and is_fully_described(container))
     is_first_compose = labels.get(COMPOSE + "version", "").startswith("1.")
     compose, paths = ["docker-compose"] if is_first_compose else [engine.program, "compose"], PATHS
     if "io.podman.compose.project" in labels:

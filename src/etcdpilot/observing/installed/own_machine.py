@@ -5,7 +5,7 @@ import posixpath
 import re
 import shutil
 import socket
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
@@ -51,6 +51,16 @@ def find_own_containers() -> tuple[InstalledMember, ...]:
     from etcdpilot.observing.installed.containers import find_containers
 
     return find_containers(LocalMachine())
+
+
+def or_containers(
+    units: tuple[InstalledMember, ...], find: Callable[[], tuple[InstalledMember, ...]]
+) -> tuple[InstalledMember, ...]:
+    """Take the containers if these units only run them: a unit does not show where the data is."""
+    if not all(each.program.endswith(("docker", "podman")) for each in units):
+        return units
+    containers = find()
+    return containers if {x.where for x in units} <= {x.log.unit for x in containers} else units
 
 
 def silent_containers(urls: Sequence[str]) -> tuple[InstalledMember, ...]:

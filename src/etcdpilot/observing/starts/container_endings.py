@@ -3,6 +3,7 @@
 import re
 from itertools import takewhile
 
+from etcdpilot.model.edits import shown_line
 from etcdpilot.model.reports.starts import Crash, StartFault
 from etcdpilot.model.sentences import clean
 from etcdpilot.observing.starts.log_endings import SHOWN
@@ -35,5 +36,7 @@ def container_crash(state: str, log: str, logged: Crash | None) -> Crash | None:
     if last and all(line.startswith("{") for line in of_script):
         return None
     how = "exits" if is_between_crashes else f"exits with code {code}"
-    lines = " | ".join(clean(line[:SHOWN]) for line in dict.fromkeys(reversed(of_script)))
+    lines = " | ".join(
+        clean(shown_line(line)[:SHOWN]) for line in dict.fromkeys(reversed(of_script))
+    )
     return Crash(lines, sentence=f"its container {how} before etcd starts")

@@ -5,6 +5,7 @@ import re
 from dataclasses import replace
 from functools import partial
 
+from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.hosts import failed_start_scripts
 from etcdpilot.hosts.failed_start_scripts import EXAMINE, RunScript
 from etcdpilot.hosts.script_output import answers
@@ -37,7 +38,7 @@ async def examine(
 ) -> StartEvidence:
     """Files that have not changed since the `earlier` look are not read again."""
     try:
-        async with asyncio.timeout(LOG_SECONDS):
+        async with asyncio.timeout(scaled(LOG_SECONDS)):
             said = answers(await run(DOING, EXAMINE, *failed_start_scripts.arguments(asked)))
         found = evidence_in(said, asked)
     except (HostFailed, TimeoutError, ValueError) as error:

@@ -37,6 +37,7 @@ from etcdpilot.observing.installed.own_machine import (
     endpoints_of,
     members_at,
     one_of_each_cluster,
+    or_containers,
     serves,
 )
 from etcdpilot.observing.installed.routes import Address, Route, address_of, distinct_url, routes_to
@@ -173,11 +174,13 @@ def read_files(
     machine: RemoteMachine,
 ) -> tuple[tuple[InstalledMember, ...], dict[str, TlsCredentials]]:
     machine.expect((*USUAL_FILES, *FILES))
-    members, credentials = find_etcds(machine), {}
-    if not members:
+
+    def containers() -> tuple[InstalledMember, ...]:
         from etcdpilot.observing.installed.containers import find_containers
 
-        members = find_containers(machine)
+        return find_containers(machine)
+
+    members, credentials = or_containers(find_etcds(machine), containers), {}
     for member in members:
         access = access_at((client_url(member),), member)
         if access is not None and (access.cacert or access.cert):

@@ -36,6 +36,8 @@ from etcdpilot.workflows.repair.rebuild import Rebuild
 from etcdpilot.workflows.repair.rejoin import VolumeRejoin
 from etcdpilot.workflows.repair.volume_members import VolumeMembers
 
+MOST_MISSES = 10
+
 
 @dataclass(frozen=True)
 class EngineSupervisor:
@@ -48,6 +50,19 @@ class EngineSupervisor:
 
     async def start(self, name: str) -> None:
         await ForeignMember(self.members[name]).tell_engine("start")
+
+
+@dataclass
+class ContainerRejoin(VolumeRejoin):
+    supervisor: EngineSupervisor
+    process: str = ""
+    misses: int = 0  # looks that have found no process, or a new one
+
+    async def keeps_crashing(self) -> bool:
+        member = ForeignMember(self.supervisor.members[self.member.place.name])
+        before, self.process = self.process, await member.process()
+        self.misses += not self.process or self.process != before
+        return self.misses > MOST_MISSES
 
 
 def rebuild_of(installed: Sequence[InstalledMember]) -> Rebuild | None:
@@ -123,7 +138,8 @@ class ContainerMembers(VolumeMembers):
     def rejoin_of(self, name: str, client: CoreClient) -> VolumeRejoin:
         member = self.seen[name].installed
         assert member is not None
-        return VolumeRejoin(self.rebuild.members[member.name], client, self.rebuild.supervisor)
+        supervisor = EngineSupervisor({member.name: member})
+        return ContainerRejoin(self.rebuild.members[member.name], client, supervisor)
 
 
 def larger_quota(evidence: ClusterEvidence) -> Remedy:

@@ -26,6 +26,7 @@ from etcdpilot.workflows.repair.next_step import answers_in, next_step
 from etcdpilot.workflows.repair.symptoms import FULL, INTERRUPTED, NO_LOGIN, unmounted_under_member
 from etcdpilot.workflows.repair.volume_members import VolumeMembers
 
+UNKEPT_DATA = ("POD-009", "DATA-022")
 VOLUME_CODES = {Topic.HISTORY: "CLU-002", Topic.DATA_LOSS: "REF-043"}
 
 
@@ -68,7 +69,10 @@ def worded_for_volumes(step: NextStep | None, platform: VolumeMembers) -> NextSt
             larger_quota(evidence) if is_full and isinstance(platform, ContainerMembers) else None
         )
         advice = chart_advice(evidence, is_full=is_full)
-        return replace(step, remedy=Remedy(step.remedy, quota, advice))
+        works = platform.picture.has_quorum and all(x.works for x in platform.picture.members)
+        is_only_risk = works and all(each.rule in UNKEPT_DATA for each in platform.faults)
+        state = "All members work, but their data is still at risk." if is_only_risk else ""
+        return replace(step, remedy=Remedy(state, step.remedy, quota, advice))
     return step
 
 

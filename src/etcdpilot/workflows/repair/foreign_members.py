@@ -24,6 +24,7 @@ from etcdpilot.model.edits import (
     member_edits,
 )
 from etcdpilot.model.findings import Finding
+from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.next_step import REPAIR, ManualTask, NextStep, Repair
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Cure, Data, Move, Picture, Seat, ServiceState
@@ -224,7 +225,14 @@ class ForeignMembers:
         files = ", ".join(f"{x.path('cert-file')} of {x.member.name}" for x in self.leaves)
         unusable = Remedy(f"These certificates cannot be used: {files}.", WITH_CA_KEY)
         signing = unusable if self.leaves and not self.cluster.ca_key else None
-        return ManualTask(fault, Remedy(follow, signing, OWN_FILE if is_ours(config) else access))
+        unread = (
+            f"The log of {x.asked.name} was not checked: {x.log.why}."
+            for x in diagnosis.evidence.starts
+            if isinstance(x.log, Unknown)
+        )
+        return ManualTask(
+            fault, Remedy(follow, *unread, signing, OWN_FILE if is_ours(config) else access)
+        )
 
     def edits_of(self, repair: Repair) -> Sequence[MemberEdit]:
         """Certificates differ each time, so the repair that issues them does not hold them."""

@@ -122,6 +122,8 @@ class VolumeRejoin:
                     is_learner = False
                 elif entry.name and await self.is_ready():
                     return True
+            if await self.keeps_crashing():
+                raise self.failure("started: it keeps exiting, also without its old data")
             await asyncio.sleep(1)
         raise self.failure("started")
 
@@ -129,7 +131,10 @@ class VolumeRejoin:
         name, remedy = self.member.place.name, Remedy("See why:", Command("doctor"))
         return HostFailed(name, f"{name} has not {state}.", remedy=remedy)
 
-    # A chart has its own ways for these.
+    # A platform may have its own ways for these.
+
+    async def keeps_crashing(self) -> bool:
+        return False
 
     async def vacate(self) -> None:
         await self.supervisor.stop(self.member.place.name)

@@ -1,0 +1,119 @@
+"""Reads the systemd units that run a container, by a quadlet or by a command of its engine."""
+
+import posixpath
+import re
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
+from functools import partial
+from typing import Any, NamedTuple
+
+from etcdpilot.libs.systemd_files import ServiceUnit, unit_settings
+from etcdpilot.model.state.installed import MachineAccess
+from etcdpilot.observing.installed.etcd_units import unit_environment
+from etcdpilot.observing.installed.installations import host_name, text_of, text_or_nothing
+
+SHORT = {"-v": "--volume", "-e": "--env", "-u": "--user", "-w": "--workdir", "-p": "--publish"}
+SHORT |= {"--net": "--network", "-a": "--attach", "-d": "--detach"}
+WITHOUT_VALUE = re.compile(
+    r"-[aditP]+|--(attach|detach|init|interactive|no-\w+|privileged|read-only|replace|rm|tty)"
+)
+
+
+class ContainerUnit(NamedTuple):
+    name: str
+    file: str  # empty if it only starts a container that exists
+    program: str
+    options: Mapping[str, list[str]]  # of the engine
+    arguments: list[str]  # the image and its command, or the container
+
+    @property
+    def container(self) -> str:
+        return "".join(self.options["--name"][-1:]) if self.file else self.arguments[0]
+
+
+def container_units(paths: Iterable[str], machine: MachineAccess) -> Iterator[ContainerUnit]:
+    """Leave out those that are not understood, or that do not stay with their container."""
+    read = partial(text_of, machine)
+    for path in paths:
+        with suppress(OSError, ValueError):
+            name, text = posixpath.basename(path), read(path)
+            folder = f"/etc/systemd/system/{name}.d"
+            drop_ins = (
+                f"{folder}/{x}" for x in sorted(machine.names(folder)) if x.endswith(".conf")
+            )
+            unit = ServiceUnit([text, *map(read, drop_ins)], name, host_name(machine))
+            program, verb, *words = unit.command(unit_environment(unit, read, machine.names))
+            settings = {line["name"]: line["value"].strip() for _, line in unit_settings(text)}
+            options, arguments = split_command(words, settings.get("Image", ""))
+            file = settings.get("SourcePath", path) if verb == "run" else ""
+            is_attached = not options["--detach"] if file else options["--attach"]
+            if arguments and (is_attached or options["--sdnotify"]):
+                yield ContainerUnit(name, file, posixpath.basename(program), options, arguments)
+
+
+def split_command(words: list[str], image: str) -> tuple[Mapping[str, list[str]], list[str]]:
+    """Return the engine's options, and the words after them. Only a quadlet names its `image`."""
+    options, rest = defaultdict(list), list(words)
+    while len(rest) > 1 and rest[0].startswith("-"):
+        option, sign, value = rest.pop(0).partition("=")
+        if not (
+            sign or WITHOUT_VALUE.fullmatch(option) or rest[0].startswith("-") or rest[0] == image
+        ):
+            value = rest.pop(0)
+        options[SHORT.get(option, option)].append(value)
+    return options, rest
+
+
+def planned_container(
+    unit: ContainerUnit, machine: MachineAccess, image_config: Callable[[str], dict[str, Any]]
+) -> dict[str, Any]:
+    """Return what `inspect` would say of the container that the unit has removed.
+
+    Raises ValueError if the unit does not show its command or its mounts.
+    """
+    given, (image, *command) = unit.options, unit.arguments
+    if given["--volumes-from"] or not unit.file:
+        raise ValueError("its mounts are those of another container")
+    config = image_config(image)
+    program = given["--entrypoint"] or config.get("Entrypoint") or []
+    path, *arguments = program + (command or config.get("Cmd") or [])
+    filed = (x for file in given["--env-file"] for x in text_or_nothing(machine, file).splitlines())
+    ports = (each.split(":") for each in given["--publish"] if ":" in each)
+    return {
+        "Name": unit.container,
+        "Path": path,
+        "Args": arguments,
+        "State": {"Status": "exited", "Pid": 0},
+        "Config": {
+            "Image": image,
+            "Env": [*(config.get("Env") or ()), *filed, *given["--env"]],
+            "User": next(iter(given["--user"]), config.get("User", "")),
+            "WorkingDir": next(iter(given["--workdir"]), config.get("WorkingDir")),
+        },
+        "Mounts": [
+            mount_of(x) for x in (*given["--volume"], *given["--mount"]) if re.search("[:=]", x)
+        ],
+        "HostConfig": {
+            "NetworkMode": next(iter(given["--network"]), "bridge"),
+            "Binds": given["--volume"],
+            "PortBindings": {each[-1]: [{"HostPort": each[-2]}] for each in ports},
+        },
+        "NetworkSettings": {},
+    }
+
+
+def mount_of(text: str) -> dict[str, Any]:
+    """Read the value of --volume or --mount."""
+    fields = dict(each.partition("=")[::2] for each in re.split("[,:]", text))
+    source, target, *_ = re.split("[,:]", text)
+    if "type" in fields:
+        source = fields.get("source") or fields.get("src", "")
+        target = fields.get("destination") or fields.get("target") or fields.get("dst", "")
+    return {
+        "Type": fields.get("type"),
+        "Source" if source.startswith("/") else "Name": source,
+        "Destination": target,
+        "SubPath": fields.get("subpath"),
+        "RW": fields.get("ro", "false") == "false",
+    }
