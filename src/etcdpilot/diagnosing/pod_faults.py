@@ -177,7 +177,7 @@ class PodAdviser:
                 return Finding.warning("POD-004", self.name, what, why, "Repair those first.")
             case PodCondition.ENDED | PodCondition.RUNNING:
                 logged = self.wrong_value() or self.after_an_end() or self.while_running()
-                return logged or self.in_script()
+                return logged or self.in_script() or self.outside()
             case _:
                 return None
 
@@ -318,6 +318,16 @@ class PodAdviser:
     @property
     def hides_cause(self) -> bool:
         return bool(self.pod.script_step) and not (self.crash or self.pod.is_stranger)
+
+    def outside(self) -> Finding | None:
+        """Report a pod that has not become a member, also if its log is not understood."""
+        pod, evidence = self.pod, self.evidence
+        is_outside = quorum_of(evidence).holds and not (self.member and self.member.entry)
+        if not (is_outside and self.is_suspect and pod.has_had_its_chance(evidence.now)):
+            return None
+        what = f"The pod {pod.name} runs, but has not joined the cluster."
+        why = "It is not in the member list. A start script may wait for other new pods."
+        return self.finding("POD-004", what, self.manager.replacement(pod.member), why)
 
     def in_script(self) -> Finding | None:
         """Report Bitnami's start script, which hides the log of its trial runs of etcd."""

@@ -22,7 +22,7 @@ from etcdpilot.workflows.repair.external import foreign_step
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairRun
 from etcdpilot.workflows.repair.loop import RepairLoop
 from etcdpilot.workflows.repair.rebuild_change import RebuildChange
-from tests.unit.pod_evidence import CRASHED, failing
+from tests.unit.pod_evidence import CRASHED, failing, in_pods, pod, reported
 
 REJOIN = Move(Cure.REJOIN, ("m2",))
 EVIDENCE = failing(CRASHED)
@@ -93,3 +93,9 @@ async def test_nobody_is_asked_about_a_rebuild_if_the_quorum_returns_during_the_
     run = RepairRun(Mock(), [], None)
     assert await RebuildChange(run, Mock(), Mock(), AsyncMock(return_value=False)).choose() is None
     run.user.ask.assert_not_called()
+
+
+@pytest.mark.parametrize(("restarts", "faulty"), [(0, []), (2, ["m4"])])
+def test_a_pod_that_never_joins_is_a_fault_whatever_its_log_says(restarts, faulty):
+    evidence = in_pods(reported(pod(4), restarts=restarts))
+    assert [x.where for x in with_pod_faults([], evidence, evidence.pods)] == faulty
