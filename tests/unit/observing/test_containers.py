@@ -60,7 +60,7 @@ def found(
     said = f"docker\0{json.dumps([container])}\0docker\0{json.dumps(volumes)}\0"
 
     class Machine(LocalMachine):
-        async def run(self, doing, *_):
+        async def run(self, doing, *_, **__):
             return (config if "Compose" in doing else said).encode()
 
     return find_containers(Machine())
