@@ -4,6 +4,7 @@ import pytest
 
 from tests.extent import QUICK, only_long
 from tests.simulation import advice, commands
+from tests.simulation.copies import draw_copies
 from tests.simulation.drawing import draw, draw_half_done
 from tests.simulation.sequence import FAILED, HEALTHY, live, shrink, story
 
@@ -97,6 +98,7 @@ def test_the_advice_holds_in_rare_situations(site, situation, monkeypatch):
 
 
 SEQUENCES = {
+    "lost hosts return after a recovery was killed at its start": draw_copies(6302068),
     "a learner beside a full database": draw_half_done(59),
     "a removal needs an edit": draw_half_done(130),
     "a node is lost during a restore": draw_half_done(465),
