@@ -60,9 +60,8 @@ def test_every_known_layout_can_be_adopted(three_hosts: Lab, tmp_path: Path) -> 
         clear(hosts)
 
 
-@pytest.mark.parametrize(
-    "layout", (*SERVICES, BY_HAND) if LONG else (ALLBLUE,), ids=lambda each: each.name
-)
+@only_long
+@pytest.mark.parametrize("layout", (*SERVICES, BY_HAND), ids=lambda each: each.name)
 def test_an_adopted_cluster_is_restarted_upgraded_and_enlarged_during_writes(
     layout: Layout, three_hosts: Lab, tmp_path: Path
 ) -> None:

@@ -93,9 +93,8 @@ def test_a_missing_host_is_replaced_and_does_no_harm_when_it_returns(
     assert site.is_repaired()
 
 
-@pytest.mark.parametrize(
-    "layout", [ALLBLUE, KUBESPRAY] if LONG else [ALLBLUE], ids=lambda x: x.name
-)
+@only_long
+@pytest.mark.parametrize("layout", [ALLBLUE, KUBESPRAY], ids=lambda x: x.name)
 def test_a_lost_quorum_is_recovered_from_one_host_and_the_others_rejoin_when_they_return(
     layout: Layout, three_hosts: Lab, tmp_path: Path
 ) -> None:
@@ -253,8 +252,8 @@ def test_clients_that_needed_no_certificate_need_none_afterwards(
         clear(site.hosts)
 
 
-@pytest.mark.parametrize("wal", ["/fast/wal", "/var/lib/etcd/wal"] if LONG else ["/fast/wal"])
 @only_long
+@pytest.mark.parametrize("wal", ["/fast/wal", "/var/lib/etcd/wal"] if LONG else ["/fast/wal"])
 def test_a_separate_wal_takes_part_in_every_repair(
     wal: str, three_hosts: Lab, tmp_path: Path
 ) -> None:

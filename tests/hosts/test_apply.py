@@ -108,6 +108,7 @@ def test_a_user_with_sudo_on_another_port(site: Site) -> None:
     assert site.has_nothing_to_do()
 
 
+@only_long
 def test_hosts_behind_a_jump_host_are_reached_through_it_and_so_are_their_members(
     site: Site,
 ) -> None:

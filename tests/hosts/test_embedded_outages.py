@@ -95,7 +95,8 @@ def fill(user):
     wait_for_line(user, host, "alarm:NOSPACE")
 
 
-@pytest.mark.parametrize("size", [1, pytest.param(3, marks=only_long)])
+@only_long
+@pytest.mark.parametrize("size", [1, 3])
 def test_a_full_database_that_blocks_the_start_keeps_its_keys(build, size):
     user = build("k3s", size)
     fill(user)

@@ -7,6 +7,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from lab import Lab
+from tests.extent import only_long
 from tests.hosts.site import Site
 
 
@@ -19,6 +20,7 @@ def let_an_hour_pass(site: Site) -> None:
     file.write_text(json.dumps(history))
 
 
+@only_long
 def test_a_spare_host_replaces_one_that_is_lost(lab: Lab, tmp_path: Path) -> None:
     lab.clean(4)
     *members, spare = (host.address for host in lab.hosts[:4])

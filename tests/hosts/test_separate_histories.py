@@ -34,6 +34,7 @@ def keep_second(site, hosts):
     assert "chosen" in site.run("kv", "get", "kept", *selecting(hosts[2:])).stdout
 
 
+@only_long
 def test_three_clusters_that_a_package_started_become_the_chosen_one(three_hosts, tmp_path):
     hosts, site = three_hosts.hosts, Site(three_hosts, tmp_path)
     build(hosts, DEBIAN, ETCD[NEW])

@@ -70,6 +70,7 @@ def test_a_restore_waits_for_a_person_and_then_reaches_every_member(
     until(lambda: not cluster.helpers(), 120)
 
 
+@only_long
 def test_a_lost_quorum_comes_back_from_the_survivor_with_every_write(
     cluster: ClusterWithData,
 ) -> None:

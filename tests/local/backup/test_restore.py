@@ -15,7 +15,7 @@ import pytest
 
 from etcdpilot.etcd.errors import Compacted, OutOfSpace
 from tests.etcd_versions import Etcd
-from tests.extent import LONG
+from tests.extent import LONG, only_long
 from tests.local.backup.saved_clusters import NEWEST, RUN, require_healthy, saved, up
 from tests.local.changing import EVERY_MOMENT, KILLED
 from tests.local.restoring import KEYS, Restoring, fill, in_the_long_form
@@ -233,7 +233,8 @@ def test_a_cluster_comes_back_in_another_size_and_into_another_cluster(
         other.close()
 
 
-@pytest.mark.parametrize("etcd", RUN if LONG else RUN[-1:], ids=str)
+@only_long
+@pytest.mark.parametrize("etcd", RUN, ids=str)
 def test_a_member_that_was_down_during_a_restore_never_joins_the_restored_cluster(
     cluster: Restoring, etcd: Etcd
 ) -> None:

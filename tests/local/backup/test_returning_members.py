@@ -69,6 +69,7 @@ def finding(cluster: Restoring, *, has_written: bool = False) -> dict[str, str]:
     return next(each for each in findings if each["rule"] == "CLU-027")
 
 
+@only_long
 def test_an_old_majority_is_reported_and_stopped_only_with_consent(cluster: Restoring) -> None:
     with while_the_majority_is_away(up(cluster, NEWEST)):
         cluster.run("recover", "quorum", *WITHOUT)

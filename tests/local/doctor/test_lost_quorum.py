@@ -10,7 +10,7 @@ import subprocess
 
 import pytest
 
-from tests.extent import long_case, only_long
+from tests.extent import only_long
 from tests.local.doctor.endpoint_commands import ETCD, STEADY, findings, healthy, run, until
 from tests.local.raw_etcd import RawCluster, free_ports
 
@@ -39,7 +39,8 @@ def kill(folder, *names):
         os.kill(folder.members()[name], signal.SIGKILL)
 
 
-@pytest.mark.parametrize("with_passwords", [False, long_case(True)])
+@only_long
+@pytest.mark.parametrize("with_passwords", [False, True])
 async def test_the_survivor_has_no_leader_and_only_the_others_are_started(folder, with_passwords):
     await run(folder, "up", "--no-tls")
     if with_passwords:

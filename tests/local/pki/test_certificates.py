@@ -18,7 +18,7 @@ from etcdpilot.pki.certificate_parser import read_certificate
 from etcdpilot.state.directory import StateFolder
 from tests.accepted_certificates import CLIENT, PEER, ended, old_authorities, repeated_at_most
 from tests.etcd_versions import all_versions
-from tests.extent import LONG
+from tests.extent import LONG, only_long
 from tests.local.changing import EVERY_MOMENT, KILLED
 from tests.local.pki.certified_cluster import ACCEPTED, NAMES, REFUSED, Certified
 
@@ -189,6 +189,7 @@ def test_with_an_authority_that_has_ended_too_the_rescue_makes_a_new_one(cluster
     cluster.assert_healthy_and_unchanged(*NAMES)
 
 
+@only_long
 def test_a_cluster_whose_state_directory_is_lost_gets_new_certificate_authorities(
     cluster: Certified,
 ):
