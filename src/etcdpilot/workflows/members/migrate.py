@@ -75,7 +75,7 @@ def others(wanted: ClusterSpec, kept: Collection[str]) -> tuple[MemberSpec, ...]
 def require_hosts(wanted: ClusterSpec) -> None:
     if wanted.abilities.has_separate_machines and wanted.pods is None:
         return
-    where = "in pods" if wanted.pods else "on this machine"
+    where = "in pods" if wanted.abilities.has_separate_machines else "on this machine"
     raise SpecError(
         f"{wanted.name} runs {where}, so it cannot be moved to other hosts.",
         remedy=Remedy(
