@@ -66,10 +66,11 @@ class KubeLogin:
         asks = program.may_ask and all(x and x.isatty() for x in (sys.stdin, sys.stderr))
         request = {**program.request, "spec": {**program.request["spec"], "interactive": asks}}
         told = {"KUBERNETES_EXEC_INFO": json.dumps(request, default=str)}
+        inherited = {x: value for x, value in os.environ.items() if not x.startswith("ETCDPILOT_")}
         try:
             process = await asyncio.create_subprocess_exec(
                 *program.command,
-                env={**os.environ, **program.environment, **told},
+                env={**inherited, **program.environment, **told},
                 stdin=None if asks else subprocess.DEVNULL,
                 stdout=subprocess.PIPE,
                 stderr=None if asks else subprocess.PIPE,

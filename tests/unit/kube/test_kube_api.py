@@ -425,3 +425,10 @@ async def test_a_broken_forward_is_not_taken_for_a_closed_port(tmp_path, server)
         assert not isinstance(raised.value, ConnectionRefusedError)
         assert "refused" not in str(raised.value)
         assert dialer.DETOURS[-1].port_to("etcd-0.etcd.other.svc", 2379) is None
+
+
+async def test_a_plugin_does_not_get_our_passphrase(tmp_path, server, monkeypatch):
+    monkeypatch.setenv("ETCDPILOT_PASSPHRASE", "secret")
+    program = "import os; print('status: {token: %s}' % os.getenv('ETCDPILOT_PASSPHRASE', 'unset'))"
+    await client(tmp_path, server, plugin(program)).get(POD, "n", "a")
+    assert logins(server) == ["Bearer unset"]
