@@ -68,7 +68,10 @@ def parse_host_snapshot(member: str, directory: str, entry: Listed) -> HostSnaps
     stamp = STAMP.fullmatch(name)
     if stamp is None or name != f"{member}-{stamp[1]}.db":
         return None
-    taken_at = datetime.strptime(stamp[1], "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
+    try:
+        taken_at = datetime.strptime(stamp[1], "%Y%m%dT%H%M%SZ").replace(tzinfo=UTC)
+    except ValueError:
+        return None
     return HostSnapshot(member, directory, name, sha256, size, taken_at)
 
 

@@ -141,9 +141,12 @@ class RecordDirectory:
         write_private(path, content)
 
     def append(self, name: str, line: bytes) -> None:
-        with open_handle(self.root / name, os.O_WRONLY | os.O_CREAT | os.O_APPEND) as handle:
-            if not os.fstat(handle).st_size:
+        with open_handle(self.root / name, os.O_RDWR | os.O_CREAT | os.O_APPEND) as handle:
+            size = os.fstat(handle).st_size
+            if not size:
                 sync((self.root / name).parent)
+            elif os.pread(handle, 1, size - 1) != b"\n":  # a crash has torn the last line
+                line = b"\n" + line
             os.write(handle, line)
             os.fdatasync(handle) if hasattr(os, "fdatasync") else os.fsync(handle)
 

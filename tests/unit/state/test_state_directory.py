@@ -10,6 +10,7 @@ import pytest
 from etcdpilot.model.errors import Refused
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
+from etcdpilot.state.store import RecordDirectory
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 
@@ -59,3 +60,10 @@ def test_a_lock_whose_file_was_removed_meanwhile_is_taken_again(
         locked(StateFolder(tmp_path / "dev"), "apply", NOW),
     ):
         pass
+
+
+def test_a_torn_line_of_the_journal_does_not_swallow_the_next(tmp_path: Path):
+    records = RecordDirectory(tmp_path)
+    for line in (b"first\n", b"tor", b"next\n"):
+        records.append("journal.jsonl", line)
+    assert records.read("journal.jsonl") == b"first\ntor\nnext\n"
