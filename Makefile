@@ -58,10 +58,10 @@ test-kubernetes: $(STAMP)
 	@$(PYTEST) --exitfirst tests/kubernetes --ignore tests/kubernetes/pods
 	@$(PYTEST) tests/kubernetes/pods
 
-# `make test` has the other unit tests.
+# `make test` has the other unit tests. The simulation outlasts the tests on Kubernetes, and then gets both processors.
 test-without-etcd: $(STAMP)
 	@$(PYTEST) -m "not quick" tests/unit
-	@$(PYTEST) tests/simulation
+	@nice $(PYTEST) -n 2 tests/simulation
 
 # Gets several releases of etcd. As root on Debian or Ubuntu, also installs packages with apt-get and builds the image of the test
 # hosts. ETCDPILOT_LAB=no skips all of this. With ETCDPILOT_LAB=must, it fails if a part is missing (lab/README.md).
