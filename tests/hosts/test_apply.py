@@ -88,6 +88,7 @@ def test_members_advertise_names_and_listen_on_addresses(site: Site) -> None:
     )
 
 
+@only_long
 def test_ipv6_in_a_folder_with_spaces(three_hosts: Lab, tmp_path: Path) -> None:
     site = Site(three_hosts, tmp_path / "my cluster files, née $(x) 'prod'")
     site.init(*(host.address6 for host in three_hosts.hosts)).apply()

@@ -27,6 +27,7 @@ def restore(site, code=0):
     return done.stdout + done.stderr
 
 
+@only_long
 def test_certificates_of_another_user_stop_no_member_and_work_once_they_are_known(site):
     first, second, _ = site.hosts
     first.run(GIVE_AWAY)

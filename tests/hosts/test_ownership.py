@@ -113,6 +113,7 @@ def test_an_etcd_that_was_started_in_a_login_is_named_by_its_process(site: Site)
     assert "systemctl" not in said, "systemctl would stop sshd"
 
 
+@only_long
 def test_an_etcd_that_another_cluster_file_built_is_not_overwritten(
     site: Site, tmp_path: Path
 ) -> None:

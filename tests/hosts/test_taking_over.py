@@ -6,9 +6,11 @@ import shutil
 from pathlib import Path
 
 from lab import Lab
+from tests.extent import only_long
 from tests.hosts.site import Site
 
 
+@only_long
 def test_a_new_machine_renews_certificates_and_adds_a_member_and_the_old_one_is_refused(
     three_hosts: Lab, tmp_path: Path
 ) -> None:

@@ -2,13 +2,13 @@
 
 import pytest
 
-from tests.extent import QUICK, only_long
+from tests.extent import LONG, QUICK, only_long
 from tests.simulation import advice, commands
 from tests.simulation.copies import draw_copies
 from tests.simulation.drawing import draw, draw_half_done
 from tests.simulation.sequence import FAILED, HEALTHY, live, shrink, story
 
-SEEDS = range(1, 11 if QUICK else 61)
+SEEDS = range(1, 61 if LONG else 11 if QUICK else 31)
 
 
 @pytest.mark.quick

@@ -200,6 +200,7 @@ def test_a_voter_whose_machine_goes_back_to_the_old_data_is_replaced(cluster: Re
     require_healthy(cluster)
 
 
+@only_long
 def test_members_that_joined_after_the_state_was_copied_serve_keys(cluster: Restoring) -> None:
     with while_the_majority_is_away(up(cluster, NEWEST)):
         cluster.run("recover", "quorum", *WITHOUT)

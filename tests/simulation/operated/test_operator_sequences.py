@@ -7,7 +7,7 @@ import pytest
 from etcdpilot.features.operator import conditions, lookout, proposals, status_writer
 from etcdpilot.features.operator.round import Round
 from etcdpilot.workflows.context import resources
-from tests.extent import QUICK, only_long
+from tests.extent import LONG, QUICK, only_long
 from tests.simulation.operated.sequences import draw, live
 from tests.simulation.sequence import FAILED, story
 
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.timeout(900)
 
 
 def test_the_corrected_spec_leads_to_a_healthy_cluster_and_the_status_is_always_true(site):
-    for seed in range(1, 3 if QUICK else 41):
+    for seed in range(1, 41 if LONG else 3 if QUICK else 21):
         run = live(site, draw(seed))
         assert run.ending != FAILED, story(seed, draw(seed), run)
 
