@@ -241,7 +241,7 @@ def test_endpoints_that_do_not_answer_are_asked_again_and_again(tmp_path: Path, 
         "--discovery-dial-timeout=1s",
     )
     try:
-        until(lambda: "retry" in lone.log, what="etcd logs that it tries again")
+        until(lambda: "retry connecting" in lone.log, what="etcd logs that it tries again")
         assert lone.process.poll() is None
         assert "does not answer" in cause_in(lone.log.splitlines()), lone.log
     finally:
