@@ -1,4 +1,4 @@
-"""Three members on each platform, their faults, and the scripts of an expert who knows the fault."""
+"""Three members on each platform, their faults, and the scripts of an expert."""
 
 from __future__ import annotations
 
@@ -194,7 +194,7 @@ def host_members(lab: Lab, quota: int) -> Iterator[OutageCluster]:
     with scratch() as folder:
         site = Site(lab, folder).init(etcd=VERSION)
         site.write(
-            re.sub(r"(?m)^tls:.*\n(?: .*\n)*", "tls:\n  mode: none\n", site.file.read_text())
+            re.sub(r"(?m)^tls:.*\n(?: .*\n)*", "tls:\n  mode: off\n", site.file.read_text())
         )
         if quota:
             with_quota(site.file, quota)

@@ -17,6 +17,15 @@ STUCK_SECONDS = 30.0
 ACTIVITY = "sed 's/.*) //' \"/proc/$1/stat\" | cut -d ' ' -f 8-13"
 
 
+async def resume_if_suspended(name: str, context: StepContext) -> None:
+    """To raft, this is a member whose network comes back. If it then hangs, it is restarted."""
+    driver = context.driver(name)
+    process = (await driver.inspect()).process
+    if process is not None and process.is_suspended:
+        context.tell(f"{name} was suspended (SIGSTOP), and is resumed.")
+        await driver.run_script("resuming etcd", 'kill -CONT "$1" || :', str(process.pid))
+
+
 @dataclass
 class HangDetector:
     context: StepContext

@@ -5,7 +5,7 @@ from contextlib import aclosing
 from dataclasses import replace
 
 from etcdpilot.applying.context import StepContext
-from etcdpilot.applying.hung_members import HangDetector
+from etcdpilot.applying.hung_members import HangDetector, resume_if_suspended
 from etcdpilot.applying.last_runs import record_configured_releases, record_running
 from etcdpilot.applying.members import end_completed_downgrade, hand_over_first
 from etcdpilot.applying.rollback import require_others_running, roll_back
@@ -27,6 +27,7 @@ from etcdpilot.model.steps.steps import (
     StopForMaintenance,
 )
 from etcdpilot.model.steps.timer_steps import StartTimers, StopTimers
+from etcdpilot.observing.members.cluster import note_suspension
 from etcdpilot.observing.members.member_status import ask
 from etcdpilot.platforms.registry import platform_of
 from etcdpilot.rendering.schedule import script_path
@@ -61,6 +62,7 @@ async def start_and_wait(
     """A start does nothing to a member that still runs. If such a member then ends, because an
     interrupted command had already sent it the signal, it is started again."""
     earlier = await still_running(names, context) if context.recorded.formed else ()
+    await gather_all(*(resume_if_suspended(name, context) for name in earlier))
     starting = names
     while True:
         await start_all(starting, context)
@@ -112,6 +114,8 @@ async def still_running(names: tuple[str, ...], context: StepContext) -> tuple[s
 
 async def start_all(names: tuple[str, ...], context: StepContext) -> None:
     """Start them at once. In a new cluster, let one listen first, unless that takes long."""
+    for name in names:
+        note_suspension(context.wanted.machine(name), is_suspended=False)
     first, *others = in_order_of_asking(names, context)
     await context.driver(first).start()
     if others and not context.recorded.formed and context.wanted.abilities.starts_promptly:

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Iterable
+from contextlib import AsyncExitStack
 from typing import TYPE_CHECKING
 
 from etcdpilot.hosts.concurrency import gather_all
@@ -14,6 +15,7 @@ from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.etcd.deadlines import seconds_for
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.next_step import USE_REPAIR
+from etcdpilot.model.reports.progress import waiting_up_to
 from etcdpilot.model.state.membership import MemberState, Quorum
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.observing.members.member_status import ask, ask_only, require_login
@@ -59,7 +61,9 @@ async def waits_for_answers(
     finder = CauseFinder(context)
     if not context.recorded.formed:
         await all_listen(names, context)
-    try:
+    async with AsyncExitStack() as stack:
+        stack.push_async_callback(finder.end)
+        stack.enter_context(waiting_up_to(context.wanted.abilities.start_seconds))
         while True:
             observed = await ask_members(names, context)
             silent = [name for name in names if not isinstance(observed.status(name), Known)]
@@ -85,6 +89,7 @@ async def waits_for_answers(
             overdue = now - began - context.wanted.abilities.start_seconds
             if overdue > 0 and data_seconds is None:
                 data_seconds = await time_for_data(context, *silent)
+                stack.enter_context(waiting_up_to(data_seconds))
             if overdue > (data_seconds or 0):
                 causes = {
                     name: finder.causes.get(name) or reason(observed, name) for name in silent
@@ -92,8 +97,6 @@ async def waits_for_answers(
                 raise did_not_start(causes, finder.todos, context)
             await context.clock.sleep(pause)
             pause = min(pause * 1.3, LONGEST_PAUSE)
-    finally:
-        await finder.end()
 
 
 async def ask_members(names: tuple[str, ...], context: StepContext) -> EtcdObservation:

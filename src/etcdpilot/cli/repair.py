@@ -82,10 +82,11 @@ def repair(
         run = RepairRun(terminal, [*answers], adoption, backup, dry_run, scratch, tools_image)
         report = run.report
         try:
-            if data_dir:
-                repair_directory(call, run, data_dir, wal_dir, member)
-            else:
-                RepairLoop(run).repair()
+            with terminal.heartbeat.beating(err=call.wants_json):
+                if data_dir:
+                    repair_directory(call, run, data_dir, wal_dir, member)
+                else:
+                    RepairLoop(run).repair()
         except EtcdpilotError as error:
             if not report.causes:
                 raise

@@ -21,7 +21,7 @@ from etcdpilot.model.etcd.v2_api import ENABLE_V2
 from etcdpilot.model.next_step import first_repair
 from etcdpilot.model.plans import events
 from etcdpilot.model.plans.plans import FileChange, Plan, Refusal
-from etcdpilot.model.reports.progress import report
+from etcdpilot.model.reports.progress import report, time_left
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.member_state import described
@@ -306,16 +306,16 @@ class ProgressPrinter:
     def line(self, text: str) -> None:
         click.echo(f"\r\x1b[K{text}" if self.terminal else text)
 
-    def in_place(self, text: str) -> None:
+    def in_place(self, text: str, end: str = "") -> None:
         """Overwrite the last line. Only one line can be overwritten, so long text is cut off."""
-        width = terminal_width() - 1
-        click.echo("\r\x1b[K" + f"… {text}"[:width], nl=False)
+        width = terminal_width() - 1 - len(end)
+        click.echo("\r\x1b[K" + f"… {text}"[:width] + end, nl=False)
 
     def wait(self, on: str) -> None:
         if self.terminal:
-            self.in_place(clean(on))
+            self.in_place(clean(on), time_left())
         elif time.monotonic() - self.last_wait > (
             SAME_AGAIN_SECONDS if on == self.waited_on else ANOTHER_SECONDS
         ):
             self.last_wait, self.waited_on = time.monotonic(), on
-            click.echo(f"… {clean(on)}")
+            click.echo(f"… {clean(on)}{time_left()}")

@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Protocol
 
 import grpc
@@ -301,6 +302,8 @@ class Calls:
     ) -> None:
         """Wait for the connection. Raises TryFailed without one: nothing was sent then, so the call
         may go to the next endpoint."""
+        if dialer.is_suspended(connection.endpoint.host, connection.endpoint.port):
+            raise TryFailed(replace(hanging(connection.endpoint, 0), text="etcd is suspended"))
         loop = asyncio.get_running_loop()
         until = loop.time() + within
         self._note_lost_connections()

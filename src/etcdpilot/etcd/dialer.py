@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -38,6 +39,15 @@ class Detour(Protocol):
 DETOURS: list[Detour] = []
 # By the address in a URL, where this machine reaches one of its containers.
 CONTAINERS: dict[tuple[str, int], tuple[str, int]] = {}
+# By address, when a host has shown that the process which listens there is suspended.
+SUSPENDED: dict[tuple[str, int], float] = {}
+SUSPENDED_SECONDS = 5.0  # for which that counts
+
+
+def is_suspended(host: str, port: int) -> bool:
+    """Tell whether waiting for an answer is useless. The kernel still accepts connections."""
+    seen_at = SUSPENDED.get((host, port))
+    return seen_at is not None and time.monotonic() - seen_at < SUSPENDED_SECONDS
 
 
 @contextmanager
@@ -54,6 +64,8 @@ async def connect(
 ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
     """Like `asyncio.open_connection`. `for_http`: not for gRPC; some members have a port for
     each."""
+    if is_suspended(host, port):
+        raise TimeoutError
     if not DETOURS:
         return await asyncio.open_connection(*CONTAINERS.get((host, port), (host, port)), **options)
     there = DETOURS[-1].leads_to(host, port, for_http=for_http)

@@ -28,6 +28,7 @@ from etcdpilot.hosts.lock import HostLock
 from etcdpilot.hosts.processes import (
     environment_of,
     is_running,
+    is_suspended,
     processes_of,
     respelled,
     started_at,
@@ -228,6 +229,7 @@ class LocalHost:
     async def _signal(self, number: int, patience: float) -> bool:
         deadline = time.monotonic() + patience
         self.kill(number)
+        self.kill(signal.SIGCONT)  # a suspended process handles no signal
         while (process := self._process()) is not None:
             while is_running(process.pid):
                 if time.monotonic() > deadline:
@@ -237,7 +239,12 @@ class LocalHost:
 
     def _process(self) -> Process | None:
         for each in processes_of(str(self.script), self.data):
-            return replace(each, environment=environment_of(each.pid), started=started_at(each.pid))
+            return replace(
+                each,
+                environment=environment_of(each.pid),
+                started=started_at(each.pid),
+                is_suspended=is_suspended(each.pid),
+            )
         return None
 
     def _service(self, process: Process | None) -> ServiceObservation:

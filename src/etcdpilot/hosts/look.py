@@ -299,6 +299,7 @@ def process(facts: Answers) -> Process | None:
         else 0.0,
         directory=printable(facts.first("directory")),
         config=text_of(facts.first("config")),
+        is_suspended=facts.first("life").startswith("T"),
     )
 
 

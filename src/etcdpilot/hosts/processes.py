@@ -158,3 +158,11 @@ def _from_ps() -> Iterator[Process]:
         words = words_of(command)
         if pid.isdigit() and words:
             yield Process(int(pid), words[0], tuple(words[1:]), ())
+
+
+def is_suspended(pid: int) -> bool:
+    """False if unknown: without /proc, or after it has ended."""
+    try:
+        return (PROC / str(pid) / "stat").read_text().rpartition(") ")[2].startswith("T")
+    except OSError:
+        return False

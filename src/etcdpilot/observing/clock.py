@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import Protocol
 
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.reports.progress import waiting_up_to
 
 # On Linux CLOCK_MONOTONIC stops while the machine sleeps. On macOS it runs on, and is the only one.
 SLEEPING_TOO = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)
@@ -56,7 +57,8 @@ async def until(
     while True:
         failed: EtcdpilotError | None = None
         try:
-            missing = await check()
+            with waiting_up_to(end - clock.monotonic()):
+                missing = await check()
         except passing as error:
             failed, missing = error, error.why or error.what
         if not missing:
@@ -69,5 +71,6 @@ async def until(
             if failed is not None:
                 raise failed
             return
-        show(missing)
-        await clock.sleep(pause)
+        with waiting_up_to(end - clock.monotonic()):
+            show(missing)
+            await clock.sleep(pause)

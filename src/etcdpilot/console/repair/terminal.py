@@ -3,7 +3,7 @@
 import sys
 from collections.abc import Collection, Iterator
 from contextlib import AbstractAsyncContextManager, contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 import click
 
@@ -13,9 +13,10 @@ from etcdpilot.console.advice import say, select, selection
 from etcdpilot.console.backup_stores import Finder
 from etcdpilot.console.changes import format_for
 from etcdpilot.console.diagnosis import finding_text
-from etcdpilot.console.dialog import Terminal, confirm_steps, ignoring_closed_output
-from etcdpilot.console.invocation import Invocation
+from etcdpilot.console.dialog import Terminal, confirm_steps, ignoring_closed_output, prompting
+from etcdpilot.console.invocation import Format, Invocation
 from etcdpilot.console.recoveries import survivors_text
+from etcdpilot.console.repair.heartbeat import CHECKING, Heartbeat
 from etcdpilot.console.repair.questions import ask_on_terminal, unanswered
 from etcdpilot.console.restores import after_text
 from etcdpilot.console.text import indented, wrapped
@@ -23,6 +24,7 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import REPAIR, Option, Question, Repair
+from etcdpilot.model.plans.events import Done, Event, Started, Waiting
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.selection import Selection
@@ -37,9 +39,23 @@ from etcdpilot.workflows.repair.interface import ForeignCluster
 class PlanPrinter(Terminal):
     """Shows plans as text also with `-o json`, whose document comes at the end."""
 
+    heartbeat: Heartbeat = field(default_factory=Heartbeat)
+
     def show_plan(self, plan: Plan) -> None:
         with ignoring_closed_output():
             say(self.text_of(plan))
+        self.heartbeat.note_output()
+
+    def show_event(self, event: Event) -> None:
+        super().show_event(event)
+        if isinstance(event, Started):
+            self.heartbeat.doing = event.step.title
+        elif isinstance(event, Waiting):
+            self.heartbeat.doing = event.on
+            if self.format is Format.TEXT and self.progress.terminal:
+                self.heartbeat.note_output(event.on)
+        elif isinstance(event, Done) and self.format is Format.TEXT:
+            self.heartbeat.note_output()
 
 
 @dataclass
@@ -47,6 +63,7 @@ class RepairTerminal:
     call: Invocation
     dry_run: bool
     typed: Selection | None = None  # before an adoption
+    heartbeat: Heartbeat = field(default_factory=Heartbeat)
 
     @contextmanager
     def select(self, file: str | None) -> Iterator[SelectedCluster | ForeignCluster]:
@@ -76,9 +93,11 @@ class RepairTerminal:
 
     def tell(self, advice: Advice, mark: str = "! ") -> None:
         say(wrapped(mark, advice) if mark else Remedy(*indented("", Remedy(advice))))
+        self.heartbeat.note_output(str(advice) if mark == "… " else CHECKING)
 
     def show_finding(self, finding: Finding) -> None:
         say("\n" + finding_text(finding) + "\n")
+        self.heartbeat.note_output()
 
     def show_copies(self, copies: SurvivorCollector, best: Survivor | None) -> None:
         say(survivors_text(copies, best))
@@ -88,10 +107,13 @@ class RepairTerminal:
 
     def ask(self, question: Question, given: Collection[Option]) -> Repair:
         if sys.stdin.isatty() and not self.dry_run:
-            return ask_on_terminal(question)
+            with prompting():
+                return ask_on_terminal(question)
         _, *words = replace(REPAIR, again=True).selected(self.typed or selection())
         again = Command(words=tuple(words), selects=False)
         raise unanswered(question, given, again.plus("--yes") if self.call.yes else again)
 
     def dialog(self) -> Dialog:
-        return PlanPrinter(confirm_steps(yes=self.call.yes), format_for(self.call))
+        return PlanPrinter(
+            confirm_steps(yes=self.call.yes), format_for(self.call), heartbeat=self.heartbeat
+        )

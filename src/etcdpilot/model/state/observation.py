@@ -59,6 +59,7 @@ class Process:
     started: float = 0.0  # seconds since 1970 by the host's present clock; 0 if unknown
     directory: str = ""  # in which it runs, for relative paths; empty if unknown
     config: str = ""  # the text of its configuration file, which replaces all other options
+    is_suspended: bool = False  # by a signal, such as SIGSTOP
 
 
 @dataclass(frozen=True, slots=True)

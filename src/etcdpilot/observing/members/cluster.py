@@ -1,15 +1,18 @@
 """Observes all hosts of a cluster and etcd at the same time."""
 
 import asyncio
+import time
 from collections.abc import Mapping
 
 from etcdpilot.drivers.registry import driver_of
+from etcdpilot.etcd import dialer
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.kube.errors import KubeFailed
+from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import FileSpec
 from etcdpilot.model.state.observation import EtcdObservation, HostObservation, Observation
 from etcdpilot.model.state.recorded_state import RecordedState
@@ -73,6 +76,7 @@ async def look(
     member = wanted.machine(name)
     try:
         host = await driver_of(wanted, name, hosts).observe(files)
+        note_suspension(member, is_suspended=bool(host.process and host.process.is_suspended))
         if wanted.adopted is None:
             return Known(host)
         from etcdpilot.observing.installed.original_certificates import with_original_certificates
@@ -83,3 +87,12 @@ async def look(
         return Unknown(why, error.advice, is_api_failure=isinstance(error, KubeFailed))
     except ValueError as error:  # one bad host must not keep the others from being operated
         return Unknown(f"The answer of {name} ({member.host}) cannot be read: {error}.")
+
+
+def note_suspension(member: MemberSpec, *, is_suspended: bool) -> None:
+    """Let the next probes of a suspended member fail at once, as they would after their time."""
+    for url in map(MemberUrl.parse, (*member.advertise_client_urls, *member.advertise_peer_urls)):
+        if is_suspended:
+            dialer.SUSPENDED[url.host, url.port] = time.monotonic()
+        else:
+            dialer.SUSPENDED.pop((url.host, url.port), None)

@@ -47,6 +47,7 @@ from etcdpilot.observing.members.member_status import (
     ANSWER_SECONDS,
     DECIDING_SECONDS,
     ELECTION_LOOKS,
+    LOGIN_SECONDS,
     LONGEST_SECONDS,
     ask_all,
     outcome,
@@ -97,8 +98,8 @@ async def look_at_members(
         if is_electing(found.members):
             found = await look_within(connection, roster, within, effort=effort)
     unexplained = (each for each in found.members if not says_no_leader(each))
-    if isinstance(found.entries, Unknown) and any(map(hangs, unexplained)):
-        # The ports accept connections, but no member answers. This machine may be overloaded.
+    if isinstance(found.entries, Unknown) and any(map(answers_late, unexplained)):
+        # No member has given its list in time. This machine may be overloaded.
         return await look_within(connection, roster, scaled(LONGEST_SECONDS), effort=effort)
     return found
 
@@ -127,6 +128,12 @@ def says_no_leader(member: MemberEvidence) -> bool:
 def hangs(member: MemberEvidence) -> bool:
     met = member.handshake
     return member.signs.client_port.accepts and (met is None or met.outcome in HANGING)
+
+
+def answers_late(member: MemberEvidence) -> bool:
+    """A port that has stayed mute through its second chance needs no third."""
+    has_spoken = member.signs.client_port is not Port.HANGS or isinstance(member.metrics, Known)
+    return hangs(member) and has_spoken
 
 
 async def look_within(
@@ -165,8 +172,9 @@ async def look_within(
     way_of = partial(own_way, ways=ways)
     silent = [each for each in members if each.signs.answer is None]
     ids = {as_hex(each.entry.id) for each in members if each.entry}
+    without_login = within - (scaled(LOGIN_SECONDS) if connection.user else 0)
     members, hashes, lists, addresses = await asyncio.gather(
-        Inquirer(connection, roster, way_of, within).explain(silent, members),
+        Inquirer(connection, roster, way_of, without_login).explain(silent, members),
         hashes_of(connection.client(), members, ways, effort, alarms),
         asyncio.gather(*(own_list(x, way_of(x), connection) for x in members)),
         asyncio.gather(*(addresses_of(x, way_of(x), context, knock, within, ids) for x in members)),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Iterable, Set
+from collections.abc import Awaitable, Callable, Iterable, Set
 from typing import TYPE_CHECKING, TypeVar
 
 from etcdpilot.etcd.cluster_connection import CONNECT_SECONDS, ClusterConnection
@@ -40,6 +40,7 @@ NO_PERMISSION = "permission denied"
 NO_USER = "user name is empty"
 UNKNOWN_USER = "user name not found"  # that of a certificate
 SILENT = Unknown(NoAnswer.SILENT.value, kind=NoAnswer.SILENT)
+WITHOUT_QUORUM = (NoAnswer.SILENT, NoAnswer.REFUSED, NoAnswer.HANGING, NoAnswer.NO_LEADER)
 USER_MISSING = Unknown("This cluster has users, and no user was given.")
 HIDDEN_BY_PROXY = Unknown("a gRPC proxy answers with a list of its own")
 
@@ -123,6 +124,7 @@ async def corrects_schemes(
         for name, status in statuses
         if isinstance(status, Unknown) and not isinstance(status, OfFormerCluster)
         if status.kind is not NoAnswer.HANGING or name in connection.maybe_plain
+        if not isinstance(status, DoesNotRead)
     }
     return await redetect_schemes(connection, suspects & listening, within)
 
@@ -136,7 +138,9 @@ async def ask_all(
         statuses_of(connection, tuple(connection.endpoints), listening, within)
     )
     members, raised, statuses = await asyncio.gather(
-        list_unless_nobody_answers(asking, connection, within), alarms(connection, within), asking
+        member_list(connection, within, asking),
+        unless_in_vain(alarms(connection, within), asking, may_have_quorum),
+        asking,
     )
     answering = [name for name, status in statuses if isinstance(status, Known)]
     was_missed = bool(answering) and isinstance(members, Unknown)
@@ -144,7 +148,7 @@ async def ask_all(
         connection.prefer(answering[0])
     if was_missed or connection.avoided != avoided:  # the wrong members may have been asked
         members, raised = await asyncio.gather(
-            member_list(connection, within), alarms(connection, within)
+            member_list(connection, within, asking), alarms(connection, within)
         )
     if isinstance(raised, Unknown):
         return EtcdObservation(members, statuses, unread_alarms=raised)
@@ -179,32 +183,49 @@ async def statuses_of(
     return tuple(zip(names, found, strict=True))
 
 
-async def list_unless_nobody_answers(
-    asking: Awaitable[Statuses], connection: ClusterConnection, within: float
-) -> Known[tuple[MemberEntry, ...]] | Unknown:
-    """With a password, the request tries to log in at one endpoint after the other. That is not
-    waited for if each has just let a login of its own fail."""
-    if not connection.user:
-        return await member_list(connection, within)
-    listing = asyncio.ensure_future(member_list(connection, within))
+async def unless_in_vain(
+    request: Awaitable[Known[Value] | Unknown],
+    asking: Awaitable[Statuses],
+    may_answer: Callable[[Known[MemberStatus] | Unknown], bool],
+) -> Known[Value] | Unknown:
+    """A request tries one endpoint after the other until its time is up. Stop waiting for it once
+    the statuses show that no member may answer it."""
+    task = asyncio.ensure_future(request)
     try:
-        answered = any(isinstance(each, Known | DoesNotRead | Denial) for _, each in await asking)
-        if answered or listing.done():
-            return await listing
-        return Unknown("no member answers")
+        statuses = [each for _, each in await asking]
+        if task.done() or any(map(may_answer, statuses)):
+            return await task
+        failures = (each for each in statuses if isinstance(each, Unknown))
+        first = max(failures, key=lambda each: isinstance(each, DoesNotRead), default=SILENT)
+        return Unknown(first.why, first.remedy, first.kind)
     finally:
-        listing.cancel()
+        task.cancel()
+
+
+def may_have_quorum(status: Known[MemberStatus] | Unknown) -> bool:
+    return isinstance(status, Known) or status.kind not in WITHOUT_QUORUM
+
+
+def is_awake(status: Known[MemberStatus] | Unknown) -> bool:
+    return isinstance(status, DoesNotRead) or may_have_quorum(status)
+
+
+def has_logged_in(status: Known[MemberStatus] | Unknown) -> bool:
+    return isinstance(status, Known | DoesNotRead | Denial)
 
 
 async def member_list(
-    connection: ClusterConnection, within: float
+    connection: ClusterConnection, within: float, asking: Awaitable[Statuses]
 ) -> Known[tuple[MemberEntry, ...]] | Unknown:
-    """The list that a majority confirms; without a quorum, the list of any member.
-
-    Both requests are sent at once, because without a quorum the first one takes all the time.
-    """
+    """The list that a majority confirms; without a quorum, the list of any member."""
+    may_list = has_logged_in if connection.user else is_awake
     agreed, remembered = await asyncio.gather(
-        *(listed(connection, within, linearizable=each) for each in (True, False))
+        unless_in_vain(
+            listed(connection, within, linearizable=True),
+            asking,
+            lambda status: may_list(status) and may_have_quorum(status),
+        ),
+        unless_in_vain(listed(connection, within, linearizable=False), asking, may_list),
     )
     return agreed if isinstance(agreed, Known) else remembered
 

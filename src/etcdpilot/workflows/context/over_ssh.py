@@ -15,7 +15,7 @@ from etcdpilot.clusterfile.write import read_hosts
 from etcdpilot.etcd.cluster_connection import ClientConfig, TlsCredentials
 from etcdpilot.etcd.dialer import by_way_of
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.etcd.probe_deadlines import SCALE_VARIABLE, scaled
 from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.hosts.login import SSH_PORT, SshLogin
 from etcdpilot.hosts.remote_machine import RemoteMachine, SshThread
@@ -43,7 +43,8 @@ from etcdpilot.observing.installed.own_machine import (
 from etcdpilot.observing.installed.routes import Address, Route, address_of, distinct_url, routes_to
 from etcdpilot.observing.installed.stray_data import stray_data_advice
 
-LATE_SECONDS = 5.0  # for the other hosts to accept the login, once one has answered
+FIRST_SECONDS = 8.0  # for any host to accept the login
+LATE_SECONDS = 3.0  # for the other hosts to accept the login, once one has answered
 PROBE_SECONDS = 1.0
 CLOSING_SECONDS = 2.0
 # Imported while the hosts answer, which takes about as long.
@@ -125,14 +126,15 @@ async def look_at_all(machines: Sequence[RemoteMachine]) -> list[HostFindings | 
     one_answered = asyncio.Event()
 
     async def give_up_later() -> None:
-        await one_answered.wait()
-        await asyncio.sleep(LATE_SECONDS)
+        with suppress(TimeoutError):
+            await asyncio.wait_for(one_answered.wait(), scaled(FIRST_SECONDS))
+            await asyncio.sleep(scaled(LATE_SECONDS))
 
     async def of(machine: RemoteMachine) -> HostFindings | HostFailed:
         login = asyncio.ensure_future(machine.host.shell.open())
         await asyncio.wait((login, late), return_when=asyncio.FIRST_COMPLETED)
         if login.cancel():
-            why = "It did not answer in time."
+            why = f"It did not answer in time.\nIf it is only slow, set {SCALE_VARIABLE}=3."
             return HostFailed(machine.name, f"{machine.name} cannot be reached.", why=why)
         try:
             login.result()

@@ -15,6 +15,7 @@ from etcdpilot.diagnosing.gaps import gaps
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.diagnosing.speed import election_witness
 from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.answers import MemberStatus
 from etcdpilot.model.etcd.comparison import Effort
@@ -59,6 +60,7 @@ if TYPE_CHECKING:
     from etcdpilot.observing.certificates.member_hosts import Hosts
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
+LOGIN_SECONDS = 6.0  # a report does not wait as long for a host as a change does
 CERTIFICATES_EVERY = timedelta(minutes=5)
 # Lines in a member's log about others that called it. They are not the reason why it stopped.
 ABOUT_OTHERS = re.compile("rejected connection|request cluster ID mismatch")
@@ -175,6 +177,7 @@ async def diagnose_cluster(
     asked = {name: (*each, *schedules.get(name, ())) for name, each in files.items()}
     left = left_machines(context.wanted, context.state)
     leaving = context.wanted.former if recorded.former_ids else ()
+    context.hosts.login_seconds = scaled(LOGIN_SECONDS)
     looking = asyncio.ensure_future(
         look_at_hosts(context.wanted, asked, context.hosts, HOST_SECONDS)
     )

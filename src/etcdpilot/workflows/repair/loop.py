@@ -35,6 +35,7 @@ from etcdpilot.model.next_step import (
 )
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.progress import waiting_up_to
 from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
@@ -65,6 +66,7 @@ class RepairLoop:
     run: RepairRun
     began_at: float = field(default_factory=lambda: time.monotonic())
     settled_at: float = 0.0
+    pause: float = 0.2
     answered: Repair | None = None  # by a person, at the last look
     made: MadeMove | None = None  # the last attempt, if it has succeeded
     failure: EtcdpilotError | None = None  # of the last attempt
@@ -104,8 +106,14 @@ class RepairLoop:
         elif is_settled or (isinstance(step, Repair) and not step.needs_settled_members):
             self.take(step, platform)
         else:
-            time.sleep(PAUSE_SECONDS)
+            self.wait_for_members()
         return False
+
+    def wait_for_members(self) -> None:
+        """Most members that have just started answer soon, so the first pauses are short."""
+        self.pause = min(2 * self.pause, PAUSE_SECONDS)
+        with waiting_up_to(self.settled_at - time.monotonic()):
+            time.sleep(self.pause)
 
     def show_doubts(self, diagnosis: Diagnosis) -> None:
         """Show what speaks against a success, such as data beside an empty cluster."""

@@ -1,0 +1,60 @@
+"""Says what a repair is doing whenever it has printed nothing for some seconds."""
+
+import sys
+import termios
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+
+import click
+
+from etcdpilot.console.dialog import Terminal
+from etcdpilot.console.progress import DISPLAY
+from etcdpilot.console.text import clean
+from etcdpilot.model.reports.progress import time_left
+
+SILENT_SECONDS = 4.0
+CHECKING = "checking the members and their data"
+
+
+class Heartbeat:
+    """It has a thread, because reading a database or a host can block the command's own."""
+
+    def __init__(self) -> None:
+        self.doing = CHECKING
+        self._has_printed = threading.Event()
+        self._has_ended = False
+
+    def note_output(self, doing: str = CHECKING) -> None:
+        self.doing = doing
+        self._has_printed.set()
+
+    @contextmanager
+    def beating(self, *, err: bool) -> Iterator[None]:
+        thread = threading.Thread(target=self._beat, args=(err,), daemon=True)
+        thread.start()
+        try:
+            yield
+        finally:
+            self._has_ended = True
+            self._has_printed.set()
+            thread.join()
+
+    def _beat(self, err: bool) -> None:
+        began = time.monotonic()
+        # A step that has begun leaves its name on the last line of a terminal.
+        erase = "\r\x1b[K" if DISPLAY.terminal and sys.stdout.isatty() else ""
+        while not self._has_ended:
+            if self._has_printed.wait(SILENT_SECONDS):
+                self._has_printed.clear()
+            elif not (Terminal.is_asking or is_reading_secret() or DISPLAY.bars):
+                line = f"… after {time.monotonic() - began:.0f} s: {self.doing}{time_left()}"
+                with suppress(OSError):
+                    click.echo(erase + clean(line), err=err)
+
+
+def is_reading_secret() -> bool:
+    with suppress(termios.error):
+        return not termios.tcgetattr(0)[3] & termios.ECHO
+    return False
