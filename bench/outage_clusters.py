@@ -10,8 +10,9 @@ import shlex
 import shutil
 import signal
 import time
-from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, closing, contextmanager
+from functools import partial
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import Any
@@ -20,6 +21,7 @@ from bench.harness import ETCDPILOT, release, run, scratch, wait_for
 from bench.local_cluster import kill_members
 from bench.outage_timeline import MEMBERS
 from lab import Lab
+from lab.engine_image import engine_folder
 from lab.kubernetes.playground import Playground
 from tests.hosts import containers
 from tests.hosts.site import Site
@@ -28,6 +30,7 @@ from tests.kubernetes.pods.chart_release import ChartRelease
 from tests.local.commands import Folder
 
 VERSION = "3.5.30"
+PLATFORMS = ("local", "hosts", "containers", "chart")
 KEYS = 100
 HUNG, STOPPED, LOST_DATA = "a hung member", "a stopped majority", "lost data"
 LOST_MAJORITY, NOSPACE = "a lost majority", "NOSPACE"
@@ -189,13 +192,14 @@ def local_members(quota: int) -> Iterator[OutageCluster]:
 
 
 @contextmanager
-def host_members(lab: Lab, quota: int) -> Iterator[OutageCluster]:
+def host_members(lab: Lab, quota: int, *, has_tls: bool = False) -> Iterator[OutageCluster]:
     lab.clean(3)
     with scratch() as folder:
         site = Site(lab, folder).init(etcd=VERSION)
-        site.write(
-            re.sub(r"(?m)^tls:.*\n(?: .*\n)*", "tls:\n  mode: off\n", site.file.read_text())
-        )
+        if not has_tls:
+            site.write(
+                re.sub(r"(?m)^tls:.*\n(?: .*\n)*", "tls: {mode: off}\n", site.file.read_text())
+            )
         if quota:
             with_quota(site.file, quota)
         site.apply()
@@ -302,3 +306,21 @@ def chart_members(kubernetes: Playground, quota: int) -> Iterator[OutageCluster]
         charts.enable_auth(namespace, "etcd-0")
         with kubernetes.lab.inside_controller():
             yield ChartMembers(chart)
+
+
+@contextmanager
+def platform(name: str) -> Iterator[Callable[..., AbstractContextManager[OutageCluster]]]:
+    """Yield what builds a new cluster there, with a quota or 0."""
+    if name == "local":
+        yield local_members
+    elif name == "hosts":
+        with Lab.up(3, purpose="outage") as lab:
+            yield partial(host_members, lab)
+    elif name == "containers":
+        with Lab.up(1, purpose="outage", node_image=str(engine_folder())) as lab:
+            engine = containers.EngineHost(lab)
+            engine.prepare()
+            yield partial(compose_members, engine)
+    else:
+        with Playground.up(nodes=1) as kubernetes:
+            yield partial(chart_members, kubernetes)

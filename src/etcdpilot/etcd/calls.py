@@ -11,14 +11,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterator
 from contextlib import asynccontextmanager
-from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Protocol
 
 import grpc
 import grpc.aio
 
 from etcdpilot.etcd import dialer
-from etcdpilot.etcd.connection_problems import hanging, not_sent
+from etcdpilot.etcd.connection_problems import hanging, no_answer, not_sent
 from etcdpilot.etcd.connections import STREAMS, Connection, Connections
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import EtcdError, Failure, Unavailable
@@ -27,6 +26,7 @@ from etcdpilot.etcd.login import TokenLogin
 from etcdpilot.etcd.methods import AUTHENTICATE, Answer, Request, RpcMethod
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.libs.request_log import is_tracing, traced
+from etcdpilot.model.unreachable import NoAnswer
 
 CONNECT_SECONDS = 2.0
 FIRST_PAUSE, LONGEST_PAUSE = 0.05, 0.5
@@ -302,8 +302,8 @@ class Calls:
     ) -> None:
         """Wait for the connection. Raises TryFailed without one: nothing was sent then, so the call
         may go to the next endpoint."""
-        if dialer.is_suspended(connection.endpoint.host, connection.endpoint.port):
-            raise TryFailed(replace(hanging(connection.endpoint, 0), text="etcd is suspended"))
+        if dialer.is_mute(connection.endpoint.host, connection.endpoint.port):
+            raise TryFailed(no_answer(connection.endpoint, NoAnswer.HANGING))
         loop = asyncio.get_running_loop()
         until = loop.time() + within
         self._note_lost_connections()

@@ -201,7 +201,7 @@ async def time_to_connect(endpoint: Endpoint, seconds: float) -> float | None:
 
 async def connect_once(endpoint: Endpoint, seconds: float) -> float:
     """Open a TCP connection, and close it. The seconds until it was open, or OSError."""
-    if dialer.is_suspended(endpoint.host, endpoint.port):
+    if dialer.only_accepts(endpoint.host, endpoint.port):
         return 0.0
     began = asyncio.get_running_loop().time()
     opening = asyncio.ensure_future(dialer.connect(endpoint.host, endpoint.port))

@@ -10,8 +10,9 @@ from __future__ import annotations
 import asyncio
 import socket
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
+from contextvars import ContextVar
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -42,12 +43,22 @@ CONTAINERS: dict[tuple[str, int], tuple[str, int]] = {}
 # By address, when a host has shown that the process which listens there is suspended.
 SUSPENDED: dict[tuple[str, int], float] = {}
 SUSPENDED_SECONDS = 5.0  # for which that counts
+# The ports that this observation has waited for in vain, and whether they accept connections.
+MUTE: ContextVar[Mapping[tuple[str, int], bool]] = ContextVar("mute")
 
 
 def is_suspended(host: str, port: int) -> bool:
     """Tell whether waiting for an answer is useless. The kernel still accepts connections."""
     seen_at = SUSPENDED.get((host, port))
     return seen_at is not None and time.monotonic() - seen_at < SUSPENDED_SECONDS
+
+
+def is_mute(host: str, port: int) -> bool:
+    return is_suspended(host, port) or (host, port) in MUTE.get({})
+
+
+def only_accepts(host: str, port: int) -> bool:
+    return is_suspended(host, port) or MUTE.get({}).get((host, port), False)
 
 
 @contextmanager
@@ -64,7 +75,7 @@ async def connect(
 ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
     """Like `asyncio.open_connection`. `for_http`: not for gRPC; some members have a port for
     each."""
-    if is_suspended(host, port):
+    if is_mute(host, port):
         raise TimeoutError
     if not DETOURS:
         return await asyncio.open_connection(*CONTAINERS.get((host, port), (host, port)), **options)

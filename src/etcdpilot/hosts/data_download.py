@@ -21,14 +21,24 @@ PIECE = 1 << 20
 # Prints for each file the mark, its name, the mark and its content; then the mark twice. No size is
 # announced, because members that run without a majority still write their votes. The database comes
 # first, because its changes are in the log before.
+#
+# etcd allocates 64 MB for a WAL file. Its zeros at the end are not sent: its size follows its name.
 COPY = r"""
 mark=$1 wal=${3:-member/wal}
 cd -- "$2" || exit
+blocks() { dd if="$file" bs=1M iflag=fullblock,nofollow,nonblock status=none "$@"; }
 for file in member/snap/db member/snap/*.snap member/snap/*.snap.db "$wal"/*.wal; do
     [ -f "$file" ] && [ ! -L "$file" ] || continue
     case $file in *.wal) name=member/wal/${file##*/} ;; *) name=$file ;; esac
+    count=''
+    for used in 1 4 16; do
+        case $file in *.wal) ;; *) break ;; esac
+        [ "$({ blocks skip=$used && echo || echo failed; } | tr -d '\0' | head -c 2 | wc -c)" = 1 ] || continue
+        name="$name $(stat -c %s -- "$file")" count=count=$used
+        break
+    done 2>/dev/null
     printf %s "$mark$name$mark"
-    dd if="$file" bs=1M iflag=fullblock,nofollow,nonblock status=none || exit
+    blocks $count || exit
 done
 printf %s "$mark$mark"
 """
@@ -83,8 +93,10 @@ class Unpacking:
 
     def _open(self, name: str) -> None:
         self._has_ended = not name
-        if KEPT.fullmatch(name):
+        name, _, size = name.partition(" ")
+        if KEPT.fullmatch(name) and re.fullmatch("[0-9]{0,9}", size):
             self._file = created(self.into / name)
+            self._file.truncate(int(size or 0))
 
     def _write(self, content: bytes) -> None:
         if self._file is not None:

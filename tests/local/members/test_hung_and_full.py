@@ -5,9 +5,13 @@ from __future__ import annotations
 import os
 import re
 import signal
+import sys
+from contextlib import suppress
+from subprocess import TimeoutExpired
 
 import pytest
 
+from lab.frozen import frozen
 from tests.extent import only_long
 from tests.local.advice import in_shell
 from tests.local.changing import KILLED, Cluster
@@ -23,15 +27,37 @@ def cluster(tmp_path):
 
 
 @only_long
-def test_a_frozen_majority_is_restarted(cluster):
+def test_a_suspended_majority_is_resumed(cluster):
     before = cluster.begin_with(3).members()
     for name in ("etcd-1", "etcd-2"):
         os.kill(before[name], signal.SIGSTOP)
     first = cluster.run("doctor", "-o", "json", code=1).document["findings"][0]
     assert first["rule"] == "CLU-003" and "Start" not in first["remedy"]
     in_shell(cluster, re.search("etcdpilot restart .*", first["remedy"])[0] + " --yes")
-    assert before.items() & cluster.members().items() == {("etcd-0", before["etcd-0"])}
+    assert cluster.members()["etcd-0"] == before["etcd-0"]
     cluster.assert_healthy_and_unchanged(*before)
+
+
+def test_repair_resumes_a_suspended_member_without_a_restart(cluster):
+    before = cluster.begin_with(1, "--no-tls").members()
+    os.kill(before["etcd-0"], signal.SIGSTOP)
+    done = cluster.run("repair", "--yes")
+    assert "suspended (SIGSTOP)" in done.out + done.err
+    assert cluster.members() == before
+
+
+@only_long
+@pytest.mark.skipif(sys.platform != "linux" or os.geteuid() != 0, reason="needs root on Linux")
+@pytest.mark.parametrize("is_only_slow", [True, False])
+def test_repair_kills_a_member_that_hangs_but_not_one_that_is_only_slow(cluster, is_only_slow):
+    before = cluster.begin_with(3, "--no-tls").members()
+    with frozen(before["etcd-2"], running=0.002 if is_only_slow else 0):
+        repair = cluster.begin("repair", "--yes")
+        with suppress(TimeoutExpired):
+            repair.wait(90)
+    out, err = repair.communicate(timeout=180)
+    assert repair.returncode == 0 and "… after" in out, out + err
+    assert (cluster.members() == before) is is_only_slow, out
 
 
 @pytest.mark.parametrize("members", [1, pytest.param(3, marks=only_long)])

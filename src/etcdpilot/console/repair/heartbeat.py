@@ -14,7 +14,7 @@ from etcdpilot.console.progress import DISPLAY
 from etcdpilot.console.text import clean
 from etcdpilot.model.reports.progress import time_left
 
-SILENT_SECONDS = 4.0
+SILENT_SECONDS = 3.5
 CHECKING = "checking the members and their data"
 
 

@@ -75,9 +75,9 @@ def last_entry_after(content: bytes, damaged: int) -> tuple[int, int]:
 def ends_properly(content: bytes, end: int) -> bool:
     """Whether nothing follows the offset `end`, or only a record that a crash has cut off. That one
     was never acknowledged. Like etcd, this recognizes it by a sector that was not written."""
-    written = len(content.rstrip(b"\0"))
-    if written <= end:
+    if content.count(0, end) >= len(content) - end:
         return True
+    written = len(content.rstrip(b"\0"))
     record_end = end + 8 + int.from_bytes(content[end : end + 7], "little")
     return -(-written // SECTOR) * SECTOR < record_end or len(content) < record_end
 

@@ -165,7 +165,7 @@ async def look_within(
         ways |= further_ways
     members = await silent_members.with_sightings(members, entrances, connection, within)
     members = await asyncio.gather(*(with_handshake(each, ways, connection) for each in members))
-    members = await with_second_chances(members, ways, ask)
+    members = await with_second_chances(members, ways, ask, within)
     members = [with_own_signs(each) for each in members]
 
     now = datetime.now(UTC)
@@ -297,14 +297,19 @@ def slow_members(members: Sequence[MemberEvidence]) -> frozenset[str]:
 
 
 async def with_second_chances(
-    members: Sequence[MemberEvidence], ways: Ways, ask: Ask
+    members: Sequence[MemberEvidence], ways: Ways, ask: Ask, first: float
 ) -> list[MemberEvidence]:
+    """For a port that has not even answered a handshake, the seconds of the `first` one count."""
     slow = slow_members(members)
 
     async def ask_if_slow(member: MemberEvidence) -> MemberEvidence:
         if member.name not in slow or member.url not in ways:
             return member
-        return await ask(member, ways[member.url], scaled(DECIDING_SECONDS))
+        is_mute = member.handshake and member.handshake.outcome is HandshakeOutcome.TIMEOUT
+        seconds = scaled(DECIDING_SECONDS) - (first if is_mute else 0)
+        if seconds < scaled(ANSWER_SECONDS):
+            return member
+        return await ask(member, ways[member.url], seconds)
 
     return await asyncio.gather(*map(ask_if_slow, members))
 

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.etcd.dialer import DETOURS
+from etcdpilot.etcd.dialer import DETOURS, MUTE
+from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.errors import SpecError
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import MemberEvidence
 from etcdpilot.model.state.member_state import Port, Signs
@@ -18,7 +21,6 @@ from etcdpilot.observing.members.signs import with_sighting
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClusterConnection
-    from etcdpilot.etcd.endpoints import Endpoint
     from etcdpilot.model.etcd.answers import MemberEntry
     from etcdpilot.model.spec.cluster import Roster
     from etcdpilot.model.state.entrances import Entrance, Sighting
@@ -43,6 +45,30 @@ async def entrances_among(
     answering = {x.name: x.status.value.member_id for x in given if isinstance(x.status, Known)}
     entrances, _ = await recognise(connection, names, answering, entries)
     return entrances
+
+
+@contextmanager
+def without_waiting_again(members: Sequence[MemberEvidence]) -> Iterator[None]:
+    """Let probes fail at once at the ports that have just had their time.
+
+    This is for the rest of a diagnosis, and for trial plans. A real plan asks again.
+    """
+    mute = {}
+    for member in (each for each in members if not (each.answers or each.denied)):
+        peers = member.entry.peer_urls[:1] if member.entry else ()
+        ports = dict.fromkeys(peers, member.signs.peer_port) | {
+            member.url: member.signs.client_port
+        }
+        for url, port in ports.items():
+            if port in (Port.HANGS, Port.NO_CONNECTION):
+                with suppress(SpecError):
+                    way = Endpoint.parse(url)
+                    mute[way.host, way.port] = port.accepts
+    token = MUTE.set(mute)
+    try:
+        yield
+    finally:
+        MUTE.reset(token)
 
 
 def is_hanging(member: MemberEvidence) -> bool:

@@ -29,6 +29,7 @@ from etcdpilot.observing.installed.consumers import (
 )
 from etcdpilot.observing.members.client_paths import admission_of
 from etcdpilot.observing.members.external import require_permission
+from etcdpilot.observing.members.silent_members import without_waiting_again
 from etcdpilot.observing.probes.served_certificates import ports_of
 from etcdpilot.rendering.process_options import command_line_options
 from etcdpilot.workflows.change.failed_starts import with_installed_starts
@@ -79,9 +80,10 @@ async def diagnose_external_cluster(
         admission = known.admission if known else await admission_of(evidence, connection)
     if known is None:
         ports, own = tuple(ports_of(evidence.members)), config.credentials
-        report = await look_at_external_certificates(
-            name, ports, own, evidence.now, config.installed
-        )
+        with without_waiting_again(evidence.members):
+            report = await look_at_external_certificates(
+                name, ports, own, evidence.now, config.installed
+            )
         known = replace(
             evidence,
             findings=report.findings,

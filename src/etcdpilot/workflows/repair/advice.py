@@ -61,6 +61,7 @@ async def advised_step(
     cluster: SelectedCluster, context: ClusterContext, diagnosis: Diagnosis
 ) -> NextStep | None:
     """Return what `repair` would do next. If it would do nothing, the first finding advises."""
+    from etcdpilot.observing.members.silent_members import without_waiting_again
     from etcdpilot.planning.commands.apply import voters_given_up
     from etcdpilot.workflows.repair.own_step import own_platform, own_step
     from etcdpilot.workflows.repair.symptoms import task_for
@@ -71,7 +72,8 @@ async def advised_step(
     if diagnosis.inputs is not None:
         async with own_platform(cluster, context, diagnosis) as platform:
             if step := await own_step(platform):
-                return in_words_of_cause(await platform.as_advice(step))
+                with without_waiting_again(diagnosis.evidence.members):
+                    return in_words_of_cause(await platform.as_advice(step))
     desired = diagnosis.evidence.desired
     if desired and first_repair(cause.remedy) in (Command("apply"), REPAIR):
         if desired.plan.refusals:

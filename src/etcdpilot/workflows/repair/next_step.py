@@ -22,6 +22,7 @@ from etcdpilot.model.repair_picture import Cure, Move, Picture
 from etcdpilot.model.reports.copies import as_shown
 from etcdpilot.model.reports.histories import summary_of, worth_offering
 from etcdpilot.model.sentences import listed
+from etcdpilot.observing.members.silent_members import without_waiting_again
 from etcdpilot.planning.repair.table import moves
 from etcdpilot.workflows.repair.interface import Attempts, RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.symptoms import cause_of, task_for
@@ -32,7 +33,8 @@ LOSS = "Keys that only the others have are lost."
 
 async def next_step(platform: RepairPlatform, attempts: Attempts) -> NextStep | None:
     """Return None if nothing needs a repair."""
-    return await StepFinder(platform, attempts).step_in(platform.picture)
+    with without_waiting_again(platform.diagnosis.evidence.members):
+        return await StepFinder(platform, attempts).step_in(platform.picture)
 
 
 @dataclass(frozen=True)
