@@ -11,7 +11,7 @@ import sys
 import threading
 import time
 from collections import defaultdict
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, contextmanager, nullcontext
 from functools import cache, lru_cache
 from importlib import import_module
 from pkgutil import walk_packages
@@ -24,6 +24,7 @@ from cryptography.hazmat.primitives.kdf import scrypt
 
 import etcdpilot
 from etcdpilot.applying import outside_signer
+from etcdpilot.console.repair.heartbeat import Heartbeat
 from etcdpilot.etcd import cluster_connection, connections, fast_stream, v2_api
 from etcdpilot.hosts import consumer_host, install, ssh, wal_extent
 from etcdpilot.kube import api_factory, port_forward
@@ -183,6 +184,7 @@ def of_others(stage):
         (time, "clock_gettime", lambda _: stage.world.seconds),
         (systemd_timer, "own_command", lambda: "/usr/bin/etcdpilot"),
         (prompts, "threading", threads),
+        (Heartbeat, "beating", lambda *_, **__: nullcontext()),  # it follows the real clock
         # No other command waits for the Lease, so it is only renewed when it is confirmed.
         (lease, "threading", SimpleNamespace(**vars(threading) | {"Thread": lambda **_: idle})),
         (

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.extent import only_long
 from tests.simulation.actions import edit, fault
 from tests.simulation.sequence import followable, settle
 from tests.simulation.terminal import KILLED
@@ -121,3 +122,16 @@ def test_a_change_that_blocks_a_replacement_is_named_with_its_old_value(begin, s
     with user.site.editing() as document:
         document[section][key] = old
     assert user.type(replace).code == 0, user.transcript[-1]
+
+
+@pytest.mark.parametrize("loss", ["lose", pytest.param("wipe", marks=only_long)])
+def test_a_pod_rejoins_after_the_others_have_finished_a_change_of_tls(begin, loss):
+    user = begin(in_pods=True)
+    edit(user, "tls", 0)
+    assert user.type("apply", killed_at="restart").code == KILLED
+    fault(user, loss, 0)
+    user.world.pass_time(60)
+    assert "--finish-change" in user.type("repair --yes --lost etcd-0").text
+    result = user.type("repair --yes --lost etcd-0 --finish-change")
+    assert result.code == 0, result.text
+    assert len(voters(user)) == 3

@@ -168,7 +168,7 @@ async def restart(step: RestartMember, context: StepContext) -> None:
     await hand_over_first(step.member, context)
     await record_configured_releases((step.member,), context)
     expect_end((step.member,), context)
-    await context.driver(step.member).restart()
+    await context.driver(step.member).restart(len(context.before_step.voters))
     try:
         await answers_beside_others((step.member,), context)
     except ClusterFailed as failed:

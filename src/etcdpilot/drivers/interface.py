@@ -96,8 +96,11 @@ class Driver(ABC):
         """Does not wait until it is ready."""
 
     @abstractmethod
-    async def restart(self) -> None:
-        """Waits until the old process has ended, not until the new one is ready."""
+    async def restart(self, voters: int = 0) -> None:
+        """Waits until the old process has ended, not until the new one is ready.
+
+        `voters` is their number in the member list, if it is known.
+        """
 
     @abstractmethod
     async def stop(self, *, stay_down: bool = False) -> None:

@@ -76,7 +76,7 @@ class KubeadmDriver(SystemdDriver):
     async def start(self) -> None:
         await self._change("putting etcd.yaml back", static_pods.START_ETCD)
 
-    async def restart(self) -> None:
+    async def restart(self, voters: int = 0) -> None:
         await self._change("ending etcd, which the kubelet starts again", static_pods.RESTART_ETCD)
 
     async def stop(self, *, stay_down: bool = False) -> None:

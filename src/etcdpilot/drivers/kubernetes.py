@@ -264,12 +264,12 @@ class KubernetesDriver(PodData):
             await self._delete(pod)
             await self._wait_for_end(pod)
 
-    async def restart(self) -> None:
+    async def restart(self, voters: int = 0) -> None:
         await require_admission(self.api, await self.objects())
         found = await self._write_stateful_set(await self.objects_to_change())
         if (pod := found.pod) is None:
             return
-        if pod_facts.is_ready(pod) and await self.shared.can_spare_one():
+        if pod_facts.is_ready(pod) and await self.shared.can_spare_one(voters):
             await self._evict(pod)
         else:
             await self._delete(pod)

@@ -97,7 +97,7 @@ class HostDriver(Driver):
     async def start(self) -> None:
         await (await self.host()).start(self.member.service.unit, self.member.paths.bin)
 
-    async def restart(self) -> None:
+    async def restart(self, voters: int = 0) -> None:
         await (await self.host()).restart(self.member.service.unit, self.member.paths.bin)
 
     async def stop(self, *, stay_down: bool = False) -> None:

@@ -38,10 +38,12 @@ class SharedObjects(InNamespace):
         documents = (*services(self.wanted), budget(self.wanted, max(len(names - {""}), at_least)))
         await asyncio.gather(*map(self.api.apply, documents))
 
-    async def can_spare_one(self) -> bool:
-        """Whether the budget lets a voter go while all others are ready."""
+    async def can_spare_one(self, listed_voters: int) -> bool:
+        """Whether the budget lets a voter go while all others are ready. A removed member may
+        still have its StatefulSet, so the member list counts too, if it is known."""
         members, voter = await self.members(), voters_of(self.wanted.name)
         voters = sum(has_labels(each["spec"]["template"], voter) for each in members)
+        voters = min(voters, listed_voters or voters)
         return voters > int(budget(self.wanted, len(members))["spec"]["minAvailable"])
 
     async def after_removal(self) -> None:

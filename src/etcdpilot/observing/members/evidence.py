@@ -475,7 +475,7 @@ def read_clock(found: Known[HttpResponse] | Unknown) -> Known[float] | Unknown:
         ahead = ahead_by(found.value.date, found.value.seen)
     except ValueError:
         ahead = None
-    return Unknown("it does not tell the time") if ahead is None else Known(ahead)
+    return Unknown("it does not report its clock") if ahead is None else Known(ahead)
 
 
 async def hashes_of(

@@ -92,7 +92,10 @@ def rejoin_plan(inputs: PlanningInput, old_id: str, name: str = "") -> Plan:
     for old, entry in inputs.entries.items():
         if as_hex(entry.id) == old_id or (old == name and old in learners_to_add_again(inputs)):
             steps += hand_over(old, inputs)
-            steps += (RemoveMember(old, as_hex(entry.id), "it cannot go on"), *clear(old, inputs))
+            steps += (
+                RemoveMember(old, as_hex(entry.id), "it cannot run with its data"),
+                *clear(old, inputs),
+            )
             after = replace(after, observed=without_member(old, after))
     members = after.observed.membership
     if name:
@@ -143,4 +146,7 @@ def tls_migration_plan(inputs: PlanningInput, name: str) -> Plan:
         inputs.wanted, members=tuple(x for x in inputs.wanted.members if x.name in listed)
     )
     wanted = replace(wanted, before=tuple(each for each in wanted.before if each.name in listed))
-    return converging_plan(replace(inputs, wanted=wanted), frozenset())
+    absent = inputs.wanted.names - listed
+    hosts = tuple(each for each in inputs.observed.hosts if each[0] not in absent)
+    observed = replace(inputs.observed, hosts=hosts)
+    return converging_plan(replace(inputs, wanted=wanted, observed=observed), frozenset())

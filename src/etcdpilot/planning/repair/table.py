@@ -10,7 +10,12 @@ from etcdpilot.model.repair_picture import Cure, Data, HostState, Move, Picture,
 
 
 def moves(cluster: Picture) -> Iterator[Move]:
-    """Yield nothing for a healthy cluster."""
+    """Yield the moves that are safe now, the best first, and none for a healthy cluster.
+
+    Data is discarded only beside a quorum that has its writes, or after a question. So the choice
+    between histories comes before any start: the first member to be elected would make it for us.
+    Data from before a restore is set aside next, because it could form a second cluster.
+    """
     superseded = cluster.names(lambda x: x.data is Data.SUPERSEDED)
     if cluster.is_rebuilding:
         yield from rebuilding(cluster)
@@ -33,6 +38,7 @@ def moves(cluster: Picture) -> Iterator[Move]:
 
 
 def reviving(cluster: Picture) -> Iterator[Move]:
+    """Bring members back with their own data. That needs no quorum, and loses nothing."""
     if cluster.is_expired:
         yield Move(Cure.RENEW)
     if idle := cluster.names(lambda x: x.can_start):
@@ -40,8 +46,11 @@ def reviving(cluster: Picture) -> Iterator[Move]:
 
 
 def with_quorum(cluster: Picture) -> Iterator[Move]:
-    """etcd adds no member while a voter is down or a learner is left, and we add none during an
-    alarm. So the spent members leave first, the idle ones before those that still vote."""
+    """Replace the members that cannot start, one at a time.
+
+    etcd adds no member while a voter is down or a learner is left, and we add none during an
+    alarm. So the spent members leave first, the idle ones before those that still vote.
+    """
     ailing = cluster.names(lambda x: x.seat is not Seat.OUT and not x.is_well)
     learners = cluster.names(lambda x: x.seat is Seat.LEARNER and x.is_well)
     spent = cluster.names(lambda x: x.is_spent)
@@ -64,6 +73,7 @@ def with_quorum(cluster: Picture) -> Iterator[Move]:
 
 
 def with_all_working(cluster: Picture, learners: tuple[str, ...]) -> Iterator[Move]:
+    """Clear an alarm, or settle a learner. Both may pause a member, so all must work."""
     if cluster.is_corrupt:
         yield Move(Cure.DISARM)
     elif cluster.is_full:
@@ -75,7 +85,7 @@ def with_all_working(cluster: Picture, learners: tuple[str, ...]) -> Iterator[Mo
 
 
 def rebuilding(cluster: Picture) -> Iterator[Move]:
-    """A silent host may have a quorum, or the newest data."""
+    """Found a new cluster, but ask about silent hosts first: they may have the newest data."""
     if silent := cluster.names(lambda x: x.host is HostState.SILENT):
         yield Move(Cure.ASK_HOST, silent)
         return

@@ -66,7 +66,7 @@ async def recovery_on_old_host(context: ClusterContext, inputs: PlanningInput) -
                 else command.option("--member", member.name)
             )
         elif best := next(iter(stored.ranked(inputs.recorded.cluster_id)), None):
-            what += f" If {best.name} goes further, at revision {best.revision}, that is used."
+            what += f" If {best.name} is newer, at revision {best.revision}, that is used."
         new_id = dict(listed_member_ids(inputs)).get(member.name)
         return Remedy(
             what,

@@ -41,7 +41,7 @@ class RepairDialog:
                     if time.time() - old.stat().st_mtime > KEPT_SECONDS:
                         old.unlink()
             except EtcdpilotError as error:
-                self.warn(f"Going on without a backup. {error.what}")
+                self.warn(f"Continuing without a backup. {error.what}")
 
     def show_event(self, event: Event) -> None:
         self.user.show_event(event)

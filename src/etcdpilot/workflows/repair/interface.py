@@ -94,7 +94,7 @@ class Attempts:
             self.beside_quorum.append(repair.move)
 
     def has_tried(self, platform: RepairPlatform, repair: Repair) -> bool:
-        """A repair is tried once in each state."""
+        """Tell whether this repair was tried in the same state. That keeps the loop finite."""
         now = (platform.picture, faults_of(platform))
         return any(tuple(then) == now and repair.is_same(each) for *then, each in self.made)
 

@@ -57,6 +57,7 @@ LOCK_SECONDS = 40.0  # the lock of a killed command lasts for 30
 PAUSE_SECONDS = 3.0
 ALARMS = ("DATA-004", "DATA-005")
 UNREACHABLE_FROM_HERE = "CLU-018"
+REBUILDS = (Cure.REBUILD, Cure.FINISH_REBUILD)
 DECLINED = ("REF-001", "REF-002")
 LATE_TOPICS = {"REF-043": Topic.DATA_LOSS} | dict.fromkeys(ABOUT_HISTORIES, Topic.HISTORY)
 
@@ -89,6 +90,7 @@ class RepairLoop:
         raise LeftUnhealthy("The faults keep changing.", remedy=Remedy(Command("doctor --watch")))
 
     def is_done_after_round(self, cluster: SelectedCluster | ForeignCluster) -> bool:
+        """Look once, then act or wait. A member that is still starting is not taken for failed."""
         run, is_settled = self.run, time.monotonic() > self.settled_at
         platform, step = asyncio.run(self.look(cluster))
         diagnosis = platform.diagnosis
@@ -110,7 +112,7 @@ class RepairLoop:
         return False
 
     def wait_for_members(self) -> None:
-        """Most members that have just started answer soon, so the first pauses are short."""
+        """Pause before the next look: briefly at first, because most members are up soon."""
         self.pause = min(2 * self.pause, PAUSE_SECONDS)
         with waiting_up_to(self.settled_at - time.monotonic()):
             time.sleep(self.pause)
@@ -152,7 +154,10 @@ class RepairLoop:
             raise
 
     def take(self, step: NextStep, platform: RepairPlatform) -> None:
-        """A person takes time, so their answer counts only if the next look asks the same."""
+        """Make a repair, ask its question, or leave it to a person.
+
+        A person takes time, so their answer counts only if the next look asks the same.
+        """
         answered, self.answered = self.answered, None
         if isinstance(step, ManualTask):
             raise self.leaving_to_person(step, platform.diagnosis)
@@ -175,15 +180,12 @@ class RepairLoop:
         cause, manager = task.cause, diagnosis.evidence.manager
         self.run.report.causes.setdefault((cause.rule, cause.where), cause)
         self.run.user.show_finding(replace(cause, remedy="") if diagnosis.inputs else cause)
+        has_one_way = manager.owns_members and not (manager.allows_repair or diagnosis.inputs)
         if isinstance(self.failure, SpecError | Refused):  # no trial shows that
             task = task_for(cause, self.failure)
-        elif (
-            self.failure
-            and manager.owns_members
-            and not (manager.allows_repair or diagnosis.inputs)
-        ):
+        elif self.failure and has_one_way:
             self.failure.advice = Remedy(self.failure.advice, task.remedy)
-            return self.failure  # these have no second way, so its own exit code counts
+            return self.failure  # with its own exit code
         what = "etcdpilot cannot repair this by itself."
         if "topic" in task.facts:
             return Refused(what, remedy=task.remedy, code="REF-001").with_facts(**task.facts)
@@ -200,6 +202,7 @@ class RepairLoop:
                 self.run.user.show_finding(replace(cause, remedy=""))
 
     def attempt(self, repair: Repair, platform: RepairPlatform) -> None:
+        """Carry out a repair. Whether it has helped is for the next look to say."""
         run, file = self.run, self.run.report.cluster_file
         if run.attempts.has_tried(platform, repair):
             raise LeftUnhealthy("The last round has made no progress.", remedy=repair.cause.remedy)
@@ -231,7 +234,7 @@ class RepairLoop:
             self.settled_at = time.monotonic() + pause
 
     def go_on_after(self, error: EtcdpilotError, repair: Repair, platform: RepairPlatform) -> None:
-        """A failure leads to the next move, but a failed rebuild not to an older backup."""
+        """Note a failure, so that the next round takes another move. Raise it if none may."""
         if isinstance(error, LockLost) and Command("plan") in error.advice.commands:
             error.advice = Remedy(
                 "Run the same command again: it continues from the current state."
@@ -239,34 +242,36 @@ class RepairLoop:
         is_declined = isinstance(error, Refused) and error.code in DECLINED
         if is_declined or isinstance(error, LockLost) or self.run.dry_run:
             raise error
-        has_fallback = self.run.backup is not None and isinstance(error, Refused)
-        has_fallback &= repair.command != REPAIR  # that has considered the backup
-        has_fallback |= bool(error.facts.get("no_data"))
-        is_final = repair.move.cure in (Cure.REBUILD, Cure.FINISH_REBUILD) and not has_fallback
-        has_failed = isinstance(error, HostFailed) or "not_started" in error.facts
-        if is_final and not (has_failed and self.has_changed(platform)):
+        if repair.move.cure in REBUILDS and not self.may_rebuild_again(error, repair, platform):
             raise error
-        self.run.attempts.note(
-            platform, repair, has_run=not isinstance(error, Refused | StalePlanError)
-        )
+        has_run = not isinstance(error, Refused | StalePlanError)
+        self.run.attempts.note(platform, repair, has_run=has_run)
         self.failure = error
         self.run.user.tell(error.summary if REPAIR in error.advice.commands else error.whole)
         if edits := error.advice.edits:
             question = question_about_guess(replace(repair.cause, remedy=Remedy(*edits)))
             self.attempt(self.run.answer(question), platform)
 
-    def has_changed(self, before: RepairPlatform) -> bool:
+    def may_rebuild_again(
+        self, error: EtcdpilotError, repair: Repair, before: RepairPlatform
+    ) -> bool:
+        """Keep a failed rebuild from leading to an older backup, which would lose more."""
+        has_unused_backup = self.run.backup is not None and repair.command != REPAIR
+        if error.facts.get("no_data") or (has_unused_backup and isinstance(error, Refused)):
+            return True
+        if not (isinstance(error, HostFailed) or "not_started" in error.facts):
+            return False
         with self.run.user.select(self.run.report.cluster_file) as cluster:
-            return asyncio.run(self.look(cluster))[0].picture != before.picture
+            now, _ = asyncio.run(self.look(cluster))
+        return now.picture != before.picture  # another fault has come, and needs its own move
 
     def ask_late(self, refusal: Refused, repair: Repair, platform: RepairPlatform) -> None:
         """Ask what only the copies of the data have shown: a loss, or separate histories."""
         topic, text = LATE_TOPICS[refusal.code], f"{refusal.what}\n{refusal.why}"
-        if repair.move.cure in (Cure.REBUILD, Cure.FINISH_REBUILD):
+        if repair.move.cure in REBUILDS:
             answers = tuple(late_answers(refusal, repair, topic))
-            chosen = (
-                self.run.answer(Question(repair.cause, topic, text, answers)) if answers else repair
-            )
+            question = Question(repair.cause, topic, text, answers)
+            chosen = self.run.answer(question) if answers else repair
             if chosen == repair:
                 raise refusal
             self.attempt(chosen, platform)

@@ -124,7 +124,7 @@ class StepFinder:
                 options.append(REBUILD)  # who names the majority expects no outage
                 step = replace(step, remedy=Remedy("All members must stop for this.", step.remedy))
             answers.append(needing(step, *options))
-        text = "\n".join(("Which data is the right one?", *map(summary_of, histories)))
+        text = "\n".join(("Whose data do you want to keep?", *map(summary_of, histories)))
         return Question(cause, Topic.HISTORY, text, tuple(answers))
 
 

@@ -55,7 +55,8 @@ async def open_cure(
             yield change
     else:
         change = Change("repair", CurePlanner(repair, seen, picture))
-        if cure is Cure.REPLACE_HOST and names[0] in seen.wanted.names and not command.placeholders:
+        has_edit = command != REPAIR and not command.placeholders
+        if cure is Cure.REPLACE_HOST and names[0] in seen.wanted.names and has_edit:
             async with open_change(command, cluster) as by_hand:
                 change = replace(change, edit=by_hand.edit)
         yield change
@@ -122,7 +123,7 @@ def disarming() -> Change:
         is_compared = len(voters) < 2 or all(isinstance(each.hash, Known) for each in voters)
         refusals = []
         if not is_compared or any(differences_in(evidence)):
-            what = "The alarm CORRUPT stays: the members were not seen to have the same data."
+            what = "The alarm CORRUPT stays: the members' data differs, or could not be compared."
             refusals.append(Refusal(what, "", Remedy(Command("doctor --compare-data")), "I22"))
         return plan_of(inputs, [DisarmCorrupt()], refusals, without=NO_HOST_CHANGES)
 

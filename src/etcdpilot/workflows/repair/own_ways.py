@@ -113,12 +113,8 @@ class OwnWays:
 
     def after_change_of_tls(self, cause: Finding, name: str) -> NextStep:
         text = f"{name} cannot join during the change of tls.mode. May the others finish it first?"
-        if self.inputs.wanted.abilities.provisions_volumes:  # its disruption budget must shrink
-            by_hand = Command("member remove {}", name), Command("member add {}", name)
-            return ManualTask(
-                cause, Remedy(text, "If so:", *by_hand), {"topic": Topic.CONSENT.value}
-            )
-        answer = Repair.by(cause, REPAIR, "They restart. With two members, writes pause meanwhile")
+        purpose = "The others restart with the new tls.mode. If only two are left, writes pause"
+        answer = Repair.by(cause, REPAIR, purpose)
         answer = replace(answer, options=(("--finish-change",),))
         return Question(cause, Topic.CONSENT, text, (answer,))
 
@@ -129,6 +125,8 @@ class OwnWays:
         remove = Repair.by(cause, Command("member remove {}", name))
         if name not in wanted.names or wanted.abilities.follows_manager:
             yield remove
+        elif not wanted.abilities.needs_host and needs_tls_migration(self.inputs):
+            yield self.after_change_of_tls(cause, name)
         elif not wanted.abilities.needs_host:
             yield Repair.by(cause, Command("member replace {}", name))
         elif old in wanted.former_names and old in voting(self.inputs.observed):

@@ -95,7 +95,7 @@ class RebuildChange:
             self.run.user.tell(caution)
         self.ask(
             f"{listed(tuple(remains.members))} will be rebuilt from {source.name} at revision {source.revision}. "
-            "Old revisions and alarms are dropped. The revision is raised, so clients must watch anew.",
+            "Old revisions and alarms are dropped. The revision is raised, so clients must restart their watches.",
             self.consent_needed(remains, best, lost),
         )
         seen = [source.revision, *(x.source.revision for x in (*remains.found, *remains.backups))]
@@ -124,10 +124,12 @@ class RebuildChange:
             option = REBUILD if self.is_directory else ("--lost", name)
             needs[option] = (
                 f"The new cluster leaves out {listed(self.left_out)}. Writes that only they have are "
-                "lost, and they must be stopped and join anew. If they can be started again, do that instead."
+                "lost, and they must be stopped, and rejoin. If they can be started again, do that instead."
             )
         if len(remains.members) > 1:
-            needs[REBUILD] = "This makes a new cluster. Writes that only lost disks had are gone."
+            needs[REBUILD] = (
+                "This makes a new cluster. Writes that were only on the lost disks are gone."
+            )
         if not (needs or lost or remains.damage or self.run.backup or REBUILD in self.run.options):
             needs[DELETE_HISTORY] = "The data is sound, but its history cannot be kept."
         if dropped := [*lost, *remains.v2_losses(best)]:

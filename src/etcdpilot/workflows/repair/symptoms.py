@@ -97,7 +97,7 @@ def cause_of(diagnosis: Diagnosis, move: Move) -> Finding:
 
 def ways_to_free_space(cause: Finding) -> Iterator[Repair | Question]:
     yield Repair.by(cause, Command("recover nospace"))
-    text = "May the history of the keys be deleted? Their present values stay."
+    text = "May the history of the keys be deleted (compacted)? Their current values stay."
     answer = Repair(cause, DELETE_HISTORY, COMPACT_ALL, options=(("--delete-history",),))
     yield Question(cause, Topic.CONSENT, text, (answer,))
 
