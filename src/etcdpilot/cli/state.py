@@ -95,7 +95,7 @@ def agree(call: Invocation, text: Advice) -> None:
 
 
 @state.command(name="export")
-@shared(FILE, OUTPUT)
+@shared(FILE, OUTPUT, DRY_RUN)
 @click.argument("target", metavar="FILE")
 def export(call: Invocation, target: str) -> None:
     """Write the state directory of this cluster to FILE, encrypted with age and a passphrase.
@@ -113,7 +113,7 @@ def export(call: Invocation, target: str) -> None:
 
 
 @state.command(name="import")
-@shared(FILE, OUTPUT)
+@shared(FILE, OUTPUT, DRY_RUN)
 @click.argument("source", metavar="FILE")
 def import_(call: Invocation, source: str) -> None:
     """Import a file that `state export` wrote, to manage the cluster from this machine."""
@@ -134,7 +134,7 @@ def import_(call: Invocation, source: str) -> None:
 
 @state.command(name="new-key")
 @click.argument("target", metavar="[FILE]", required=False)
-@shared(OUTPUT)
+@shared(OUTPUT, DRY_RUN)
 def new_key(call: Invocation, target: str | None) -> None:
     """Create a recovery key, and print its public key. Write this key into `backup.recovery-key` of
     the cluster file. Every backup then includes an encrypted copy of the state directory.
@@ -162,7 +162,7 @@ def new_key(call: Invocation, target: str | None) -> None:
 
 
 @state.command(name="take-over")
-@shared(FILE, OUTPUT)
+@shared(FILE, OUTPUT, DRY_RUN)
 @with_lineage
 @with_store
 @renamed_option("--decrypt-with", "--key", "key", metavar="FILE", help="The private recovery key.")
@@ -191,9 +191,11 @@ def take_over(
     if this_copy:
         chosen, name, source = call.select_cluster(), None, "that it had"
         workflow.require_own_copy(chosen)
+        end_if_dry("Would take over with this machine's state, and lock out the previous machine.")
     else:
         where = find_where(call.file, call.state, url, needs_hosts=True)
         workflow.require_no_shared_state(where.chosen)
+        end_if_dry("Would take over with the state from the newest backup.")
         backup = where.chosen.wanted.backup
         private = recovery_key(backup.recovery_key if backup else "", key, passphrase)
         again = Command("state take-over", again=True).option("--decrypt-with", key)

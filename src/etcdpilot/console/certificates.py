@@ -59,6 +59,8 @@ def report_text(report: CertificateReport) -> str:
         lines.append(more_about(rules))
     if not report.is_due and not report.unseen:
         lines.append(f"{mark(True)} no problems, and nothing expires soon")
+    if any(state_of(row) == "?" for row in report.rows):
+        lines.append("? marks a valid file that no TLS handshake has confirmed to be in use.")
     return "\n".join(lines)
 
 

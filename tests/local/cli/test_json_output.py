@@ -10,6 +10,7 @@ from collections.abc import Iterator
 import pytest
 
 from tests.commands_by_output import LOCAL, documents_in
+from tests.extent import only_long
 from tests.local.changing import Cluster
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(300)]
@@ -55,6 +56,21 @@ def test_verbose_shows_each_call_with_its_duration_and_neither_keys_nor_values(
         assert "hidden" not in ended.err and "header" in ended.document
     assert "GET /metrics" in cluster.run("doctor", "--verbose", code=None).err
     assert " ms " not in cluster.run("kv", "get", "kept").err
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "backup verify --repair",
+        *(
+            pytest.param(line, marks=only_long)
+            for line in ("backup drill", "backup stream", "check perf", "monitor scrape")
+        ),
+    ],
+)
+def test_a_dry_run_says_what_it_would_do(cluster: Cluster, line: str) -> None:
+    would, end = cluster.run(*line.split(), "--dry-run").out.splitlines()
+    assert would.startswith("Would ") and end == "Dry run: nothing was changed."
 
 
 def test_a_dry_run_lists_the_keys_and_deletes_none(cluster: Cluster) -> None:

@@ -16,15 +16,9 @@ from tests.unit.project import command_parser
 COMMANDS = [each for each in every_command() if not isinstance(each[1], click.Group)]
 WITHOUT_DRY_RUN = (
     *LOOKING,
-    *(name for names in WITHOUT_JSON.values() for name in names),
+    *(name for names in WITHOUT_JSON.values() for name in names if name != "monitor scrape"),
     *("explain", "version", "kv diff", "kv watch", "pki check", "state history"),
-    # They measure or serve.
-    *("check perf", "monitor export", "discovery new", "discovery serve", "operator run"),
-    # They write backups, certificates or copies of the state, and change no member and no key.
-    *("backup save", "backup collect", "backup drill", "backup stream", "backup verify"),
-    *("pki client", "pki request", "pki import"),
-    *("state export", "state import", "state new-key", "state take-over"),
-    "operator request",  # its plan waits for `operator approve`
+    *("monitor export", "discovery serve", "operator run"),  # they serve
 )
 
 

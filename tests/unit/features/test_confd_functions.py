@@ -90,6 +90,7 @@ def test_an_nginx_configuration_is_identical_to_that_of_confd() -> None:
         ('{{range $k, $v := json "{\\"b\\":1e6,\\"a\\":[true]}"}}{{$k}}={{$v}} {{end}}', "a=[true] b=1e+06 "),
         ('{{hostname}} {{lookupIfaceIPV4 "eth0"}} {{lookupIfaceIPV6 "eth0"}}', "n01 10.0.0.2 fe80::1"),
         ('{{default "d" ""}} {{default "d" "v"}} {{ternary "y" "n" true}} {{coalesce "" 0 "c"}} {{empty ""}}', "d v y c true"),
+        ("{{toJson (list datetime datetime.Month)}}", '["2026-01-31T14:05:06.0789Z",1]'),
         ('{{toJson (dict "a" (list 1 "x" nil))}} {{(fromJson "{\\"k\\":[1]}").k}}', '{"a":[1,"x",null]} [1]'),
         ('{{indent 2 "a\\nb"}}|{{nindent 1 "a"}}|{{quote "a\\"b"}} {{squote "x"}}', '  a\n  b|\n a|"a\\"b" \'x\''),
         ('{{regexMatch "^a+$" "aaa"}} {{regexFind "[0-9]+" "ab12c"}}', "true 12"),

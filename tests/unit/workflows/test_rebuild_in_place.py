@@ -17,6 +17,7 @@ from etcdpilot.model.next_step import Repair
 from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.written_cluster import WrittenCluster
+from etcdpilot.model.steps.steps import RestartMember
 from etcdpilot.model.steps.volume_steps import VolumeAction
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild import Rebuild
@@ -47,6 +48,16 @@ def test_a_healthy_member_with_other_data_fails_the_repair(cluster, revision):
     report = RepairReport(unverified={"m2": WrittenCluster(f"{cluster:x}", revision)})
     with pytest.raises(ClusterFailed, match="m2 must show"):
         report.verify(cluster_evidence(), is_last=False)
+
+
+def test_the_summary_counts_the_steps_names_a_failed_one_and_has_no_tick_after_a_failure():
+    report = RepairReport(changes=["start m3 (begun, but failed)"], error=ClusterFailed("No."))
+    for name in ("m1", "m2"):
+        report.note_step(RestartMember(name, "it hangs"))
+    assert report_text(report).splitlines()[1:] == [
+        "  2 steps, shown above",
+        "  start m3 (begun, but failed)",
+    ]
 
 
 def test_a_rebuild_counts_as_repaired_only_after_its_member_has_shown_the_new_data():

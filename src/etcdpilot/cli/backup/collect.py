@@ -10,13 +10,14 @@ from etcdpilot.console import backups as views
 from etcdpilot.console import documents
 from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import BackupLocation, find_where, with_store
-from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean, mark
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.workflows.context.dry_run import end_if_dry
 
 
 @click.command()
-@shared(FILE, OUTPUT)
+@shared(FILE, OUTPUT, DRY_RUN)
 @with_store
 @click.option(
     "--prune",
@@ -30,6 +31,8 @@ def collect(call: Invocation, url: str | None, pruning: bool) -> None:
     from etcdpilot.workflows.backup.prune import prune_store
 
     where = find_where(call.file, call.state, url, needs_hosts=True)
+    then = ", and apply `backup.keep`" if pruning else ""
+    end_if_dry(f"Would copy the members' new snapshots to {where.store.url}{then}.")
     kept, failed = asyncio.run(collect_all(where, quiet=call.wants_json))
     if pruning:
         for warning in asyncio.run(prune_store(where.chosen, where.store)).warnings:

@@ -15,7 +15,7 @@ from etcdpilot.console.backup_stores import Finder, is_path, with_keys, with_sto
 from etcdpilot.console.cluster_selection import select_cluster
 from etcdpilot.console.documents import fields_of
 from etcdpilot.console.groups import renamed_option
-from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.moments import (
     IGNORE_HASH,
     at_option,
@@ -28,6 +28,7 @@ from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.units import plural
+from etcdpilot.workflows.context.dry_run import end_if_dry
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
@@ -36,7 +37,7 @@ if TYPE_CHECKING:
 
 
 @click.command()
-@shared(FILE, OUTPUT)
+@shared(FILE, OUTPUT, DRY_RUN)
 @with_store
 @with_keys
 @click.argument("name", metavar="[FILE|NAME|latest]", required=False)
@@ -90,6 +91,7 @@ async def run_drill(
     chosen = find_cluster(finder)
     cluster = (chosen.wanted, chosen.state) if chosen is not None else None
     async with source as snapshot:
+        end_if_dry(f"Would restore {clean(snapshot.name)} into a temporary cluster.")
         manifest = snapshot.manifest
         found = await restore_as_test(
             snapshot.path, snapshot.name, manifest, cluster, etcd, members

@@ -12,9 +12,10 @@ from etcdpilot.console import backups as views
 from etcdpilot.console.backup_stores import find_where, with_store
 from etcdpilot.console.endpoints import ExternalCluster, opened
 from etcdpilot.console.groups import renamed_option
-from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.invocation import DRY_RUN, ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
+from etcdpilot.workflows.context.dry_run import end_if_dry
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
 
 
 @click.command()
-@shared(FILE, OUTPUT, ENDPOINTS)
+@shared(FILE, OUTPUT, ENDPOINTS, DRY_RUN)
 @with_store
 @click.argument(
     "target", metavar="[FILE]", required=False, type=click.Path(dir_okay=False, path_type=Path)
@@ -54,6 +55,8 @@ def save(
 
     chosen = call.choose_cluster()
     place = target or store_for(chosen, call.file, call.state, url)
+    pruning = ", and apply `backup.keep`" if scheduled and target is None else ""
+    end_if_dry(f"Would save a backup to {getattr(place, 'url', place)}{pruning}.")
 
     async def take() -> Saved:
         async with opened(chosen, call.external) as context:

@@ -97,8 +97,7 @@ def install_here(
     if done.edited:
         click.echo(f"  wrote the schedule into {chosen.file}", err=True)
     if not keep and (chosen.wanted.backup is None or chosen.wanted.backup.keep is None):
-        keeping = Command("backup schedule --keep-daily 14 {}", ["--cron"] if cron else [])
-        say("! No backup is deleted. To keep those of 14 days only:  " + keeping, err=True)
+        say("! No backup is deleted. To delete old ones, set `backup.keep`.", err=True)
     print_installed(call, done)
     if done.installed:
         place = store_of(chosen.wanted, chosen.state.absolute()).url.removeprefix("file://")

@@ -13,19 +13,20 @@ import click
 
 from etcdpilot.console.backup_stores import with_store
 from etcdpilot.console.endpoints import opened
-from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.units import time_text
 from etcdpilot.workflows.context.backup_stores import stores_of
+from etcdpilot.workflows.context.dry_run import end_if_dry
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 FILE_SECONDS = 5.0
 
 
 @click.command()
-@shared(FILE, OUTPUT)
+@shared(FILE, OUTPUT, DRY_RUN)
 @with_store
 def stream(call: Invocation, url: str | None) -> None:
     """Record every change, so that the cluster can be restored to any moment. Runs until Ctrl-C.
@@ -52,6 +53,7 @@ async def follow_the_file(call: Invocation, url: str | None) -> None:
     from etcdpilot.workflows.backup.stream import record_selected
 
     chosen, reached = call.select_cluster(needs_hosts=False), call.choose_cluster()
+    end_if_dry(f"Would record every change of {chosen.wanted.name}.")
     log = partial(log_line, call)
 
     async def await_change() -> None:

@@ -16,11 +16,12 @@ from etcdpilot.console.advice import shown
 from etcdpilot.console.backup_stores import Finder, is_path, key_options, with_keys, with_store
 from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, opened
-from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.libs.snapshot.values import Expected, Verdict
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.backups import MISSING_STORE_ADVICE, repair_advice
+from etcdpilot.workflows.context.dry_run import end_if_dry
 
 if TYPE_CHECKING:
     from etcdpilot.backups.plain_snapshot import BackupInput
@@ -28,7 +29,7 @@ if TYPE_CHECKING:
 
 
 @click.command()
-@shared(FILE, OUTPUT)
+@shared(FILE, OUTPUT, DRY_RUN)
 @with_store
 @with_keys
 @click.argument("names", metavar="[FILE|NAME|latest]...", nargs=-1, shell_complete=complete_backups)
@@ -109,6 +110,8 @@ async def check(finder: Finder, name: str, examine: Examiner, repair: bool) -> l
     from etcdpilot.workflows.backup.store_checks import StoreCheck
 
     where = finder.where
+    then = "replace or give up damaged copies" if repair else "record the result"
+    end_if_dry(f"Would verify the backups in {where.store.url}, and {then}.")
     stores = StoreCheck(where.store, where.chosen.wanted, where.chosen.state, examine)
     if repair:
         return await stores.repair()

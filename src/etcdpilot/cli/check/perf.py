@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console.endpoints import opened
-from etcdpilot.console.invocation import ENDPOINTS_ONLY, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.invocation import DRY_RUN, ENDPOINTS_ONLY, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean, columns, mark
 from etcdpilot.model.units import milliseconds, size
+from etcdpilot.workflows.context.dry_run import end_if_dry
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.performance import Performance, Times
@@ -37,7 +38,7 @@ if TYPE_CHECKING:
     is_flag=True,
     help="Measure even if other clients write much, and even if writes become slow.",
 )
-@shared(FILE, ENDPOINTS_ONLY, OUTPUT)
+@shared(FILE, ENDPOINTS_ONLY, OUTPUT, DRY_RUN)
 def perf(call: Invocation, load: str, seconds: int, busy: bool) -> None:
     """Measure how fast a cluster writes keys, reads them, and sends events to watches.
 
@@ -50,6 +51,7 @@ def perf(call: Invocation, load: str, seconds: int, busy: bool) -> None:
     from etcdpilot.workflows.doctor.performance import measure_performance
 
     chosen = call.choose_cluster()
+    end_if_dry(f"Would write {RATES[Load(load)]} temporary keys per second for {seconds} s.")
 
     async def run() -> Performance:
         async with opened(chosen, call.external) as context:

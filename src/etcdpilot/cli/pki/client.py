@@ -11,7 +11,7 @@ import click
 
 from etcdpilot.console.advice import shown
 from etcdpilot.console.documents import fields_of
-from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean, mark
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
@@ -28,7 +28,7 @@ PARTS = ("C", "ST", "L", "O", "OU")
 
 @click.command()
 @click.argument("name")
-@shared(FILE, OUTPUT)
+@shared(FILE, OUTPUT, DRY_RUN)
 @click.option(
     "--cn",
     default="",

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
 from etcdpilot.files.pem_files import read_pem
 from etcdpilot.files.permissions import require_trusted
@@ -16,6 +16,7 @@ from etcdpilot.files.user_files import is_stream
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.sentences import listed
+from etcdpilot.workflows.context.dry_run import end_if_dry
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.pki.certificate_requests import ImportedCertificates
@@ -25,7 +26,7 @@ PATH = click.Path(path_type=Path)
 
 @click.command("import")
 @click.argument("files", nargs=-1, type=PATH, metavar="[FILE]...")
-@shared(FILE, OUTPUT)
+@shared(FILE, OUTPUT, DRY_RUN)
 @click.option(
     "--ca",
     type=PATH,
@@ -51,6 +52,7 @@ def import_(
         raise click.UsageError("Missing argument: signed certificate files, or --ca FILE.")
     chosen, texts = call.select_cluster(), [(str(path), read(path)) for path in files]
     trusted = [read(path) if path else None for path in (ca, peer_ca)]
+    end_if_dry(f"Would check and import {', '.join(str(x) for x in (*files, ca, peer_ca) if x)}.")
     taken = asyncio.run(import_signed(chosen, texts, trusted[0], trusted[1]))
     call.print_report(import_as_document(taken), import_as_text(taken))
 

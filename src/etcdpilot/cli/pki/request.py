@@ -10,12 +10,13 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.groups import renamed_option
-from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.libs.durable_files import make_directory
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import SpecError
+from etcdpilot.workflows.context.dry_run import end_if_dry
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.pki.certificate_requests import SigningRequest
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
 
 @click.command()
 @click.argument("names", nargs=-1, metavar="[NAME]...")
-@shared(FILE, OUTPUT)
+@shared(FILE, OUTPUT, DRY_RUN)
 @click.option(
     "--out",
     type=click.Path(path_type=Path),
@@ -49,8 +50,10 @@ def request(
     """
     from etcdpilot.workflows.pki.certificate_requests import request_certificates
 
-    by_member = read_addresses(addresses)
-    made = asyncio.run(request_certificates(call.select_cluster(), names, by_member))
+    by_member, cluster = read_addresses(addresses), call.select_cluster()
+    owners = ", ".join((*names, *by_member)) or "missing and expiring certificates"
+    end_if_dry(f"Would create keys and signing requests for {owners}.")
+    made = asyncio.run(request_certificates(cluster, names, by_member))
     if out is not None:
         made = tuple(copy_request(each, out) for each in made)
     call.print_report(requests_as_document(made), requests_as_text(made))

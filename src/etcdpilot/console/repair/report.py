@@ -10,14 +10,18 @@ from etcdpilot.console.documents import finding_document, plan_document
 from etcdpilot.console.text import clean, marked, wrapped
 from etcdpilot.model.advice import Command, Remedy, remedy_fields
 from etcdpilot.model.repair_picture import Picture
+from etcdpilot.model.units import plural
 from etcdpilot.planning.checks.applied_files import edit_lines
 from etcdpilot.workflows.repair.report import MadeMove, RepairReport
 
 
 def report_text(report: RepairReport) -> str:
+    """Sum it up. The steps were printed as they ran, so they are only counted."""
+    changes = [f"{plural(len(report.steps), 'step')}, shown above"] if report.steps else []
+    changes += (each for each in report.changes if each not in report.steps)
     sections = {
         "What was wrong": [f"{x.subject}: {x.what} [{x.rule}]" for x in report.causes.values()],
-        "What was changed": report.changes,
+        "What was changed": changes,
         "Old files": [f"{place or 'this machine'}: {path}" for place, path in report.kept],
         "Backup": [report.backup] if report.backup else [],
         "Cluster file, for -f": [report.cluster_file] if report.cluster_file else [],

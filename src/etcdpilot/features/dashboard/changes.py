@@ -14,6 +14,7 @@ from etcdpilot.model.units import size
 
 if TYPE_CHECKING:
     from etcdpilot.libs.snapshot.values import Manifest
+    from etcdpilot.model.reports.certificate_rows import CertificateReport
     from etcdpilot.model.reports.status import MemberRow, Status
     from etcdpilot.model.state.membership import Quorum
 
@@ -152,6 +153,16 @@ def words_for(before: str, state: str) -> tuple[str, str, bool]:
     if state == "voting" and before in ("", "added", "learning"):
         return PROMOTED if before else JOINED
     return BECOMING.get(state, (f"is {state}", f"are {state}", False))
+
+
+def of_certificates(report: CertificateReport) -> Iterator[Happening]:
+    """Ours are valid from a little before they were issued. They are not counted, because the
+    number depends on which hosts are reachable."""
+    from etcdpilot.pki.authority import CLOCK_TOLERANCE
+
+    for row in report.rows:
+        if row.facts and (at := row.facts.not_before + CLOCK_TOLERANCE) <= report.now:
+            yield Happening(at.timestamp(), "certificate", "Issued certificates")
 
 
 def of_backup(backup: Manifest) -> Iterator[Happening]:

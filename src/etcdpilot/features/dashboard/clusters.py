@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Protocol
 from etcdpilot.console.backup_stores import find_where
 from etcdpilot.console.endpoints import ExternalCluster, opened
 from etcdpilot.console.errors import unforeseen
-from etcdpilot.features.dashboard.changes import of_backup
+from etcdpilot.features.dashboard.changes import of_backup, of_certificates
 from etcdpilot.features.dashboard.history import STEP
 from etcdpilot.features.dashboard.history_recorder import HistoryWriter
 from etcdpilot.features.dashboard.news import News
@@ -351,6 +351,8 @@ class WatchedCluster:
         try:
             self.certificates = await certificates.report(context)
             self.no_certificates = None
+            if self.is_managed:
+                self.writer.remember(of_certificates(self.certificates))
         except EtcdpilotError as error:
             self.no_certificates = error
         except Exception as error:

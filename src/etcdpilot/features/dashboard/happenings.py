@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import math
+import re
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
@@ -14,7 +15,8 @@ from etcdpilot.features.dashboard.html import Html, tag
 from etcdpilot.features.dashboard.layout import address, link_to
 from etcdpilot.features.dashboard.pieces import card, local, sign
 from etcdpilot.model.advice import Command
-from etcdpilot.model.plans.runs import RecordedRun
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.plans.runs import OutlinedStep, RecordedRun
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.units import time_text
 
@@ -62,6 +64,8 @@ async def happenings(
         linked = [x for x in (*runs, *backup_happenings(cluster)) if begin <= x.at <= end]
         known = {each._replace(page="") for each in linked}
         found = [x for x in cluster.writer.history.events(begin, end, most) if x not in known]
+        page = address(cluster, "certificates")
+        found = [x._replace(page=page) if x.kind == "certificate" else x for x in found]
         return sorted(found + linked, key=lambda each: -each.at)[:most]
 
     return await asyncio.to_thread(collect)
@@ -90,10 +94,17 @@ def run_happening(run: RecordedRun, cluster: WatchedCluster) -> Happening:
     if run.succeeded and command.verb in DEEDS:
         arguments = " ".join(map(str, command.arguments)) or "a member"
         what = DEEDS[command.verb].format(arguments, listed(names) if names else "the cluster")
-        if command.verb == "upgrade" and any(step.kind == "EnableDowngrade" for step in steps):
+        if command.verb == "upgrade" and is_downgrade(steps, arguments):
             what = f"Downgraded to {arguments}"
     page = address(cluster, f"plans/{run.id}")
     return Happening(run.began.timestamp(), "plan", what, kind == "bad", page, names)
+
+
+def is_downgrade(steps: Sequence[OutlinedStep], target: str) -> bool:
+    """Tell it from the steps' reasons, the only place where a stored run has the former release."""
+    releases = {x for step in steps for x in re.findall(r"etcd (\d+\.\d+\.\d+)", step.reason)}
+    was_newer = any(Version.parse(each) > Version.parse(target) for each in releases)
+    return was_newer or any(step.kind == "EnableDowngrade" for step in steps)
 
 
 def happening_document(event: Happening) -> dict[str, Any]:

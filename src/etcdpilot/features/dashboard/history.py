@@ -202,7 +202,8 @@ class StoredHistory:
         """The time of the first reading or event since then."""
         rows = self._read(
             "SELECT min(at) FROM readings WHERE step = :step AND at >= :begin "
-            "UNION ALL SELECT min(at) FROM events WHERE at >= :begin AND kind != 'backup'",
+            "UNION ALL SELECT min(at) FROM events WHERE at >= :begin "
+            "AND kind NOT IN ('backup', 'certificate')",
             {"step": step_for(begin, STEP, now), "begin": begin},
         )
         return min((at for (at,) in rows if at is not None), default=None)
@@ -280,15 +281,18 @@ def note_sight(
 
 
 def add_events(db: sqlite3.Connection, events: Sequence[Happening]) -> None:
-    """Every dashboard finds the same backups, and each is stored once."""
+    """Every dashboard finds the same backups, and each is stored once. Certificates that were
+    issued within a minute share one event."""
     rows = [
         (x.at, x.kind, storable(x.what)[:LONGEST_EVENT], x.bad, storable("\n".join(x.members)))
         for x in events
     ]
     db.executemany(
         "INSERT INTO events SELECT ?, ?, ?, ?, ? "
-        "EXCEPT SELECT * FROM events WHERE at = ? AND kind = 'backup'",
-        [(*row, row[0]) for row in rows],
+        "EXCEPT SELECT * FROM events WHERE at = ? AND kind = 'backup' "
+        "EXCEPT SELECT ?, kind, what, bad, members FROM events "
+        "WHERE at BETWEEN ? - 60 AND ? + 60 AND kind = 'certificate'",
+        [(*row, *[row[0]] * 4) for row in rows],
     )
     if rows:
         db.execute(

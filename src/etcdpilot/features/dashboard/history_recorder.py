@@ -60,7 +60,7 @@ class HistoryWriter:
         oldest = time.time() - KEPT_SECONDS
         if new := {each for each in events if each.at > oldest} - self._remembered:
             self._remembered |= new
-            self._later(lambda: self.history.add(*new))
+            self._later(lambda: self.history.add(*sorted(new)))
 
     def _note(self, sight: ClusterSight, at: float) -> None:
         if sight != self.sight:

@@ -9,11 +9,12 @@ import click
 
 from etcdpilot.console.advice import say
 from etcdpilot.console.groups import Verbs, renamed_option
-from etcdpilot.console.invocation import OUTPUT, Invocation, shared
+from etcdpilot.console.invocation import DRY_RUN, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
 from etcdpilot.model.addresses import MemberUrl, bracketed
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
+from etcdpilot.workflows.context.dry_run import end_if_dry
 
 
 @click.group(cls=Verbs)
@@ -108,7 +109,7 @@ def serve(
 @click.option("--cacert", help="CA certificate to verify the service or etcd.")
 @click.option("--cert", help="Client certificate for --endpoints.")
 @click.option("--key", help="Key of the client certificate.")
-@shared(OUTPUT)
+@shared(OUTPUT, DRY_RUN)
 def new(
     call: Invocation,
     size: int,
@@ -128,6 +129,7 @@ def new(
             "etcdpilot needs exactly one place for the token.",
             remedy="Pass one of --url, --v2 or --endpoints.",
         )
+    end_if_dry(f"Would create a token for a cluster of {size}.")
     if url or v2_keys:
         create = making.new_at_service if url else making.new_in_v2_keys
         made = asyncio.run(create(asked[0], size, cacert))

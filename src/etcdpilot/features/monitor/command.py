@@ -11,8 +11,9 @@ import click
 
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, from_anywhere, opened
 from etcdpilot.console.groups import Verbs, renamed_option
-from etcdpilot.console.invocation import ENDPOINTS_ONLY, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.invocation import DRY_RUN, ENDPOINTS_ONLY, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.advice import Command
+from etcdpilot.workflows.context.dry_run import end_if_dry
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
@@ -43,7 +44,7 @@ with_export = click.option(
 
 
 @monitor.command()
-@shared(FILE, ENDPOINTS_ONLY)
+@shared(FILE, ENDPOINTS_ONLY, DRY_RUN)
 @with_export
 @click.option(
     "--export-address",
@@ -195,6 +196,7 @@ def files_for(
     if isinstance(chosen, SelectedCluster):
         from etcdpilot.features.monitor.client_certificate import client_files
 
+        end_if_dry("Would issue or renew the certificate for Prometheus, if that is due.")
         return client_files(chosen, certificates, owner)
     if chosen.in_pods and not chosen.cacert:
         click.echo(

@@ -151,7 +151,7 @@ def run(
 @operator.command(context_settings={"ignore_unknown_options": True})
 @click.argument("resource", metavar="NAMESPACE/NAME")
 @click.argument("words", nargs=-1, required=True, metavar="COMMAND…")
-@shared(OUTPUT)
+@shared(OUTPUT, DRY_RUN)
 def request(call: Invocation, resource: str, words: tuple[str, ...]) -> None:
     """Ask the operator to plan a restore, a recovery or `destroy`.
 
@@ -164,6 +164,7 @@ def request(call: Invocation, resource: str, words: tuple[str, ...]) -> None:
 
     asked = f"{read_request(' '.join(words)).text} # {datetime.now(UTC):%Y-%m-%dT%H:%M:%SZ}"
     api, name, _ = find_resource(resource)
+    end_if_dry(f"Would ask the operator to plan this for {name.key}: {' '.join(words)}")
     change = {"metadata": {"annotations": {REQUEST: asked}}}
     api.blocking(api.patch(ETCD_CLUSTER, name.namespace, name.name, change))
     call.print_result(

@@ -17,6 +17,7 @@ from etcdpilot.state.restores import begun
 from etcdpilot.state.rotation import all_authorities
 from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.context.dry_run import end_if_dry
 from etcdpilot.workflows.context.machines import machines_in
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster, need_credentials
 
@@ -152,6 +153,7 @@ def issue_client(chosen: SelectedCluster, options: ClientOptions) -> IssuedClien
 
     wanted, clock = chosen.wanted, SystemClock()
     need_credentials(chosen, "pki client")
+    end_if_dry(f"Would write {options.certificate}, {options.key} and {options.trusted}.")
     with locked(StateFolder(chosen.state), "pki client", clock.now()) as held:
         if has_run_without_tls(wanted, held):
             make_missing(authority_names(wanted), wanted, held, clock.now())

@@ -30,6 +30,7 @@ class RepairReport:
     plans: list[Plan] = field(default_factory=list)
     moves: list[MadeMove] = field(default_factory=list)
     changes: list[str] = field(default_factory=list)
+    steps: list[str] = field(default_factory=list)  # those changes that were shown as progress
     kept: list[tuple[str, str]] = field(default_factory=list)  # a host or a member, and a path
     unverified: dict[str, WrittenCluster] = field(default_factory=dict)  # by rebuilt member
     edits: tuple[SettingChange, ...] = ()  # of the cluster file, which it has not applied
@@ -40,6 +41,7 @@ class RepairReport:
 
     def note_step(self, step: Step) -> None:
         self.changes.append(step.title)
+        self.steps.append(step.title)
         match step:
             case MoveDataAside():
                 self.kept.append((step.member, step.wording.aside_place.format(path=step.path)))

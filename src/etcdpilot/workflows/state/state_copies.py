@@ -13,6 +13,7 @@ from etcdpilot.state import sealed_copy
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.export import export_state, import_state, opened_export
 from etcdpilot.state.lock import locked
+from etcdpilot.workflows.context.dry_run import end_if_dry
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster, need_credentials
 
 SHORTEST = 16
@@ -35,6 +36,7 @@ def export_to(chosen: SelectedCluster, path: Path, passphrase: Callable[[], str]
             remedy="Choose another file name. Exports are never overwritten.",
         )
     need_credentials(chosen, "state export")
+    end_if_dry(f"Would write the encrypted state of {chosen.wanted.name} to {path}.")
     sealed = export_state(StateFolder(chosen.state), passphrase())
     try:
         write_private(path, sealed)
@@ -46,6 +48,7 @@ def import_from(chosen: SelectedCluster, source: str, passphrase: Callable[[], s
     """Returns where the earlier files are now, if there were any."""
     sealed = read_bytes(Path(source), STATE_EXPORT)
     files = opened_export(sealed, passphrase(), source)
+    end_if_dry(f"Would import {source} into {chosen.places.whole}.")
     with locked(StateFolder(chosen.state), "state import", datetime.now(UTC)) as state:
         return import_state(state, chosen.wanted.name, files, source)
 
@@ -57,6 +60,7 @@ def new_recovery_key(path: Path | None, passphrase: Callable[[], str]) -> str:
         return sealed_copy.key_of_passphrase(long_enough(passphrase()))[1]
     if path.exists():
         raise SpecError(f"{path} is already there.", remedy="Choose another file name.")
+    end_if_dry(f"Would write a new private key to {path}.")
     private, public = sealed_copy.new_key()
     write_private(path, private.encode())
     return public

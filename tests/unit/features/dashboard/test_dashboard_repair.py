@@ -2,17 +2,20 @@
 
 import asyncio
 import time
+from datetime import UTC, datetime, timedelta
+from unittest.mock import Mock
 
 import pytest
 
 from etcdpilot.features.dashboard import repairs
-from etcdpilot.features.dashboard.changes import Happening
+from etcdpilot.features.dashboard.changes import Happening, of_certificates
 from etcdpilot.features.dashboard.happenings import DEEDS, happenings
 from etcdpilot.features.dashboard.history_recorder import HistoryWriter
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.next_step import NEW_HOST, ManualTask, Question, Repair, Topic
+from etcdpilot.pki.authority import CLOCK_TOLERANCE
 from etcdpilot.workflows.commands.table import TABLE
 from tests.accessibility import shortcomings
 from tests.unit.features.dashboard.sample_dashboard import Browser, browser, cluster
@@ -59,3 +62,14 @@ async def test_the_event_of_a_pruned_backup_stays_and_a_restart_does_not_repeat_
         writer.remember([event])
         await writer.flush()
     assert await happenings(cluster) == [event]
+
+
+async def test_certificates_of_one_minute_are_one_event_whichever_hosts_are_reachable(cluster):
+    now = datetime.now(UTC)
+    for ages in ((500, 498, 100), (498,), (503, 500, -50)):
+        starts = (now - CLOCK_TOLERANCE - timedelta(seconds=age) for age in ages)
+        report = Mock(now=now, rows=[Mock(facts=Mock(not_before=each)) for each in starts])
+        cluster.writer.remember(of_certificates(report))
+        await cluster.writer.flush()
+        events = [(round(now.timestamp() - x.at), x.page) for x in await happenings(cluster)]
+        assert events == [(100, "/c/prod/certificates"), (500, "/c/prod/certificates")]

@@ -7,8 +7,10 @@ import json
 import math
 import re
 from collections.abc import Callable
+from datetime import datetime
 from typing import Any, NoReturn
 
+from etcdpilot.features.confd.templates.gotime import format_time
 from etcdpilot.libs.gotemplate.errors import FunctionError
 from etcdpilot.libs.gotemplate.string_literals import REPLACEMENT, quote_rune
 from etcdpilot.libs.gotemplate.values import (
@@ -178,6 +180,8 @@ def _python(value: Value) -> Any:
             return {str(plain(key)): _python(value.entries[key]) for key in sorted_keys(value)}
         case Sequenced():
             return [_python(item) for item in value.items]
+        case Struct(values=(datetime() as at,)):
+            return format_time(at, "2006-01-02T15:04:05.999999999Z07:00")
         case Struct():
             return {
                 name: _python(item)
