@@ -6,7 +6,7 @@ import click
 @click.command()
 @click.argument("shell", type=click.Choice(["bash", "zsh", "fish"]))
 def completion(shell: str) -> None:
-    """Print a shell script. With it, the TAB key completes commands, options, members and backups.
+    """Print the script for tab completion of commands, options, members and backups.
 
     \b
     bash:  etcdpilot completion bash \\

@@ -49,7 +49,7 @@ if TYPE_CHECKING:
 def destroy(
     call: Invocation, name: str | None, meant: str | None, gone: tuple[str, ...], host: str | None
 ) -> None:
-    """End a cluster and free its hosts for another one. NAME is a local cluster.
+    """Tear down a cluster and free its hosts for another one. NAME is a local cluster.
 
     The cluster can be brought back: its data and the state directory, with the CA keys and backups,
     are renamed, not deleted. Services, configuration, certificates and their keys are removed. The

@@ -18,7 +18,7 @@ from etcdpilot.model.errors import SpecError
 @click.option(
     "--watch",
     is_flag=True,
-    help="Look again every few seconds, and show which findings appear and which go.",
+    help="Check every few seconds, and show new and resolved findings.",
 )
 @renamed_option(
     "--out",
@@ -31,7 +31,7 @@ from etcdpilot.model.errors import SpecError
 @click.option(
     "--compare-data",
     is_flag=True,
-    help="Compare the keys of all members also if the database is large. Can take minutes; writes go on meanwhile.",
+    help="Compare the keys of all members even if the database is large. Can take minutes, but blocks no writes.",
 )
 @click.option(
     "--deep",
@@ -56,7 +56,7 @@ def doctor(
     if watch and (compare_data or deep):
         raise SpecError(
             f"--watch and {'--deep' if deep else '--compare-data'} cannot be combined.",
-            why="All keys would be read from every member again and again.",
+            why="Each check would read all keys from every member.",
         )
     look = find_diagnosis(
         call.file, call.state, call.external, compare_data=compare_data, deep=deep

@@ -16,7 +16,7 @@ def health(call: Invocation) -> None:
     """Test reading and writing, and compare the data of all members. Exits with 1 if a test fails.
 
     It reads through each voter (linearizable), writes and deletes a key, and compares the keys of
-    all members. Writes go on meanwhile. From a database above 32 MiB, it reads every key from every
+    all members. It blocks no writes. From a database above 32 MiB, it reads every key from every
     member, which can take minutes."""
     found = run_check(look_at_health(call.choose_cluster(), call.external))
     call.print_report(documents.health_document(found), looks.health_text(found))

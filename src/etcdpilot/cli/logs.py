@@ -48,14 +48,14 @@ def logs(
     previous: bool,
     raw: bool,
 ) -> None:
-    """Show the end of a member's log, also if the member is down. Changes nothing.
+    """Show the end of a member's log, even if the member is down. Changes nothing.
 
     With --host or --pods, MEMBER may also be its host or its pod.
     """
     from etcdpilot.workflows.doctor import logs as workflow
 
     if follow and previous:
-        raise click.UsageError("--previous cannot be followed: that container has ended.")
+        raise click.UsageError("--previous cannot be followed: that container has exited.")
     start = parse_time(since) if since else None
     entries = last or (MOST_ENTRIES if start else 100)
     is_recent = workflow.entries_since(start)

@@ -39,13 +39,13 @@ MAIN_SECTIONS = {
     "Build and change": {
         "up": ("cli.up", "Start a TLS cluster on this machine, or start it again."),
         "init": ("cli.init", "Print a cluster file for your hosts."),
-        "adopt": ("cli.adopt", "Print the cluster file of a cluster that you have."),
+        "adopt": ("cli.adopt", "Print the cluster file of an existing cluster."),
         "apply": ("cli.apply", "Make the cluster match its file."),
         "member": ("cli.member", "Add, remove, replace, stop, start and list members."),
-        "upgrade": ("cli.upgrade", "Move all members to another release of etcd."),
+        "upgrade": ("cli.upgrade", "Upgrade or downgrade etcd, one member at a time."),
         "restart": ("cli.restart", "Restart the members one at a time, the leader last."),
         "down": ("cli.down", "Stop all members. The data is kept."),
-        "destroy": ("cli.destroy", "End a cluster and free its hosts. The data is kept."),
+        "destroy": ("cli.destroy", "Tear down a cluster. The data is kept."),
     },
     "Protect": {
         "upkeep": ("cli.upkeep", "Install one timer for backups, certificates and defrag."),
@@ -83,7 +83,7 @@ SECTIONS = MAIN_SECTIONS | {
     },
     "etcdpilot itself": {
         "schema": ("cli.schema", "Print the JSON schema of the cluster file."),
-        "completion": ("cli.completion", "Set up the TAB key for bash, zsh or fish."),
+        "completion": ("cli.completion", "Set up tab completion for bash, zsh or fish."),
         "version": ("cli.version", "Print the version."),
     },
 }

@@ -241,7 +241,7 @@ def promote(call: Invocation) -> None:
 @click.argument("name", required=False, shell_complete=complete_members)
 @shared(FILE, OUTPUT, ENDPOINTS, DRY_RUN)
 def move_leader(call: Invocation, name: str | None) -> None:
-    """Hand the leadership to NAME. Without NAME, any other voter gets it. Does not edit the cluster
+    """Transfer the leadership to NAME, or else to any other voter. Does not edit the cluster
     file."""
     from etcdpilot.workflows.commands import changes
 
@@ -254,7 +254,7 @@ def move_leader(call: Invocation, name: str | None) -> None:
 @shared(FILE, ENDPOINTS, CHANGES)
 def stop(call: Invocation, name: str) -> None:
     """Stop a member for maintenance, unless the quorum needs it. A leader hands over first. It
-    stays down until `member start`, also after a reboot."""
+    stays down until `member start`, even after a reboot."""
     from etcdpilot.workflows.commands import changes
 
     cluster = managed_cluster(call, "member stop")

@@ -21,7 +21,7 @@ PATH = click.Path(exists=True, resolve_path=True)
 @click.option(
     "--new-host", multiple=True, metavar="HOST…", help="Hosts for the members that are --lost."
 )
-@click.option("--member", help="Of separate clusters, keep this member's data.")
+@click.option("--member", help="After a split brain, keep this member's data.")
 @click.option("--rebuild", is_flag=True, help="Allow a new cluster from the data that is left.")
 @click.option("--accept-data-loss", is_flag=True, help="Allow a repair that loses writes.")
 @click.option("--accept-guess", is_flag=True, help="Allow corrections that are only likely.")
@@ -30,9 +30,7 @@ PATH = click.Path(exists=True, resolve_path=True)
 @click.option("--reset-password", is_flag=True, help="Allow a new password for root.")
 @click.option("--finish-change", is_flag=True, help="Allow finishing a change of TLS.")
 @click.option("--backup", type=PATH, help="If data is lost, take the keys from this backup.")
-@click.option(
-    "--data-dir", type=FOLDER, help="Repair only this data of a stopped member, in place."
-)
+@click.option("--data-dir", type=FOLDER, help="Repair a stopped member's data directory in place.")
 @click.option("--wal-dir", type=FOLDER, help="With --data-dir: the member's separate WAL.")
 @click.option("--etcd-dir", type=FOLDER, help="For an adoption: directory with etcd's binaries.")
 @click.option("--ca-key", type=PATH, help="The key of the cluster's CA, for new certificates.")

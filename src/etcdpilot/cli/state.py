@@ -91,7 +91,7 @@ def agree(call: Invocation, text: Advice) -> None:
     end_if_dry(text)
     say(text)
     if not call.yes:
-        confirm("Go on?")
+        confirm("Continue?")
 
 
 @state.command(name="export")
@@ -139,7 +139,7 @@ def new_key(call: Invocation, target: str | None) -> None:
     """Create a recovery key, and print its public key. Write this key into `backup.recovery-key` of
     the cluster file. Every backup then includes an encrypted copy of the state directory.
 
-    The private key is written to FILE. It is a key of age, so it also serves for
+    The private key is written to FILE. It is an age key, so it also serves for
     `backup.encrypt-to`. Without FILE, the key is derived from a passphrase. The passphrase is
     asked for, or read from $ETCDPILOT_PASSPHRASE.
     """

@@ -19,7 +19,7 @@ def continue_as_root(instead: Advice = "", *, yes: bool = False) -> None:
     message."""
     if os.geteuid() == 0:
         return
-    what, command = "Only root can install and remove timers of systemd.", own_call()
+    what, command = "Only root can install and remove systemd timers.", own_call()
     if shutil.which("sudo"):
         command = [*with_sudo(), *command]
         if sys.stdin.isatty():

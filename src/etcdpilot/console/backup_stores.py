@@ -86,7 +86,7 @@ decrypt_with = click.option(
     envvar="ETCDPILOT_DECRYPT_WITH",
     expose_value=False,
     callback=remember_for_reading,
-    help="Private key of age or SSH for encrypted backups.  [default: the key in the state directory]",
+    help="Private key (age or SSH) for encrypted backups.  [default: the key in the state directory]",
 )
 
 

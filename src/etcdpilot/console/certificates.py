@@ -52,7 +52,7 @@ def report_text(report: CertificateReport) -> str:
         lines += [line for finding in row.findings for line in finding_lines(finding)]
     if report.rotation is not None:
         lines.append(
-            f"{mark(False)} The replacement of the CAs is not finished. It began at {report.rotation.began}.\n"
+            f"{mark(False)} The CA rotation is not finished. It began at {report.rotation.began}.\n"
             f"{shown(next_phase(report.rotation.phase))}"
         )
     if rules := sorted({finding.rule for row in report.rows for finding in row.findings}):

@@ -256,7 +256,7 @@ def on_hosts(external: ExternalCluster) -> ExternalCluster:
         with_pair = f", with {own.certificate_file}" if own and is_used else ""
         print_note(clean(f"Using the etcd of {places}{with_pair}"))
         for host, why in found.unread_hosts:
-            print_note(clean(f"Going on without {host}: {why}"))
+            print_note(clean(f"Continuing without {host}: {why}"))
     return replace(external, on_hosts=ctx.meta[ON_HOSTS])
 
 

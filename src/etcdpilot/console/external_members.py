@@ -110,7 +110,7 @@ def start_text(new: Newcomer) -> str:
     from etcdpilot.diagnosing.option_edits import change_options
     from etcdpilot.rendering.join_instructions import options, start_instructions
 
-    again = "When it runs, run the same command again: it gives the new member its vote."
+    again = "Once it is up, run the same command again to promote it."
     for member in new.installed:
         if member.files and new.peer_url in member.urls("initial-advertise-peer-urls"):
             joining = {key: x for key, x in options(new) if not key.endswith("-urls")}

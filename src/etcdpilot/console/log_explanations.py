@@ -125,7 +125,7 @@ def tally_lines(
     if tally.is_probe:
         yield "Checks such as etcdpilot's own leave a few of these lines."
     if causes := [str(n) for n, each in enumerate(tallies, 1) if tally.can_follow(each)]:
-        yield f"This can be a consequence of {', '.join(causes)}. Begin there."
+        yield f"This can be a consequence of {', '.join(causes)}. Start there."
         if tally.entry.cure == "read-the-error" or tally.entry.is_symptom:
             return
     advice = advice_for(tally, program)

@@ -23,7 +23,9 @@ if TYPE_CHECKING:
 
 FORMS = "10m, 14:05, '2026-01-31 14:05:30' (local time), 2026-01-31T14:05:30Z or latest"
 IGNORE_HASH = click.option(
-    "--ignore-hash", is_flag=True, help="Use recorded changes even if they do not give etcd's hash."
+    "--ignore-hash",
+    is_flag=True,
+    help="Use recorded changes even if their hash differs from etcd's.",
 )
 
 

@@ -21,7 +21,7 @@ ALLOW_REVERT = click.option(
     "--allow-revert",
     "revert",
     is_flag=True,
-    help="Accept a cluster file that takes back changes which were applied from another clone.",
+    help="Accept a cluster file that reverts changes applied from another clone.",
 )
 
 

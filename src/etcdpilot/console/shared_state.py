@@ -46,7 +46,7 @@ def shared_text(plan: SharingPlan, file: Path) -> Advice:
         lines.append(f"Commit {file}. With it, others need only their key in ${KEYS_VARIABLE}.")
     if plan.removed:
         lines.append(
-            "Also end that access to the store and to the hosts, and remove the key from `backup`."
+            "Also revoke its owner's access to the store and to the hosts, and remove the key from `backup`."
         )
     if plan.exposed:
         lines.append("! A removed key could read these secrets. Replace them:")

@@ -25,13 +25,13 @@ def quorum_text(quorum: Quorum) -> str:
         return f"it has {'a' if quorum.holds else 'no'} quorum; a proxy hides the member list"
     answering = quorum.counted
     if quorum.may_hold_elsewhere:
-        return f"{answering}, {quorum.needed} are needed: no quorum is seen from here"
+        return f"no quorum is seen from here ({answering}, {quorum.needed} needed)"
     if quorum.answering + quorum.leaderless >= quorum.needed and not quorum.holds:
-        return f"{answering}: no quorum"
+        return f"no quorum ({answering})"
     if quorum.unseen and quorum.holds:
         return f"{answering}: it has a quorum"
     if not quorum.holds:
-        return f"{answering}, {quorum.needed} are needed: no quorum"
+        return f"no quorum ({answering}, {quorum.needed} needed)"
     if quorum.tolerance > 1:
         return f"{answering}, {quorum.tolerance} failures are tolerated"
     if quorum.tolerance == 1:
@@ -84,7 +84,7 @@ def findings_text(status: Status) -> str:
     """The last lines of `status`: the first finding of `doctor` with its remedy, then those that
     are urgent too, or that a date makes urgent. Empty if nothing deserves attention."""
     if status.undiagnosed:
-        return wrapped("! ", f"The cause was not looked for: {clean(status.undiagnosed)}") + MORE
+        return wrapped("! ", f"The cause was not diagnosed: {clean(status.undiagnosed)}") + MORE
     if status.worst is None:
         return ""
     first, *others = status.findings
@@ -136,7 +136,7 @@ def backups_text(backups: Backups) -> str:
 def summary(status: Status, *, is_bad: bool = False) -> str:
     health = "is healthy" if status.healthy else "is not healthy"
     if status.healthy and is_bad:
-        health = "works, but is not healthy"
+        health = "is up, but is not healthy"
     facts = [
         f"etcd {clean(status.version or '?')}",
         f"revision {'?' if status.revision is None else status.revision}",

@@ -106,7 +106,7 @@ def test_the_overview_is_right_at_each_moment_and_the_timeline_survives_a_restar
     first = cluster.leader()
     second, third, *survivors = (name for name in NAMES if name != first)
     cluster.kill(first)
-    expect_overview(page, f"dev works, but {first} is down.", "Degraded", {first: "down"})
+    expect_overview(page, f"dev is up, but {first} is down.", "Degraded", {first: "down"})
 
     cluster.kill(second)
     cluster.kill(third)

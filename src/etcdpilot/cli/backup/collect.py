@@ -23,7 +23,7 @@ from etcdpilot.workflows.context.dry_run import end_if_dry
     "--prune",
     "pruning",
     is_flag=True,
-    help="Afterwards delete old backups, as `backup.keep` in the cluster file says.",
+    help="Then delete old backups, according to `backup.keep`.",
 )
 def collect(call: Invocation, url: str | None, pruning: bool) -> None:
     """Fetch the snapshots that members take with `backup schedule --on-members`, verify them, and

@@ -37,9 +37,7 @@ if TYPE_CHECKING:
     is_flag=True,
     help="Save it as a schedule does: the cluster file's `keep` applies to it, and old backups are deleted afterwards.",
 )
-@click.option(
-    "--new-store", is_flag=True, help="A store is lost for good: begin a new one in its place."
-)
+@click.option("--new-store", is_flag=True, help="Create a new store in place of a lost one.")
 def save(
     call: Invocation,
     url: str | None,
@@ -94,8 +92,8 @@ def store_for(
         return find_where(file, state, url).store
     if url is None:
         raise SpecError(
-            "The name of the file for the backup is missing.",
-            why="Backups have a place of their own only if there is a cluster file.",
+            "The file name for the backup is missing.",
+            why="Without a cluster file, there is no default backup store.",
             remedy=Remedy("Add the name:", Command("backup save FILE")),
         )
     return open_store(url)

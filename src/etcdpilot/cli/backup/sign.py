@@ -15,7 +15,7 @@ from etcdpilot.workflows.context.dry_run import end_if_dry
 @shared(FILE, OUTPUT, YES, DRY_RUN)
 @click.argument("words", metavar="OLD-KEY", nargs=-1, required=True)
 def sign(call: Invocation, words: tuple[str, ...]) -> None:
-    """Sign again what OLD-KEY has signed, so that it can leave `backup.signed-by`."""
+    """Re-sign what OLD-KEY has signed, so you can remove it from `backup.signed-by`."""
     from etcdpilot.libs.envelope.signatures import plain_signer
     from etcdpilot.workflows.backup.new_signer import sign_again
 

@@ -73,7 +73,7 @@ async def follow_the_file(call: Invocation, url: str | None) -> None:
                     log(f"{chosen.file} has changed.")
                     return
             except EtcdpilotError as error:
-                log(f"! {error.what} Going on with the earlier settings.")
+                log(f"! {error.what} Keeping the previous settings.")
 
     while True:
         recording = record_selected(chosen, url, partial(opened, reached, call.external), log)

@@ -44,7 +44,7 @@ if TYPE_CHECKING:
 @click.option(
     "--repair",
     is_flag=True,
-    help="Replace damaged files from the other store. Give up those without a sound copy, if a newer backup is sound.",
+    help="Replace damaged files from the other store. Write off those without an intact copy, if a newer backup is intact.",
 )
 @click.option("--all-copies", is_flag=True, help="In JSON, list each store's copies and chains.")
 def verify(

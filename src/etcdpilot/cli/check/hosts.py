@@ -32,7 +32,7 @@ LOADS = ("small", "medium", "large")
 def hosts(call: Invocation, load: str) -> None:
     """Check whether hosts are good enough for etcd.
 
-    Measures processors, memory, disks, clocks and the network between all hosts of the cluster
+    Measures CPUs, memory, disks, clocks and the network between all hosts of the cluster
     file, and compares them with what etcd recommends. Names missing tools and closed ports.
     Takes a few seconds. Exits with 1 if a member could not work there.
     """
@@ -55,7 +55,7 @@ def as_text(report: HostReport) -> str:
 
     parts = []
     if report.hosts:
-        head = ("host", "cores", "memory", "disk", "free", "synced write", "clock")
+        head = ("host", "cores", "memory", "disk", "free", "fsync p99", "clock")
         parts.append(columns(head, [host_row(host) for host in report.hosts]))
     if report.links:
         rows = [

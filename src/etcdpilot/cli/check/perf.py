@@ -36,13 +36,13 @@ if TYPE_CHECKING:
 @click.option(
     "--busy",
     is_flag=True,
-    help="Measure even if other clients write much, and even if writes become slow.",
+    help="Measure even if the cluster is busy or writes slow down.",
 )
 @shared(FILE, ENDPOINTS_ONLY, OUTPUT, DRY_RUN)
 def perf(call: Invocation, load: str, seconds: int, busy: bool) -> None:
     """Measure how fast a cluster writes keys, reads them, and sends events to watches.
 
-    Like `etcdctl check perf`, with percentiles. Does not begin if other clients write much, and
+    Like `etcdctl check perf`, with percentiles. Does not start on a busy cluster, and
     stops if writes become slow. Deletes its keys at the end. Exits with 1 if the cluster is too
     slow for the load.
     """
@@ -76,7 +76,7 @@ def as_text(found: Performance, load: str) -> str:
     lines = [
         f"{found.reached:.0f} writes per second for {found.seconds:.0f} s{others}",
         "",
-        columns(("", "50 %", "90 %", "99 %", "slowest"), rows),
+        columns(("", "p50", "p90", "p99", "slowest"), rows),
         "",
     ]
     lines += [f"{mark(False)} {clean(problem)}" for problem in found.problems]

@@ -130,7 +130,7 @@ def rotated_text(progress: RotationProgress, *, asks: bool) -> str:
             ]
         case _:
             text_lines = [
-                "The rotation is not finished. Go on with:    " + Command("pki rotate-ca")
+                "The rotation is not finished. To continue:    " + Command("pki rotate-ca")
             ]
     return "\n".join(["", *(wrapped("", line) for line in text_lines)])
 

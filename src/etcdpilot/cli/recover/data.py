@@ -78,7 +78,7 @@ def data(
     keep_revisions: bool,
     meant: str | None,
 ) -> None:
-    """Salvage damaged data, using its intact pages and its WAL. Says what is damaged, which keys
+    """Salvage damaged data, using its intact pages and its WAL. Shows what is damaged, which keys
     are certain, and which revisions are lost.
 
     Without PATH, examines copies of the data of all members, and restores the cluster from the best

@@ -86,7 +86,9 @@ def run(call: Invocation, names: tuple[str, ...], checking: bool, scheduled: boo
     elif has_run:
         say(texts.needs_text(overview.record, overview.proposals))
     else:
-        say(Remedy("Another run is at work. To see what it has done:", Command("upkeep status")))
+        say(
+            Remedy("Another run is in progress. To see what it has done:", Command("upkeep status"))
+        )
     sys.exit(1 if has_run and overview.needs_person else 0)
 
 

@@ -43,7 +43,7 @@ def ask_on_terminal(question: Question) -> Repair:
             numbers = click.IntRange(0, len(repairs))
             number: int = click.prompt("Type a number, or 0 to stop", 0, type=numbers, err=True)
         else:
-            number = int(bool(repairs) and ask("Go on with this repair?"))
+            number = int(bool(repairs) and ask("Continue with this repair?"))
     if not number:
         raise Refused("This was not carried out, because you answered no.", code="REF-002")
     repair = repairs[number - 1]

@@ -44,7 +44,7 @@ class JsonObject:
     def number(self, key: str) -> int:
         value = self._value(key, int, "a whole number", 0)
         if isinstance(value, bool):
-            raise self.error(key, "must be a whole number, not a truth value")
+            raise self.error(key, "must be a whole number, not a boolean")
         return value
 
     def flag(self, key: str) -> bool:

@@ -20,7 +20,7 @@ REQUEST_INVALID = 9300
 
 
 class CommandFailed(SpecError):
-    """cfssl ends with 1 where the other commands end with 2."""
+    """cfssl exits with 1 where the other commands exit with 2."""
 
     exit_code = 1
 

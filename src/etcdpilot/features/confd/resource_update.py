@@ -76,7 +76,7 @@ class Processor:
         return ResourceOutcome.FAILED
 
     def _say(self, why: str) -> None:
-        """What is tried again and again is an error once."""
+        """An error that repeats is logged as an error only once."""
         self.log.at("debug" if why == self.reason else "error", why)
         self.reason = why
 

@@ -126,7 +126,7 @@ def running_server(port: int | None) -> Logins:
         return found[0]
     if found:
         raise SpecError(
-            "Several dashboards run.",
+            "Several dashboards are running.",
             remedy=f"Choose one: --port {' or '.join(str(each.port) for each in found)}.",
         )
     raise SpecError(

@@ -21,13 +21,13 @@ if TYPE_CHECKING:
 HOLDS, LOST, UNSEEN = "holds", "lost", "unseen"
 # What is said of one member and of several that come into a state, and whether that is bad.
 BECOMING = {
-    "voting": ("works again", "work again", False),
+    "voting": ("is back up", "are back up", False),
     "learning": ("runs as a learner", "run as learners", False),
     "added": ("was added and has not started yet", "were added and have not started yet", False),
     "down": ("is down", "are down", True),
     "unreachable": ("is unreachable", "are unreachable", True),
     "no leader": ("runs without a leader", "run without a leader", True),
-    "does not read": ("does not answer reads", "do not answer reads", True),
+    "does not read": ("does not serve reads", "do not serve reads", True),
     "refuses login": ("refuses our login", "refuse our login", True),
 }
 JOINED = ("joined as a voter", "joined as voters", False)
@@ -107,10 +107,10 @@ def happened(before: ClusterSight | None, now: ClusterSight, at: float) -> Itera
         before = ClusterSight(HOLDS if now.quorum else "", "", now.leader, well, (), problem)
     if now.problem:
         if now.problem != before.problem:
-            yield Happening(at, "dashboard", f"The cluster cannot be seen: {now.problem}", True)
+            yield Happening(at, "dashboard", f"The cluster cannot be checked: {now.problem}", True)
         return
     if before.problem:
-        yield Happening(at, "dashboard", "The cluster can be seen again")
+        yield Happening(at, "dashboard", "The cluster can be checked again")
     yield from of_members(before, now, at)
     if now.leader and now.leader != before.leader:
         former = f", after {before.leader}" if before.leader else ""
@@ -118,7 +118,7 @@ def happened(before: ClusterSight | None, now: ClusterSight, at: float) -> Itera
         yield Happening(at, "leader", f"{now.leader} is the leader{former}", members=names)
     if now.quorum != before.quorum:
         what = {
-            HOLDS: f"The quorum is {'back' if before.quorum else 'there'}: {now.counted}",
+            HOLDS: f"The quorum is {'back' if before.quorum else 'established'}: {now.counted}",
             LOST: f"The quorum is lost: {now.counted}",
             UNSEEN: f"No quorum can be seen from here: {now.counted}",
         }.get(now.quorum, "No member gives a member list")

@@ -1,4 +1,4 @@
-"""Looks at a cluster again and again, so that pages can show what is known without asking it."""
+"""Polls a cluster, so that pages can show what is known without asking it."""
 
 from __future__ import annotations
 
@@ -371,7 +371,7 @@ class WatchedCluster:
             self.store_warnings = store.pair.warnings if store.pair else ()
             self.no_backups, self.backups_at = None, time.time()
         except TimeoutError:
-            self.no_backups = HostFailed(self.name, "The store for backups does not answer.")
+            self.no_backups = HostFailed(self.name, "The backup store does not answer.")
         except EtcdpilotError as error:
             self.no_backups = error
         except Exception as error:

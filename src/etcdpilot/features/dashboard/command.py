@@ -50,7 +50,7 @@ if TYPE_CHECKING:
 @click.option(
     "--new-link",
     is_flag=True,
-    help="Print a login link for the dashboard that runs already.",
+    help="Print a login link for the running dashboard.",
 )
 @decrypt_with
 @shared(ENDPOINTS_ONLY)
@@ -106,7 +106,7 @@ def welcome(logins: Logins, allow_changes: bool) -> Remedy:
     mode = (
         "Changes are allowed."
         if allow_changes
-        else "It only shows. To allow changes, start it with --allow-changes."
+        else "It is read-only. To allow changes, start it with --allow-changes."
     )
     return Remedy(
         f"The dashboard runs. {mode}\nOpen this link. It works once:\n    {logins.new_link()}\nTo open the link "

@@ -67,7 +67,9 @@ def verdict(cluster: WatchedCluster) -> HealthVerdict:
     if cluster.problem is not None:
         return HealthVerdict("bad", cluster.problem.what, "Unknown")
     if status is None:
-        return HealthVerdict("work", f"Looking at {cluster.name or 'the cluster'}…", "Connecting")
+        return HealthVerdict(
+            "work", f"Connecting to {cluster.name or 'the cluster'}…", "Connecting"
+        )
     return outage(status) or degradation(status) or good_health(cluster, status)
 
 
@@ -101,15 +103,16 @@ def degradation(status: Status) -> HealthVerdict | None:
         return HealthVerdict("bad", sentence, "Alarm")
     if clauses:
         return HealthVerdict(
-            "bad", f"{status.name} works, but {listed(tuple(clauses))}.", "Degraded"
+            "bad", f"{status.name} is up, but {listed(tuple(clauses))}.", "Degraded"
         )
     worst = status.worst
     if worst is not None and worst.severity.is_bad:
-        sentence = f"{status.name} works, but {worst.where} needs attention: {worst.what}"
+        errors = sum(each.severity.is_bad for each in status.findings)
+        sentence = f"{status.name} is up, but has {plural(errors, 'error')}. {title_of(worst)}."
         return HealthVerdict("bad", sentence, "Needs attention")
     if not status.healthy:
         return HealthVerdict(
-            "warn", f"{status.name} works, but not every member votes.", "Degraded"
+            "warn", f"{status.name} is up, but not every member votes.", "Degraded"
         )
     return None
 

@@ -1,7 +1,7 @@
 """What dashboards have seen of one cluster, in an SQLite file: measurements and events, but no
 names or values of keys.
 
-Every call opens the file anew and is one transaction, so several dashboards can share it. An event
+Every call reopens the file and is one transaction, so several dashboards can share it. An event
 is the difference to the last sight in the file, so whoever sees a change second finds none. While
 the file cannot be written, a database in memory takes its place.
 """
@@ -141,7 +141,7 @@ class StoredHistory:
             if code in DAMAGED:
                 aside = self.path.with_suffix(f".damaged-{time.time_ns() // 10**6}")
                 rename_durably(self.path, aside)
-                what = f"The history was damaged, and begins anew. The old file is {aside}"
+                what = f"The history was damaged, and was reset. The old file is {aside}"
                 self._notes.append(Happening(time.time(), "dashboard", what))
                 return True
             if code == sqlite3.SQLITE_FULL and self.path.stat().st_size > 0.9 * MOST_BYTES:
@@ -305,7 +305,7 @@ def storable(text: str) -> str:
 
 
 def add_readings(db: sqlite3.Connection, readings: Sequence[MeasuredValues]) -> None:
-    """The coarser rows are computed anew, so a second dashboard counts nothing twice."""
+    """The coarser rows are recomputed, so a second dashboard counts nothing twice."""
     db.executemany(
         f"INSERT OR IGNORE INTO readings VALUES ({STEP}, {', '.join('?' * len(MeasuredValues._fields))})",
         [(int(each.at // STEP * STEP), *each[1:]) for each in readings],

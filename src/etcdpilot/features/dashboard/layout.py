@@ -149,7 +149,7 @@ def whole_page(page: Page, frame: Frame) -> Html:
         class_=f"of-{page.layout}" if page.layout else None,
         data_answer=page.is_answer,
     )
-    lost = "The dashboard does not answer, so this page is out of date. Trying again…"
+    lost = "The dashboard is unreachable, so this page is out of date. Reconnecting…"
     body = [
         tag("a", "Skip to the content", href="#main", class_="skip"),
         header(frame),

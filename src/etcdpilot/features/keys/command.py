@@ -298,7 +298,7 @@ def watch(
     secrets: bool,
 ) -> None:
     """Watch for changes. Continues if a member fails. Reports when changes are missing because they
-    were compacted. Ends with Ctrl-C."""
+    were compacted. Runs until Ctrl-C."""
     from etcdpilot.features.keys.queries import KeySelection
 
     wanted = KeySelection(only(names, "watch", optional=prefix), prefix, revision)

@@ -1,4 +1,4 @@
-"""Looks at a cluster again and again, for the metrics that etcd does not have.
+"""Polls a cluster for the metrics that etcd does not have.
 
 Members are asked each time. Hosts, certificates and the store of the backups are asked less often:
 each look at a host is a login there.

@@ -145,7 +145,7 @@ def grafana(call: Invocation, without_export: bool) -> None:
     default=60.0,
     show_default=True,
     metavar="SECONDS",
-    help="How often the cluster is looked at.",
+    help="How often the cluster is checked.",
 )
 def export(call: Invocation, listen: str, textfile: str | None, every: float) -> None:
     """Serve metrics that etcd does not have.

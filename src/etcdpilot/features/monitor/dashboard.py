@@ -288,7 +288,7 @@ def graphs_of(cluster: MonitoredCluster) -> Iterator[Panel]:
     )
     yield Panel(
         "Processor",
-        "Seconds of processor time a second: 1 is one core.",
+        "CPU seconds per second: 1 is one core.",
         {"{{member}}": recent(of("process_cpu_seconds_total"))},
     )
     yield Panel(
@@ -317,7 +317,7 @@ def slowest(
     buckets = f"sum by (le, member) (rate({of(metric + '_bucket')}[{period}]))"
     query = f"histogram_quantile(0.99, {buckets})"
     return Panel(
-        f"{title}: slowest 1 %",
+        f"{title}: p99",
         about,
         {"{{member}}": query},
         ((GREEN, None), (RED, limit)),

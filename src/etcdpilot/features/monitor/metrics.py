@@ -78,7 +78,7 @@ def of_members(look: ClusterLook) -> Iterator[GaugeMetricFamily]:
     gauges, evidence, quorum = Gauges(look), look.diagnosis.evidence, look.diagnosis.quorum
     yield gauges.one(
         "look_timestamp_seconds",
-        "When the cluster was last looked at.",
+        "When the cluster was last checked.",
         evidence.now.timestamp(),
     )
     yield gauges.one(
@@ -107,7 +107,7 @@ def of_members(look: ClusterLook) -> Iterator[GaugeMetricFamily]:
         yield gauges.one("data_equal", "Whether all members hold the same data.", look.equal)
     yield gauges.one(
         "database_full_days",
-        "Days until the database reaches its quota, if it goes on growing as in the last week. +Inf with too little data.",
+        "Days until the database reaches its quota, if it keeps growing as in the last week. +Inf with too little data.",
         look.days_until_full,
     )
 

@@ -198,8 +198,8 @@ def member_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         f"max {EACH} ({restarts}) >= {2 * MANY_RESTARTS}",
         timedelta(),
         WARNING,
-        "{{ $labels.member }} restarts again and again.",
-        "It started {{ $value }} times within 15 minutes. Its log says why it ended.",
+        "{{ $labels.member }} keeps restarting.",
+        "It started {{ $value }} times within 15 minutes. Its log says why it exited.",
         ("HOST-003",),
     )
     versions = f"count by (cluster, server_version) ({of('etcd_server_version')})"
@@ -209,7 +209,7 @@ def member_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         UNFINISHED_UPGRADE,
         WARNING,
         f"The members of {cluster.name} run different releases of etcd.",
-        "This is meant for the time of an upgrade only.",
+        "This is normal only during an upgrade.",
         ("VER-002",),
         command=cluster.line(Command("apply") if cluster.managed else Command("status")),
     )
@@ -260,7 +260,7 @@ def speed_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         f"{share_above(of, ROUND_TRIP, SLOW_ROUND_TRIP, '15m')} > 0.1 and {enough}",
         5 * MINUTE,
         WARNING,
-        "Messages between {{ $labels.member }} and other members take long.",
+        "{{ $labels.member }} has a high peer latency.",
         f"Peer round trip p90 is above {SLOW_ROUND_TRIP * 1000:.0f} ms. Each write needs one.",
         ("CLU-019",),
     )
@@ -269,7 +269,7 @@ def speed_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         f"{of.worst('etcd_server_proposals_pending')} >= {MANY_PENDING}",
         5 * MINUTE,
         WARNING,
-        "Writes wait at {{ $labels.member }}.",
+        "Writes are queuing at {{ $labels.member }}.",
         "{{ $value }} writes wait to be committed. The cluster gets more of them than its disks and its network can "
         "handle.",
         ("CLU-020",),
@@ -280,8 +280,8 @@ def speed_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         f"{of.worst('process_open_fds')} / {of.worst('process_max_fds')} >= {FILES_SHARE}",
         5 * MINUTE,
         CRITICAL,
-        "{{ $labels.member }} runs out of files.",
-        "etcd has {{ $value | humanizePercentage }} of the files and connections open that it may open. At the limit it "
+        "{{ $labels.member }} is running out of file descriptors.",
+        "etcd has {{ $value | humanizePercentage }} of its file descriptors in use. At the limit it "
         "accepts no connections any more. Raise `LimitNOFILE` in its service.",
         ("HOST-002",),
     )
@@ -305,7 +305,7 @@ def space_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
     free = f"({of.worst(SIZE)} - {of.worst(USED)})"
     warning = f"({share} >= {QUOTA_WARNING}) < {QUOTA_ERROR}"
     for expression, minutes, severity, advice, command in (
-        (warning, 5, WARNING, "Defragmentation returns what is free inside.", Command("defrag")),
+        (warning, 5, WARNING, "Defragmentation reclaims its free space.", Command("defrag")),
         (f"{share} >= {QUOTA_ERROR}", 1, CRITICAL, "Free space now.", Command("recover nospace")),
     ):
         yield Alert(
@@ -409,7 +409,7 @@ def export_alerts(cluster: MonitoredCluster, known: tuple[str, ...]) -> Iterator
         "EtcdFinding",
         f'{others.removesuffix("})")}, severity="{CRITICAL}"}})',
         15 * MINUTE,
-        "doctor found an error that no other alert tells.",
+        "doctor found an error that no other alert covers.",
     )
     yield Alert(
         "EtcdBackupMissing",

@@ -56,7 +56,7 @@ def run_recorder(order: RoundOrder) -> RoundResult:
             log(f"{order.key}: the recorder stops, and starts again if the spec asks for one")
             return RoundResult(settled=True)
     except EtcdpilotError as error:
-        log(f"{order.key}: the recorder has ended: {error.what} {error.why}")
+        log(f"{order.key}: the recorder has exited: {error.what} {error.why}")
     return RoundResult()
 
 

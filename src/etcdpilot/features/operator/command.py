@@ -207,7 +207,7 @@ def approve(call: Invocation, resource: str, digest: str | None) -> None:
         confirm(f"Carry out this plan on {name.key}?")
     elif digest != approval.digest:
         raise StalePlanError(
-            f"{digest[:80]!r} is not the digest of the plan that waits. Nothing was approved.",
+            f"{digest[:80]!r} is not the digest of the pending plan. Nothing was approved.",
             remedy=Remedy("Check the plan above. To approve it:", approving),
         )
     change = {"metadata": {"annotations": {APPROVE: approval.digest}}}

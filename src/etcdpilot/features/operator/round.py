@@ -415,7 +415,7 @@ class Round:
     def progressing(self) -> ResourceCondition:
         name, reason, message = self.report.name, "MatchesSpec", ""
         if is_paused(self.report.resource):
-            going_on = Remedy("The operator only looks. To go on:", name.annotate(PAUSED, None))
+            going_on = Remedy("The operator is paused. To resume:", name.annotate(PAUSED, None))
             reason, message = "Paused", for_reader(going_on, name)
         elif self.waits_for:
             reason, message = "Waiting", self.waits_for

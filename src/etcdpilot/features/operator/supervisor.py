@@ -78,7 +78,7 @@ class Supervisor:
             if result.is_gone:  # while no watch was open
                 self.forget(order.key)
             self.news.set()
-        raise InternalError("The process that starts the rounds has ended.")
+        raise InternalError("The process that starts the rounds has exited.")
 
     async def watch(
         self, kind: KubeKind, namespace: str, labels: str, note: Callable[[KubeChange], None]

@@ -133,7 +133,7 @@ def collect(pipe: int, order: RoundOrder, child: int) -> list[dict[str, object]]
     if os.WIFSIGNALED(status):
         name = signal.Signals(os.WTERMSIG(status)).name
         job = "recorder" if order.records else "round"
-        print(f"{order.key}: its {job} was ended by {name}, and starts again", file=sys.stderr)
+        print(f"{order.key}: its {job} was killed by {name}, and starts again", file=sys.stderr)
     result = RoundResult(**json.loads(answer or "{}"))
     return [asdict(order), asdict(replace(result, cpu=usage.ru_utime + usage.ru_stime))]
 

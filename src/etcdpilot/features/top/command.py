@@ -50,8 +50,8 @@ def top(call: Invocation, no_writes: bool) -> None:
     """Watch a cluster live: members, requests, latencies, and which keys are written most.
 
     READ is the time of a linearizable read. The p99 of WAL fsync and of backend commits is
-    estimated as in the dashboard and in Prometheus. Press q to end it. Without a terminal, it
-    prints one view and ends."""
+    estimated as in the dashboard and in Prometheus. Press q to quit. Without a terminal, it
+    prints one view and exits."""
     external = call.external.with_password()
     chosen = choose_cluster(call.file, call.state, external)
     on_screen = sys.stdout.isatty() and not call.wants_json

@@ -294,7 +294,7 @@ async def test_every_page_shows_a_command_and_is_available_as_json(browser: Brow
 def test_the_overview_says_what_is_wrong(cluster: WatchedCluster) -> None:
     assert "healthy" in verdict(cluster)[1]
     cluster.status = status(("etcd-2",))
-    assert verdict(cluster) == ("bad", "prod works, but etcd-2 is down.", "Degraded")
+    assert verdict(cluster) == ("bad", "prod is up, but etcd-2 is down.", "Degraded")
     cluster.status = status(("etcd-1", "etcd-2"), None)
     assert "cannot accept writes" in verdict(cluster)[1]
     cluster.problem = HostFailed("prod", "prod does not answer.")

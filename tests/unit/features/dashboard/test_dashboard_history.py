@@ -61,7 +61,7 @@ def test_an_incident_is_told_in_plain_sentences() -> None:
         "etcd-1 is down",
         "etcd-2 runs without a leader",
         f"The quorum is lost: {lost.quorum.counted}",
-        "etcd-0, etcd-1 and etcd-2 work again",
+        "etcd-0, etcd-1 and etcd-2 are back up",
         "etcd-0 is the leader",
         f"The quorum is back: {Quorum(3, 3).counted}",
     ]
@@ -81,7 +81,7 @@ def test_a_replacement_and_an_upgrade_of_a_member_that_was_down_are_events() -> 
 
 
 def test_members_are_not_said_to_have_joined_because_the_first_look_has_failed() -> None:
-    assert told(ClusterSight(problem="No answer."), WELL) == ["The cluster can be seen again"]
+    assert told(ClusterSight(problem="No answer."), WELL) == ["The cluster can be checked again"]
 
 
 def test_an_alarm_is_not_said_to_be_cleared_because_it_cannot_be_asked_for() -> None:
@@ -102,7 +102,7 @@ def test_events_and_readings_survive_a_restart_and_the_pause_is_named(path: Path
         "The history begins",
         "etcd-2 is down",
         "No dashboard has watched for 10 min",
-        "etcd-2 works again",
+        "etcd-2 is back up",
     ]
     assert second.readings(NOW, NOW + 5, 5, NOW + 601) == [
         MeasuredValues(NOW, "etcd-0", fsync=0.002)
@@ -135,7 +135,7 @@ def test_two_dashboards_record_each_event_and_reading_once(path: Path) -> None:
     ):
         history.record(NOW + at, sight, [MeasuredValues(NOW + at, "etcd-0", requests=10)])
     assert (
-        story(one) == story(other) == ["The history begins", "etcd-2 is down", "etcd-2 works again"]
+        story(one) == story(other) == ["The history begins", "etcd-2 is down", "etcd-2 is back up"]
     )
     assert [each.requests for each in one.readings(NOW, NOW + 20, 5, NOW)] == [10, 10, 10]
 
@@ -256,7 +256,7 @@ def test_while_the_disk_is_full_the_history_is_kept_in_memory_and_written_later(
     assert meanwhile[0] == ["The history begins", "etcd-2 is down"]
     assert f"{path} cannot be written" in meanwhile[1] and len(meanwhile[2]) == 2
     history.record(NOW + 10, WELL)
-    assert story(history) == story(StoredHistory(path)) == [*meanwhile[0], "etcd-2 works again"]
+    assert story(history) == story(StoredHistory(path)) == [*meanwhile[0], "etcd-2 is back up"]
     assert history.trouble == "" and len(history.readings(NOW, NOW + 9, 5, NOW)) == 2
 
 

@@ -122,7 +122,7 @@ def key_view(
     elif changes and is_editable(now) and not is_hidden:
         body = edit_form(key_address(cluster, key, show), now.mod_revision, now.value.decode())
     else:
-        more = button("Show what is secret", key_address(cluster, key, "secrets"))
+        more = button("Show secret values", key_address(cluster, key, "secrets"))
         body = [
             notice("note", tag("p", "Secret values are hidden."), more) if is_hidden else None,
             tag("pre", shown_text(now, secrets=show == "secrets"), tabindex="0"),
@@ -298,4 +298,4 @@ def warnings_about(now: KeyValue | None, value: bytes | None, seen: int) -> Iter
         what = f"The present value is valid JSON, and the new one is not: {json_fault(value)}."
         yield notice("warn", what, role="alert")
     if now is not None and read_stored(now.value) is not None:
-        yield notice("warn", "This is an object of Kubernetes. Its API server checks nothing here.")
+        yield notice("warn", "This is a Kubernetes object. This change bypasses the API server.")

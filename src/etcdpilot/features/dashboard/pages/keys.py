@@ -120,7 +120,11 @@ def search_form(visit: Visit) -> Html:
 def level_view(visit: Visit, level: Level, sizes: Sizes) -> Html:
     cluster, prefix, text = visit.cluster, visit.raw("prefix"), visit.raw("find").strip()
     following = link_to(cluster, "keys", prefix=prefix, find=text, start=level.more)
-    more = actions(button("Search on" if text else "More keys", following)) if level.more else None
+    more = (
+        actions(button("Search further" if text else "More keys", following))
+        if level.more
+        else None
+    )
     if not level.entries:
         if not text:
             return empty("There are no keys here." if prefix else "The cluster has no keys yet.")

@@ -68,7 +68,7 @@ async def member_page(visit: Visit) -> Page:
     cluster, name = visit.cluster, visit.text("name")
     command = Command("logs {}", name)
     if cluster.status is None:
-        body, unknown = not_yet(cluster.problem, "Looking at the cluster…", cluster)
+        body, unknown = not_yet(cluster.problem, "Connecting to the cluster…", cluster)
         return Page(name or "Member", [("waiting", body)], unknown, command)
     if all(row.name != name for row in cluster.status.members):
         raise NoSuchPage(f"{cluster.name} has no member {name!r}.")
@@ -143,7 +143,7 @@ def options_of(name: str, cluster: WatchedCluster) -> tuple[str, dict[str, str]]
     options = command_line_options(words.value) if isinstance(words, Known) else {}
     wanted = cluster.context.wanted if cluster.context else None
     if wanted is not None and wanted.has_hosts and name in wanted.names and len(options) < 5:
-        source = "As the cluster file asks for them."
+        source = "From the cluster file."
         rendered = member_options(wanted, wanted.member(name), InitialCluster("existing", "", ()))
         options = {key: value for key, value in rendered.items() if not is_bootstrap_only(key)}
     return source, {
@@ -193,7 +193,7 @@ def log_view(visit: Visit, name: str, log: MemberLog | EtcdpilotError | None) ->
         tag("p", f"The newest line first, from {log.source}.", class_="why", id="log"),
         tag("ol", items, class_="log", tabindex="0", aria_label=f"Log of {name}")
         if items
-        else tag("p", "There is no such line."),
+        else tag("p", "No matching lines."),
         beside=tag("nav", links, aria_label="Lines to show", class_="choices"),
     )
 

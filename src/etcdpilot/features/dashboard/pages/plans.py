@@ -91,7 +91,7 @@ def run_page(cluster: WatchedCluster, planner: Planner, name: str, *, changes: b
     elif left is not None:
         head.append(error_view(left, cluster))
     if run.interrupted:
-        text = "Its process was ended before it had finished. Steps that are done stay done."
+        text = "Its process died before it finished. Steps that are done stay done."
         head.append(tag("p", text))
     if run.running and cluster.status is not None:
         head.append(tag("p", "Now: ", quorum_view(cluster.status.quorum)))
@@ -186,9 +186,9 @@ async def proposal_page(visit: Visit, proposal: PlanForAction) -> Page:
 def proposal_state(cluster: WatchedCluster, proposal: PlanForAction) -> Content:
     earlier = notice("warn", f"Nothing was done. {proposal.notice}") if proposal.notice else None
     if proposal.running:
-        return [earlier, waiting("The plan was approved and begins…")]
+        return [earlier, waiting("The plan was approved and is starting…")]
     if not proposal.is_ready:
-        return [earlier, waiting("Looking at the cluster to make the plan…")]
+        return [earlier, waiting("Planning…")]
     if proposal.error is not None:
         return [earlier, error_view(proposal.error, cluster)]
     if proposal.plan is not None and proposal.plan.steps:

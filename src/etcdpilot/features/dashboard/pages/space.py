@@ -77,7 +77,7 @@ async def space_page(visit: Visit) -> Page:
 
 def members_view(cluster: WatchedCluster, rows: list[MemberRow]) -> Html:
     if not rows:
-        return empty("No member has told the size of its database.")
+        return empty("No member has reported the size of its database.")
     head = ("Member", "Share of the quota", "Size", "In use", "Reclaimable", "Quota")
     cells = [member_cells(cluster, row) for row in rows]
     legend = [
@@ -121,7 +121,7 @@ def forecast_view(cluster: WatchedCluster) -> Html:
 
 def offer_view(cluster: WatchedCluster) -> Html:
     if cluster.is_out_of_service:
-        return card("Largest prefixes", tag("p", "They need a quorum. Keys shows present sizes."))
+        return card("Largest prefixes", tag("p", "This needs a quorum. See the Keys page."))
     text = "This reads all keys and values from one member."
     estimate = button("Estimate them", link_to(cluster, "space", measure="yes"))
     return card("Largest prefixes", tag("p", text), estimate)

@@ -226,7 +226,7 @@ async def carry_out(visit: Visit, form: Mapping[str, str]) -> Page:
         failure = error
     cluster.questions.forget_all()
     if work.undone:
-        what = f"{counted(len(work.undone), 'key')} got back an earlier state in the dashboard"
+        what = f"{counted(len(work.undone), 'key was', 'keys were')} reverted in the dashboard"
         cluster.writer.did("keys", what)
     body = joined(result_view(visit, work, failure))
     return Page(TITLE, [], None, fixed=body, is_answer=True, status=400 if failure else 200)
