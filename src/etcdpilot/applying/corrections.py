@@ -62,6 +62,8 @@ async def restart_or_roll_back(
         elif failure and member.installed.engine and is_only_start(correction):
             log = Remedy("Read its log:", member.installed.log.command)
             error = ClusterFailed(f"The start of {member.installed.where} has failed.", remedy=log)
+        elif failure:  # the next round of the repair looks for its next fault
+            context.failed_starts.append(f"{correction.name} did not come up")
         await member.finish()
         context.uncorrected.pop(correction.name)
     if error is not None:

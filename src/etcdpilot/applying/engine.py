@@ -33,8 +33,9 @@ class Executor(Protocol):
         At a `first_start`, there are no members yet.
         """
 
-    async def execute(self, step: Step, show_wait: Callable[[str], None]) -> None:
-        """Carry out a step and wait for its effect. Raises HostFailed or ClusterFailed."""
+    async def execute(self, step: Step, show_wait: Callable[[str], None]) -> str | None:
+        """Carry out a step and wait for its effect. Raises HostFailed or ClusterFailed, or returns
+        a problem that does not stop the plan."""
 
     def note(self, event: str, step: Step, why: str = "") -> None:
         """Write the journal: intent before the call, result after."""
@@ -132,10 +133,12 @@ async def execute(
     began = executor.clock.monotonic()
     yield events.Started(number, step)
     try:
-        await executor.execute(step, lambda awaited: show(events.Waiting(number, step, awaited)))
+        problem = await executor.execute(
+            step, lambda awaited: show(events.Waiting(number, step, awaited))
+        )
     except EtcdpilotError as error:
         executor.note("failed", step, error.what)
         yield events.Failed(number, step, error.what, isinstance(error, StalePlanError))
         raise
-    executor.note("done", step)
-    yield events.Done(number, step, executor.clock.monotonic() - began)
+    executor.note("done", step, problem or "")
+    yield events.Done(number, step, executor.clock.monotonic() - began, problem or "")

@@ -14,7 +14,7 @@ SINGLE_ENTRIES = {"client": "pki client", ABOUT_STATE: "state"}  # the command, 
 
 def journal_line(start: JournalEntry, end: JournalEntry | None) -> str:
     at = datetime.fromisoformat(start.at)
-    good = end is not None and end.event == "done"
+    good = end is not None and end.event == "done" and not end.why
     if end is None:
         result = "unfinished"
     elif good:

@@ -281,6 +281,8 @@ class ProgressPrinter:
                     self.in_place(self.name_of(number, step))
             case events.Waiting(_, _, on):
                 self.wait(on)
+            case events.Done(number, step, _, problem) if problem:
+                self.line(marked(False, f"{self.name_of(number, step)}: {clean(problem)}"))
             case events.Done(number, step, seconds):
                 took = f"  {seconds:.1f} s" if seconds >= NOTICEABLE_SECONDS else ""
                 self.line(marked(True, self.name_of(number, step) + took))

@@ -72,9 +72,9 @@ class RunRecord:
             case Waiting(number, _, on) if time.monotonic() - self._waited >= WAIT_SECONDS:
                 self._waited = time.monotonic()
                 self._write("waiting", number=number, on=on)
-            case Done(number, _, seconds):
+            case Done(number, _, seconds, problem=""):
                 self._write("done", number=number, seconds=round(seconds, 2))
-            case Failed(number):
+            case Done(number) | Failed(number):
                 self._write("failed", number=number)
             case PlanBecameStale(number):
                 self._write("stale", number=number)

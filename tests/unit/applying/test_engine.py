@@ -8,6 +8,7 @@ import asyncio
 import pytest
 
 from etcdpilot.applying.engine import carry_out
+from etcdpilot.console.plans import ProgressPrinter
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, LockLost, Refused
 from etcdpilot.model.plans.events import (
     Done,
@@ -78,6 +79,19 @@ def test_a_plan_stops_if_the_cluster_changes_between_two_steps():
     events, _ = play(PLAN, context)
     assert isinstance(events[-1], PlanBecameStale) and events[-1].number == 2
     assert context.taken == [JOINING[0]]
+
+
+def test_a_step_without_its_effect_gets_no_tick_and_the_plan_goes_on(capsys):
+    class Crashing(SimulatedExecutor):
+        async def execute(self, step, show_wait):
+            await super().execute(step)
+            return "d did not come up" if step == JOINING[1] else ""
+
+    printer = ProgressPrinter()
+    for event in play(PLAN, Crashing(A_B_C))[0]:
+        printer.show(event)
+    lines = capsys.readouterr().out.splitlines()
+    assert [line[0] for line in lines] == ["✓", "✗", "✓"] and "did not come up" in lines[1]
 
 
 def test_a_failed_step_is_reported_and_ends_the_run():

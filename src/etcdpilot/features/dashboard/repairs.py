@@ -154,7 +154,7 @@ class PageDialog:
             case Waiting():
                 self.repair.doing = f"{event.step.title}: waiting for {event.on}"
             case Done() | Failed():
-                kind = "good" if isinstance(event, Done) else "bad"
+                kind = "good" if isinstance(event, Done) and not event.problem else "bad"
                 self.repair.log.append(tag("p", label(kind, event.step.title)))
                 self.repair.doing = LOOKING
         self.repair.publish()

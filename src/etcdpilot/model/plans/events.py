@@ -32,6 +32,7 @@ class Done:
     number: int
     step: Step
     seconds: float
+    problem: str = ""  # it was carried out and the plan goes on, but it has not had its effect
 
 
 @dataclass(frozen=True, slots=True)
