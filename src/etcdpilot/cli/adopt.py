@@ -5,6 +5,9 @@ from typing import Any
 
 import click
 
+from etcdpilot.console.advice import warn
+from etcdpilot.console.options import SSH_LOGIN
+
 
 @click.command()
 @click.argument("hosts", nargs=-1, required=True)
@@ -13,13 +16,7 @@ import click
     default="",
     help="Name for the cluster.  [default: prod, or the old name if etcdpilot built the cluster and its file is lost]",
 )
-@click.option("--identity", default="", help="File of the SSH key.")
-@click.option(
-    "--accept-new-host-keys",
-    "accept_new",
-    is_flag=True,
-    help="Accept and record the keys of hosts that are not in known_hosts yet.",
-)
+@SSH_LOGIN
 @click.option(
     "--ca-key",
     default="",
@@ -60,7 +57,6 @@ def adopt(user: str | None, etcd_dir: str | None, **options: Any) -> None:
     asked = AdoptionOptions(user=login or "", password=password, etcd_dir=etcd_dir or "", **options)
     adoption = asyncio.run(describe(asked))
     click.echo(adoption.text, nl=False)
-    for warning in warnings_when_building(Version.parse(adoption.cluster.version)):
-        click.echo(f"! {warning}", err=True)
+    warn(*warnings_when_building(Version.parse(adoption.cluster.version)))
     if said := adoption_text(adoption):
         say(said, err=True)

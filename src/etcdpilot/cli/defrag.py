@@ -5,6 +5,7 @@ from typing import Any
 import click
 
 from etcdpilot.console.changes import maintain
+from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import CHANGES, ENDPOINTS, FILE, Invocation, shared
 
 NOTHING = "Nothing to do: no database has much free space in it. To defragment anyway, pass --all."
@@ -23,9 +24,7 @@ NOTHING = "Nothing to do: no database has much free space in it. To defragment a
     type=click.IntRange(0),
     help="Only databases with at least this much free space in them, in MiB. Default: 100, or less with a small quota.",
 )
-@click.option(
-    "--all", "all_", is_flag=True, help="Defragment every member, even if it frees little."
-)
+@flag("--all", "all_", help="Defragment every member, even if it frees little.")
 @shared(CHANGES)
 def defrag(call: Invocation, **options: Any) -> None:
     """Return free space in the databases to the disks, one member at a time, the leader last. All

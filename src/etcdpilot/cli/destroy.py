@@ -12,7 +12,7 @@ from etcdpilot.console import documents
 from etcdpilot.console.advice import say
 from etcdpilot.console.cluster_selection import LOCAL_FOLDER, NoClusterFile, select_cluster
 from etcdpilot.console.dialog import Terminal, confirm_name
-from etcdpilot.console.groups import renamed_option
+from etcdpilot.console.groups import flag, renamed_option
 from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.options import yes_i_mean
 from etcdpilot.console.text import wrapped
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 @click.argument("name", required=False)
 @shared(FILE, OUTPUT, EVENTS, DIFF)
 @yes_i_mean("Confirm with the name of the cluster, or with the address of --only-host.")
-@click.option("--yes", is_flag=True, hidden=True)  # the answer names the option that it needs
+@flag("--yes", hidden=True)  # the answer names the option that it needs
 @renamed_option(
     "--lost",
     "--gone",

@@ -67,15 +67,12 @@ def check(call: Invocation, domain: str | None) -> None:
     else:
         for each in found:
             click.echo(clean(f"{each}. {each.why}" if each.why else f"{each}"))
+        result = plural(len(found), "problem") if found else "correct"
         asked = ", ".join(observed.resolvers) or "the resolver of this machine"
         click.echo(
-            f"{len(observed.targets)} records of members below {observed.domain}, according to {asked}: {result_text(found)}"
+            f"{len(observed.targets)} records of members below {observed.domain}, according to {asked}: {result}"
         )
     sys.exit(1 if found else 0)
-
-
-def result_text(found: tuple[Finding, ...]) -> str:
-    return f"{plural(len(found), 'problem')}" if found else "correct"
 
 
 def findings_document(observed: NamesObservation, found: tuple[Finding, ...]) -> dict[str, object]:

@@ -8,18 +8,14 @@ import click
 
 from etcdpilot.console.advice import say
 from etcdpilot.console.cluster_queries import find_diagnosis
-from etcdpilot.console.groups import renamed_option
+from etcdpilot.console.groups import flag, renamed_option
 from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.errors import SpecError
 
 
 @click.command()
 @shared(FILE, OUTPUT)
-@click.option(
-    "--watch",
-    is_flag=True,
-    help="Check every few seconds, and show new and resolved findings.",
-)
+@flag("--watch", help="Check every few seconds, and show new and resolved findings.")
 @renamed_option(
     "--out",
     "--report",
@@ -28,14 +24,12 @@ from etcdpilot.model.errors import SpecError
     type=click.Path(dir_okay=False, writable=True, path_type=Path),
     help="Also write a report to attach to a ticket: FILE.html or FILE.md. It has no values or secrets. --deep names keys.",
 )
-@click.option(
+@flag(
     "--compare-data",
-    is_flag=True,
     help="Compare the keys of all members even if the database is large. Can take minutes, but blocks no writes.",
 )
-@click.option(
+@flag(
     "--deep",
-    is_flag=True,
     help="Also test reading and writing, compare the data of all members, and read all keys: "
     "what fills the database, leaked leases, and Kubernetes objects that "
     "cannot be decoded. Writes and deletes one key. Can take minutes.",

@@ -12,8 +12,9 @@ from etcdpilot.console.advice import say
 from etcdpilot.console.changes import format_for
 from etcdpilot.console.cluster_selection import LOCAL_FOLDER, require_no_member, select_cluster
 from etcdpilot.console.dialog import Terminal, confirm_name
+from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
-from etcdpilot.console.options import yes_i_mean
+from etcdpilot.console.options import MEANT
 from etcdpilot.model.advice import Command
 
 if TYPE_CHECKING:
@@ -23,14 +24,11 @@ if TYPE_CHECKING:
 @click.command()
 @click.argument("name", required=False)
 @shared(FILE, OUTPUT, DRY_RUN)
-@click.option(
+@flag(
     "--yes",
-    is_flag=True,
     hidden=True,  # for scripts that pass it to every command
 )
-@yes_i_mean(
-    "Confirm with the name of the cluster. Without this option, you are asked for it, unless the cluster is local."
-)
+@MEANT
 def down(call: Invocation, name: str | None, meant: str | None) -> None:
     """Stop every member. The data is kept. `up` starts the members again."""
     from etcdpilot.workflows.change.execute import execute

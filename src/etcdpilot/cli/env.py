@@ -6,8 +6,9 @@ from pathlib import Path
 
 import click
 
-from etcdpilot.console.advice import say
+from etcdpilot.console.advice import say, warn
 from etcdpilot.console.endpoints import ExternalCluster, external_environment
+from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import ENDPOINTS_ONLY, FILE, Invocation, shared
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import SpecError
@@ -32,11 +33,7 @@ from etcdpilot.workflows.context.selected_cluster import SelectedCluster
     type=click.Choice(["kube-apiserver", "flannel", "patroni", "coredns", "apisix", "milvus"]),
     help="Instead, print the options with which this client uses the cluster.",
 )
-@click.option(
-    "--helm",
-    is_flag=True,
-    help="With --for apisix or milvus: print values for the Helm chart of that client.",
-)
+@flag("--helm", help="With --for apisix or milvus: print values for the Helm chart of that client.")
 @click.option(
     "--kubernetes", metavar="1.29", help="Warn if etcd is too old for this version of Kubernetes."
 )
@@ -61,9 +58,8 @@ def env(call: Invocation, consumer: str | None, helm: bool, kubernetes: str | No
         where = (
             "Some members are behind a jump host, or have names that this machine cannot resolve."
         )
-        where = (
-            "The members have names that only pods can resolve." if chosen.wanted.pods else where
-        )
+        if chosen.wanted.pods:
+            where = "The members have names that only pods can resolve."
         say(
             f"# {where} etcdctl alone\n# may not reach them. Use this instead: "
             + Command("ctl -- …")
@@ -71,9 +67,8 @@ def env(call: Invocation, consumer: str | None, helm: bool, kubernetes: str | No
     version = chosen.wanted.version
     for name, value in environment_for(access(chosen), use_v2=False).items():
         if name == "ETCDCTL_API" and version is not None and version.line >= (3, 6):
-            click.echo(
-                f"unset {name}"
-            )  # this etcdctl has only one API and warns about the variable
+            # This etcdctl has only one API, and warns about the variable.
+            click.echo(f"unset {name}")
         else:
             click.echo(f"export {name}={shlex.quote(value)}")
     if showing := showing_root_password(chosen):
@@ -145,7 +140,7 @@ def warn_if_too_old(chosen: SelectedCluster, kubernetes: str) -> None:
     except ValueError as error:
         raise SpecError(f"{error}.") from error
     if why:
-        click.echo(f"! {why}", err=True)
+        warn(why)
 
 
 def find_etcdctl_or_none(chosen: SelectedCluster) -> str | None:

@@ -1,6 +1,5 @@
 """`explain`: explains codes, messages of etcd and logs."""
 
-import json
 import os
 import re
 
@@ -37,13 +36,11 @@ def explain(call: Invocation, code: str | None) -> None:
 
     if code is None:
         found = {name: explanations.explanation_document(name) for name in EXPLANATIONS}
-        click.echo(json.dumps(found, indent=2) if call.wants_json else explanations.list_text())
+        call.print_report(found, explanations.list_text())
         return
     name = explanations.find_code(code)
-    if call.wants_json:
-        click.echo(json.dumps({"code": name, **explanations.explanation_document(name)}, indent=2))
-    else:
-        click.echo(explanations.explanation_text(name))
+    document = {"code": name, **explanations.explanation_document(name)}
+    call.print_report(document, explanations.explanation_text(name))
 
 
 def explain_messages(call: Invocation, text: str) -> None:

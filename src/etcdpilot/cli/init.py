@@ -5,6 +5,7 @@ from typing import Any
 import click
 
 from etcdpilot.console.groups import renamed_option
+from etcdpilot.console.options import SSH_LOGIN
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
@@ -26,13 +27,7 @@ from etcdpilot.model.spec.cluster import USUAL_NAME
     default="",
     help="User for SSH. Must be root or have passwordless sudo.",
 )
-@click.option("--identity", default="", help="File of the SSH key.")
-@click.option(
-    "--accept-new-host-keys",
-    "accept_new",
-    is_flag=True,
-    help="Accept and record the keys of hosts that are not in known_hosts yet.",
-)
+@SSH_LOGIN
 @click.option("--namespace", help="Run the members as pods in this namespace.")
 @click.option("--context", default="", help="With --namespace: the context in the kubeconfig.")
 @renamed_option(

@@ -5,6 +5,7 @@ from dataclasses import asdict
 
 import click
 
+from etcdpilot.console.advice import warn
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 
 
@@ -29,5 +30,5 @@ def journal(call: Invocation, last: int) -> None:
     else:
         lines = journal_lines(history.steps[-last:])
         click.echo("\n".join(lines) or "Nothing was done yet.")
-        for warning in () if history.steps else chosen.warnings:  # no plan has shown them yet
-            click.echo(f"! {warning}", err=True)
+        if not history.steps:  # no plan has shown them yet
+            warn(*map(str, chosen.warnings))

@@ -14,6 +14,7 @@ import click
 from etcdpilot.console import documents
 from etcdpilot.console.completion import complete_members
 from etcdpilot.console.endpoints import ExternalCluster, opened, print_note
+from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.moments import moment_of
 from etcdpilot.model.sentences import clean
@@ -35,9 +36,9 @@ COLOURS = {"warn": "yellow", "error": "red", "panic": "red", "fatal": "red"}
     help="Number of entries to show.  [default: 100, or all with --since]",
 )
 @click.option("--since", metavar="TIME", help="Begin at this time, such as 10m or 14:05.")
-@click.option("--follow", is_flag=True, help="Also show new entries, until Ctrl-C.")
-@click.option("--previous", is_flag=True, help="In a pod: the log before the last restart.")
-@click.option("--raw", is_flag=True, help="Print the entries unchanged, as etcd wrote them.")
+@flag("--follow", help="Also show new entries, until Ctrl-C.")
+@flag("--previous", help="In a pod: the log before the last restart.")
+@flag("--raw", help="Print the entries unchanged, as etcd wrote them.")
 @shared(FILE, OUTPUT, ENDPOINTS)
 def logs(
     call: Invocation,

@@ -12,7 +12,7 @@ from etcdpilot.console.advice import say
 from etcdpilot.console.changes import change_cluster
 from etcdpilot.console.cluster_selection import NoClusterFile, place_for_file, select_cluster
 from etcdpilot.console.dialog import confirm, confirm_steps, wait_for_answer
-from etcdpilot.console.groups import renamed_option
+from etcdpilot.console.groups import flag, renamed_option
 from etcdpilot.console.invocation import CHANGES, FILE, Invocation, checked_pods, shared
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.model.advice import Command, Remedy
@@ -80,10 +80,9 @@ KUBEADM = (
     help="With --from or --pods: name of the cluster.",
 )
 @click.option("--identity", default="", help="With --from: file of the SSH key.")
-@click.option(
+@flag(
     "--accept-new-host-keys",
     "accept_new",
-    is_flag=True,
     help="With --from: accept and record the keys of hosts that are not in known_hosts yet.",
 )
 @click.option(

@@ -9,6 +9,7 @@ from pathlib import Path
 import click
 
 from etcdpilot.console import documents, plans
+from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import (
     DIFF,
     FILE,
@@ -31,7 +32,7 @@ def text_of(found: Plan, call: Invocation) -> str:
 
 @click.command()
 @shared(FILE, OUTPUT_OR_MARKDOWN, DIFF)
-@click.option("--exit-code", is_flag=True, help="Exit with 1 if there is something to do.")
+@flag("--exit-code", help="Exit with 1 if there is something to do.")
 @click.option(
     "--out",
     metavar="FILE",

@@ -6,6 +6,7 @@ from dataclasses import replace
 import click
 
 from etcdpilot.console import invocation
+from etcdpilot.console.groups import flag
 from etcdpilot.console.options import TOOLS_IMAGE
 from etcdpilot.console.restores import LOST
 from etcdpilot.model.errors import EtcdpilotError
@@ -16,19 +17,19 @@ PATH = click.Path(exists=True, resolve_path=True)
 
 @click.command()
 @invocation.shared(invocation.FILE, invocation.OUTPUT, invocation.YES, invocation.DIFF)
-@click.option("--dry-run", is_flag=True, help="Show the cause and the first plan. Change nothing.")
+@flag("--dry-run", help="Show the cause and the first plan. Change nothing.")
 @LOST
 @click.option(
     "--new-host", multiple=True, metavar="HOST…", help="Hosts for the members that are --lost."
 )
 @click.option("--member", help="After a split brain, keep this member's data.")
-@click.option("--rebuild", is_flag=True, help="Allow a new cluster from the data that is left.")
-@click.option("--accept-data-loss", is_flag=True, help="Allow a repair that loses writes.")
-@click.option("--accept-guess", is_flag=True, help="Allow corrections that are only likely.")
-@click.option("--delete-history", is_flag=True, help="Allow compacting all old revisions.")
-@click.option("--new-ca", is_flag=True, help="Allow a new CA. Clients then need new certificates.")
-@click.option("--reset-password", is_flag=True, help="Allow a new password for root.")
-@click.option("--finish-change", is_flag=True, help="Allow finishing a change of TLS.")
+@flag("--rebuild", help="Allow a new cluster from the data that is left.")
+@flag("--accept-data-loss", help="Allow a repair that loses writes.")
+@flag("--accept-guess", help="Allow corrections that are only likely.")
+@flag("--delete-history", help="Allow compacting all old revisions.")
+@flag("--new-ca", help="Allow a new CA. Clients then need new certificates.")
+@flag("--reset-password", help="Allow a new password for root.")
+@flag("--finish-change", help="Allow finishing a change of TLS.")
 @click.option("--backup", type=PATH, help="If data is lost, take the keys from this backup.")
 @click.option("--data-dir", type=FOLDER, help="Repair a stopped member's data directory in place.")
 @click.option("--wal-dir", type=FOLDER, help="With --data-dir: the member's separate WAL.")

@@ -4,7 +4,7 @@ import click
 
 from etcdpilot.console.backup_stores import store_option, with_keys
 from etcdpilot.console.completion import complete_backups
-from etcdpilot.console.groups import RenamedOption
+from etcdpilot.console.groups import flag, renamed_option
 from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.moments import (
     IGNORE_HASH,
@@ -12,11 +12,11 @@ from etcdpilot.console.moments import (
     one_moment,
     revision_option,
 )
+from etcdpilot.console.options import MEANT
 from etcdpilot.console.restores import (
     CONFIRMED,
     KEEP_REVISIONS,
     LOST,
-    MEANT,
 )
 from etcdpilot.console.state_copies import (
     TRUST_STATE_COPY,
@@ -32,37 +32,25 @@ from etcdpilot.model.moments import PastMoment
 @at_option("Restore the cluster as it was at")
 @revision_option("Restore the cluster as it was at")
 @IGNORE_HASH
-@click.option(
+@renamed_option(
     "--into",
     "--to",
     "into",
-    cls=RenamedOption,
-    default=None,
     metavar="CLUSTER.YAML",
     help="File of the cluster to restore into.  [default: this cluster]",
 )
 @store_option()
 @with_keys
 @TRUST_STATE_COPY
-@click.option("--without-state", is_flag=True, help="If the state is lost, create new CAs.")
-@click.option("--with-former-cas", is_flag=True, help="Accept a state whose CAs were replaced.")
-@click.option(
+@flag("--without-state", help="If the state is lost, create new CAs.")
+@flag("--with-former-cas", help="Accept a state whose CAs were replaced.")
+@flag(
     "--rehearse",
-    is_flag=True,
     help="Rehearse the loss of the site on spare hosts. That cluster never writes to the backup stores.",
 )
 @LOST
-@click.option(
-    "--without-checksum",
-    is_flag=True,
-    help="Accept a copy of member/snap/db, which has no checksum.",
-)
-@click.option(
-    "--of-another-cluster",
-    "of_another",
-    is_flag=True,
-    help="Accept a snapshot of another cluster.",
-)
+@flag("--without-checksum", help="Accept a copy of member/snap/db, which has no checksum.")
+@flag("--of-another-cluster", "of_another", help="Accept a snapshot of another cluster.")
 @KEEP_REVISIONS
 @CONFIRMED
 @MEANT
@@ -109,12 +97,8 @@ def restore(
         without_state=without_state or of_another or bool(into),
         with_former_cas=with_former_cas,
     )
-    restoring = RestoreRun(call, options, snapshot_name or "", moment, url, into, meant)
-    restoring.of_another, restoring.ignore_hash, restoring.without_checksum = (
-        of_another,
-        ignore_hash,
-        without_checksum,
-    )
+    accepted = of_another, ignore_hash, without_checksum
+    restoring = RestoreRun(call, options, snapshot_name or "", moment, url, into, meant, *accepted)
     with restoring.assumed:
         if is_own_backup:
             restoring.find_state(is_trusted=trust_state_copy, rehearse=rehearse)

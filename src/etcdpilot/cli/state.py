@@ -10,7 +10,7 @@ from etcdpilot.console import shared_state
 from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import find_where, with_lineage, with_store
 from etcdpilot.console.dialog import confirm
-from etcdpilot.console.groups import Verbs, renamed_option
+from etcdpilot.console.groups import Verbs, flag, renamed_option
 from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, YES, Invocation, shared
 from etcdpilot.console.state_copies import TRUST_STATE_COPY, believes, passphrase
 from etcdpilot.console.text import clean
@@ -166,9 +166,8 @@ def new_key(call: Invocation, target: str | None) -> None:
 @with_lineage
 @with_store
 @renamed_option("--decrypt-with", "--key", "key", metavar="FILE", help="The private recovery key.")
-@click.option(
+@flag(
     "--this-copy",
-    is_flag=True,
     help="Use the state that this machine has, although it is outdated, and not that of a backup.",
 )
 @TRUST_STATE_COPY

@@ -15,7 +15,7 @@ from etcdpilot.console import cluster_selection, documents, plans, status
 from etcdpilot.console.advice import as_called
 from etcdpilot.console.changes import format_for
 from etcdpilot.console.dialog import Terminal, ignoring_closed_output
-from etcdpilot.console.groups import renamed_option
+from etcdpilot.console.groups import flag, renamed_option
 from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Format, Invocation, shared
 from etcdpilot.files.user_files import folder_of
 from etcdpilot.hosts.local import refuse_sudo
@@ -80,15 +80,9 @@ class UpOptions:
         "[default: loopback]"
     ),
 )
-@click.option(
-    "--no-tls", is_flag=True, help="Use http without certificates. For trying things out only."
-)
+@flag("--no-tls", help="Use http without certificates. For trying things out only.")
 @shared(OUTPUT, DRY_RUN)
-@click.option(
-    "--events",
-    is_flag=True,
-    help="Print progress as JSON lines. With -o json, only the result is printed.",
-)
+@flag("--events", help="Print progress as JSON lines. With -o json, only the result is printed.")
 def up(call: Invocation, name: str | None, directory: str | None, **options: Any) -> None:
     """Build a cluster on this machine, or start the stopped members of an existing one.
 

@@ -7,6 +7,7 @@ from typing import Any
 import click
 
 from etcdpilot.console.changes import change_cluster, confirm_removals
+from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import CHANGES, FILE, Invocation, shared
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import ClusterSpec
@@ -20,9 +21,8 @@ from etcdpilot.model.spec.cluster import ClusterSpec
     help="Directory that contains etcd VERSION, or whose subdirectories contain it and the releases in between. Can be "
     "repeated. Needed if the present release comes from such a directory too.",
 )
-@click.option(
+@flag(
     "--drop-v2",
-    is_flag=True,
     help="Delete the keys and users of the v2 API before etcd 3.6. Refused unless the value of each key is in v3, or in "
     "the file of --v2-export.",
 )

@@ -1,7 +1,5 @@
 """`version`: prints the version of etcdpilot."""
 
-import json
-
 import click
 
 from etcdpilot import __version__
@@ -12,6 +10,4 @@ from etcdpilot.console.invocation import OUTPUT, Invocation, shared
 @shared(OUTPUT)
 def version(call: Invocation) -> None:
     """Print the version."""
-    click.echo(
-        json.dumps({"version": __version__}) if call.wants_json else f"etcdpilot {__version__}"
-    )
+    call.print_result({"version": __version__}, f"etcdpilot {__version__}")

@@ -10,6 +10,7 @@ import click
 from etcdpilot.console.groups import TYPED, spelling_of
 from etcdpilot.model.advice import Advice, Command, rendered
 from etcdpilot.model.selection import Selection
+from etcdpilot.model.sentences import clean
 
 # A `Selection` has fields for these. The value of --user may contain a password.
 SELECTING = {"--file", "--state", "--endpoints", "--cacert", "--cert", "--key", "--user"}
@@ -89,3 +90,8 @@ def say(advice: Advice, *, err: bool = False) -> None:
     """On stderr, too, if stdout has JSON."""
     ctx = click.get_current_context(silent=True)
     click.echo(shown(advice), err=err or bool(ctx and ctx.obj and ctx.obj.get(FOR_PROGRAM)))
+
+
+def warn(*warnings: str) -> None:
+    for warning in warnings:
+        click.echo(clean(f"! {warning}"), err=True)

@@ -58,18 +58,15 @@ def remember_for_reading(ctx: click.Context, option: click.Parameter, value: Any
         ctx.call_on_close(partial(setting.reset, setting.set(value)))
 
 
-without_signature = click.option(
+reading_option = partial(click.option, expose_value=False, callback=remember_for_reading)
+without_signature = reading_option(
     "--without-signature",
     is_flag=True,
-    expose_value=False,
-    callback=remember_for_reading,
     help="Accept backups whose signature is missing, wrong, or of an unknown key.",
 )
-with_lineage = click.option(
+with_lineage = reading_option(
     "--lineage",
     metavar="ID",
-    expose_value=False,
-    callback=remember_for_reading,
     help="Use the backups of another cluster with this name. `backup list` shows the ID.",
 )
 with_cluster = click.option(
@@ -79,13 +76,11 @@ with_cluster = click.option(
     callback=lambda context, _, name: context.meta.update(cluster=name),
     help="Without a cluster file: whose backups to read from --store.",
 )
-decrypt_with = click.option(
+decrypt_with = reading_option(
     "--decrypt-with",
     multiple=True,
     type=click.Path(exists=True, dir_okay=False),
     envvar="ETCDPILOT_DECRYPT_WITH",
-    expose_value=False,
-    callback=remember_for_reading,
     help="Private key (age or SSH) for encrypted backups.  [default: the key in the state directory]",
 )
 

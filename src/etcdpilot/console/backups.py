@@ -211,16 +211,8 @@ def others_text(others: Sequence[Manifest], folder: Path) -> str:
 
 
 def others_document(others: Sequence[Manifest], folder: Path | None) -> dict[str, Any]:
-    return {
-        "beside_state": [
-            {
-                "name": manifest.name,
-                "file": f"{folder}/{manifest.snapshot_name}",
-                **manifest.to_json(),
-            }
-            for manifest in others
-        ]
-    }
+    rows = [{"name": x.name, "file": f"{folder}/{x.snapshot_name}", **x.to_json()} for x in others]
+    return {"beside_state": rows}
 
 
 def checked_text(copies: Sequence[CheckedCopy]) -> str:
@@ -373,14 +365,8 @@ def _summary_lines(database: BoltFile, manifest: Manifest | None) -> Iterator[st
     compacted = (
         "never compacted" if found["compacted"] < 0 else f"compacted at {found['compacted']}"
     )
-    yield "    ".join(
-        (
-            f"revision {found['revision']}",
-            compacted,
-            plural(found["keys"], "key"),
-            size(found["total_size"]),
-        )
-    )
+    keys, total = plural(found["keys"], "key"), size(found["total_size"])
+    yield f"revision {found['revision']}    {compacted}    {keys}    {total}"
     if manifest:
         when = time_text(manifest.taken_at)
         yield clean(f"taken from {manifest.member} at {when}, etcd {manifest.etcd_version}")
@@ -402,14 +388,10 @@ def _summary_lines(database: BoltFile, manifest: Manifest | None) -> Iterator[st
         ghost = "    (not in the member list)" if alarm in ghosts else ""
         yield f"{mark(False)} alarm {getattr(alarm.kind, 'name', alarm.kind)} of {alarm.member:x}{ghost}"
     yield f"{plural(len(tables.leases), 'lease')}    auth {'on' if tables.auth_enabled else 'off'}"
-    yield from (
-        f"user {clean(user.name)}    {clean(', '.join(user.roles))}".rstrip()
-        for user in tables.users
-    )
-    yield from (
-        f"role {clean(role.name)}    {plural(len(role.permissions), 'permission')}"
-        for role in tables.roles
-    )
+    for user in tables.users:
+        yield f"user {clean(user.name)}    {clean(', '.join(user.roles))}".rstrip()
+    for role in tables.roles:
+        yield f"role {clean(role.name)}    {plural(len(role.permissions), 'permission')}"
 
 
 def _summary_document(database: BoltFile) -> dict[str, Any]:

@@ -39,10 +39,7 @@ def line(document: object) -> str:
 
 def status_document(status: Status, cluster: Selection | None = None) -> dict[str, Any]:
     backups = status.backups
-    has_backups = backups is not None and (
-        backups.newest is not None or backups.wanted_every is not None
-    )
-    return {
+    document = {
         "cluster": {
             **fields_of(status, "name", "id"),
             "healthy": not status.is_bad,
@@ -56,11 +53,10 @@ def status_document(status: Status, cluster: Selection | None = None) -> dict[st
         "members": [member_document(row) for row in status.members],
         "worst": finding_document(status.worst, cluster) if status.worst else None,
         "next_step": next_step_document(status.next_step, cluster),
-    } | (
-        {"backups": backups_document(backups, cluster)}
-        if backups is not None and has_backups
-        else {}
-    )
+    }
+    if backups is not None and (backups.newest is not None or backups.wanted_every is not None):
+        document["backups"] = backups_document(backups, cluster)
+    return document
 
 
 def next_step_document(step: NextStep | None, cluster: Selection | None = None) -> Any:

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console import cluster_selection
-from etcdpilot.console.advice import select, selection
+from etcdpilot.console.advice import select, selection, warn
 from etcdpilot.files.misplaced_secrets import require_paths_in
 from etcdpilot.files.permissions import require_private
 from etcdpilot.files.user_files import read_password
@@ -373,7 +373,7 @@ def print_note(what: str) -> None:
     printed = ctx.meta.setdefault("etcdpilot.notes", set()) if ctx else set()
     if what not in printed:
         printed.add(what)
-        click.echo(f"! {what}", err=True)
+        warn(what)
 
 
 @asynccontextmanager

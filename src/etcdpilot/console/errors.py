@@ -27,9 +27,7 @@ def show(error: EtcdpilotError, call: dict[str, object] | None = None) -> None:
     """`call`: the object of click's contexts, if they have ended."""
     cluster = selection(call)
     if wants_json():
-        print(
-            json.dumps({"error": document(error, cluster)})
-        )  # in one line, as the events before it
+        print(json.dumps({"error": document(error, cluster)}))  # one line, as the events before it
         return
     click.secho(
         wrapped("✗ ", error.what, err=True),

@@ -118,3 +118,4 @@ class RenamedOption(click.Option):
 
 
 renamed_option = partial(click.option, cls=RenamedOption)
+flag = partial(click.option, is_flag=True)

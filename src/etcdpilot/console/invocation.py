@@ -14,6 +14,7 @@ import click
 from etcdpilot.console.advice import FOR_PROGRAM, say, shown
 from etcdpilot.console.cluster_selection import select_cluster
 from etcdpilot.console.endpoints import PASSWORD, ExternalCluster, choose_cluster, split
+from etcdpilot.console.groups import flag
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.selection import HostsAsked, PodsAsked
@@ -246,10 +247,9 @@ def over_ssh(name: str) -> Decorator:
             type=EXISTING,
             help=f"With {name}: file of the SSH key.",
         ),
-        click.option(
+        flag(
             "--accept-new-host-keys",
             "external_new_keys",
-            is_flag=True,
             help=f"With {name}: accept and record the keys of hosts that are not in known_hosts yet.",
         ),
     )
@@ -257,15 +257,12 @@ def over_ssh(name: str) -> Decorator:
 
 ENDPOINTS = together(ENDPOINTS_ONLY, over_ssh("--host"))
 ENDPOINTS_OR_VIA = together(ENDPOINTS_ONLY, over_ssh("--via"))  # if --host means something else
-YES = click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
-DRY_RUN = click.option(
-    "--dry-run", "only_preview", is_flag=True, help="Show what would be done, and change nothing."
-)
+YES = flag("--yes", help="Do not ask for confirmation.")
+DRY_RUN = flag("--dry-run", "only_preview", help="Show what would be done, and change nothing.")
 # Of a command that changes a cluster: its JSON is the plan, then one event a line.
-EVENTS = together(OUTPUT, DRY_RUN, click.option("--events", is_flag=True, hidden=True))
-DIFF = click.option(
+EVENTS = together(OUTPUT, DRY_RUN, flag("--events", hidden=True))
+DIFF = flag(
     "--diff",
-    is_flag=True,
     expose_value=False,
     callback=remember_details,
     help="Show the reason for every step, and what changes in every file.",

@@ -105,11 +105,8 @@ def tally_lines(
 ) -> Iterator[str]:
     number = f"{tallies.index(tally) + 1}. " if len(tallies) > 1 else ""
     label = "over" if tally.is_over else tally.kind.name.lower()
-    label = (
-        "notice"
-        if tally.is_probe or (label == "harmless" and tally.entry.todo != "Nothing.")
-        else label
-    )
+    if tally.is_probe or (label == "harmless" and tally.entry.todo != "Nothing."):
+        label = "notice"
     yield click.style(wrapped(f"{number}{label}: ", heading_of(tally)), bold=True)
     if summary.lines > 1:
         yield f"Line {tally.line}: {safe_line(tally.example)}"

@@ -27,11 +27,9 @@ WIDTH = max(len(task.value) for task in Task)
 
 
 def sign(outcome: Outcome) -> str:
-    return (
-        click.style("…", fg="yellow")
-        if outcome is Outcome.WAITING
-        else mark(outcome is Outcome.DONE)
-    )
+    if outcome is Outcome.WAITING:
+        return click.style("…", fg="yellow")
+    return mark(outcome is Outcome.DONE)
 
 
 def result_text(result: TaskResult) -> str:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console.cluster_selection import Callback
-from etcdpilot.console.groups import renamed_option
+from etcdpilot.console.groups import flag, renamed_option
 from etcdpilot.console.text import clean, columns, mark
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.moments import PastMoment, moment_of
@@ -22,10 +22,8 @@ if TYPE_CHECKING:
     from etcdpilot.console.backup_stores import Finder
 
 FORMS = "10m, 14:05, '2026-01-31 14:05:30' (local time), 2026-01-31T14:05:30Z or latest"
-IGNORE_HASH = click.option(
-    "--ignore-hash",
-    is_flag=True,
-    help="Use recorded changes even if their hash differs from etcd's.",
+IGNORE_HASH = flag(
+    "--ignore-hash", help="Use recorded changes even if their hash differs from etcd's."
 )
 
 

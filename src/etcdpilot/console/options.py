@@ -2,8 +2,8 @@
 
 import click
 
-from etcdpilot.console.groups import renamed_option
-from etcdpilot.console.invocation import Decorator
+from etcdpilot.console.groups import flag, renamed_option
+from etcdpilot.console.invocation import Decorator, together
 
 TOOLS_IMAGE = click.option(
     "--tools-image", default="", help="With --pods: an image with sh and GNU coreutils."
@@ -17,11 +17,20 @@ ALLOW_REDUCED_REDUNDANCY = renamed_option(
 )
 
 
-ALLOW_REVERT = click.option(
+ALLOW_REVERT = flag(
     "--allow-revert",
     "revert",
-    is_flag=True,
     help="Accept a cluster file that reverts changes applied from another clone.",
+)
+
+
+SSH_LOGIN = together(
+    click.option("--identity", default="", help="File of the SSH key."),
+    flag(
+        "--accept-new-host-keys",
+        "accept_new",
+        help="Accept and record the keys of hosts that are not in known_hosts yet.",
+    ),
 )
 
 
@@ -29,6 +38,9 @@ def yes_i_mean(text: str) -> Decorator:
     return click.option("--yes-i-mean", "meant", metavar="NAME", help=text)
 
 
+MEANT = yes_i_mean(
+    "Confirm with the name of the cluster. Without this option, you are asked for it, unless the cluster is local."
+)
 KEY_PREFIX = renamed_option(
     "--key-prefix", "--prefix", "prefix", default="", help="Only keys with this prefix."
 )

@@ -9,9 +9,12 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.advice import say
-from etcdpilot.console.backup_stores import Finder
+from etcdpilot.console.backup_stores import Finder, with_keys
 from etcdpilot.console.dialog import Terminal
-from etcdpilot.console.restores import after_text, confirm_restore
+from etcdpilot.console.groups import flag
+from etcdpilot.console.invocation import together
+from etcdpilot.console.options import MEANT
+from etcdpilot.console.restores import CONFIRMED, KEEP_REVISIONS, LOST, after_text, confirm_restore
 from etcdpilot.console.salvage import UNCHECKED
 from etcdpilot.console.text import clean, columns
 from etcdpilot.model.reports.survivors import Survivor, has_majority, loses_least, losses
@@ -25,11 +28,13 @@ SHOWN_BACKUPS = 6
 MEMBER = click.option(
     "--member", help="Remaining member whose data is used.  [default: the copy that loses least]"
 )
-ACCEPT_DATA_LOSS = click.option(
+ACCEPT_DATA_LOSS = flag(
     "--accept-data-loss",
-    is_flag=True,
     help="Continue although the remaining members have writes that cannot be recovered.",
 )
+
+
+RECOVERY = together(LOST, MEMBER, ACCEPT_DATA_LOSS, KEEP_REVISIONS, CONFIRMED, MEANT, with_keys)
 
 
 def recover_cluster(

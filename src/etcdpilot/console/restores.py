@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.dialog import Question, confirm, confirm_name
-from etcdpilot.console.options import yes_i_mean
+from etcdpilot.console.groups import flag
 from etcdpilot.console.text import clean, wrapped
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.steps.restore_steps import PrepareData
@@ -29,18 +29,12 @@ LOST = click.option(
     metavar="MEMBER",
     help="A member whose machine is gone for good. It is left out. Can be repeated.",
 )
-KEEP_REVISIONS = click.option(
+KEEP_REVISIONS = flag(
     "--keep-revisions",
-    is_flag=True,
     help="Keep the revision of the data. Without this option it is raised, so that watches notice the change.",
 )
-CONFIRMED = click.option(
-    "--yes",
-    is_flag=True,
-    help="Do not ask for confirmation. Clusters that are not local also need --yes-i-mean.",
-)
-MEANT = yes_i_mean(
-    "Confirm with the name of the cluster. Without this option, you are asked for it, unless the cluster is local."
+CONFIRMED = flag(
+    "--yes", help="Do not ask for confirmation. Clusters that are not local also need --yes-i-mean."
 )
 
 

@@ -7,14 +7,14 @@ from pathlib import Path
 import click
 
 from etcdpilot.console.dialog import ask
+from etcdpilot.console.groups import flag
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec
 
 PASSPHRASE = "ETCDPILOT_PASSPHRASE"
-TRUST_STATE_COPY = click.option(
+TRUST_STATE_COPY = flag(
     "--trust-state-copy",
-    is_flag=True,
     help="Accept a copy of the state that no key in `backup.signed-by` has signed. --yes does not.",
 )
 

@@ -26,12 +26,8 @@ def installed_text(installed: Installed) -> str:
     ]
     service = installed.timer.replace(".timer", ".service")
     sudo = "sudo " if os.environ.get("SUDO_UID") else ""
-    return "\n".join(
-        [
-            *lines,
-            f"  To run it now: {sudo}systemctl start {service}    Its log: {sudo}journalctl -u {service}",
-        ]
-    )
+    hint = f"  To run it now: {sudo}systemctl start {service}    Its log: {sudo}journalctl -u {service}"
+    return "\n".join([*lines, hint])
 
 
 def print_document(done: TimerChange) -> None:

@@ -8,8 +8,9 @@ import click
 
 from etcdpilot.console import backups as views
 from etcdpilot.console import documents
-from etcdpilot.console.advice import say
+from etcdpilot.console.advice import say, warn
 from etcdpilot.console.backup_stores import BackupLocation, find_where, with_store
+from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean, mark
 from etcdpilot.model.advice import Command, Remedy
@@ -19,12 +20,7 @@ from etcdpilot.workflows.context.dry_run import end_if_dry
 @click.command()
 @shared(FILE, OUTPUT, DRY_RUN)
 @with_store
-@click.option(
-    "--prune",
-    "pruning",
-    is_flag=True,
-    help="Then delete old backups, according to `backup.keep`.",
-)
+@flag("--prune", "pruning", help="Then delete old backups, according to `backup.keep`.")
 def collect(call: Invocation, url: str | None, pruning: bool) -> None:
     """Fetch the snapshots that members take with `backup schedule --on-members`, verify them, and
     store them. Exits with 1 if one cannot be stored."""
@@ -35,8 +31,7 @@ def collect(call: Invocation, url: str | None, pruning: bool) -> None:
     end_if_dry(f"Would copy the members' new snapshots to {where.store.url}{then}.")
     kept, failed = asyncio.run(collect_all(where, quiet=call.wants_json))
     if pruning:
-        for warning in asyncio.run(prune_store(where.chosen, where.store)).warnings:
-            click.echo(f"! {clean(warning)}", err=True)
+        warn(*asyncio.run(prune_store(where.chosen, where.store)).warnings)
     if call.wants_json:
         wrong = [{"member": each.member, "name": each.name, "why": each.why} for each in failed]
         click.echo(
@@ -68,11 +63,9 @@ async def collect_all(where: BackupLocation, *, quiet: bool) -> tuple[list[Any],
                 text = views.saved_text(each)
             else:
                 failed.append(each)
-                text = f"{mark(False)} {clean(each.member)} {clean(each.name)}: {clean(each.why)}".replace(
-                    " :", ":"
-                )
+                place = f"{each.member} {each.name}".rstrip()
+                text = f"{mark(False)} {clean(place)}: {clean(each.why)}"
             if not quiet:
                 click.echo(text)
-    for warning in dict.fromkeys(warning for each in kept for warning in each.warnings):
-        click.echo(f"! {warning}", err=True)
+    warn(*dict.fromkeys(warning for each in kept for warning in each.warnings))
     return kept, failed

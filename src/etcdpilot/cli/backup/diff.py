@@ -8,6 +8,7 @@ import click
 from etcdpilot.console import backups as views
 from etcdpilot.console.backup_stores import Finder, opened_snapshot, with_keys, with_store
 from etcdpilot.console.completion import complete_backups
+from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.options import KEY_PREFIX
 
@@ -19,7 +20,7 @@ from etcdpilot.console.options import KEY_PREFIX
 @click.argument("before", metavar="FILE|NAME", shell_complete=complete_backups)
 @click.argument("after", metavar="FILE|NAME|latest", shell_complete=complete_backups)
 @KEY_PREFIX
-@click.option("--exit-code", is_flag=True, help="Exit with 1 if they differ.")
+@flag("--exit-code", help="Exit with 1 if they differ.")
 def diff(
     call: Invocation, url: str | None, before: str, after: str, prefix: str, exit_code: bool
 ) -> None:

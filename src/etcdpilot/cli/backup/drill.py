@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from etcdpilot.console.advice import warn
 from etcdpilot.console.backup_stores import Finder, is_path, with_keys, with_store
 from etcdpilot.console.cluster_selection import select_cluster
 from etcdpilot.console.documents import fields_of
@@ -123,16 +124,13 @@ async def record_success(finder: Finder, name: str, manifest: Manifest) -> None:
         try:
             write_private(manifest_path(path), manifest_bytes(manifest))
         except OSError as error:  # such as a disk that can only be read
-            click.echo(
-                f"! The result was not recorded in {manifest_path(path)}: {error.strerror}.",
-                err=True,
-            )
+            warn(f"The result was not recorded in {manifest_path(path)}: {error.strerror}.")
     else:
         where = finder.where
         try:
             await mark_proved(where.store, manifest)
         except StoreFailed as error:  # such as a store that can only be read
-            click.echo(f"! The result was not recorded in {where.store.url}: {error.why}", err=True)
+            warn(f"The result was not recorded in {where.store.url}: {error.why}")
         record_sound(where.chosen.state, where.store, manifest)
 
 

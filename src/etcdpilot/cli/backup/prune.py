@@ -6,10 +6,10 @@ import sys
 import click
 
 from etcdpilot.console import backups as views
-from etcdpilot.console import documents
 from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import find_where, with_lineage, with_store, without_signature
 from etcdpilot.console.dialog import confirm
+from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.retention import KEEP, RULES
 from etcdpilot.libs.snapshot.values import RetentionPolicy
@@ -23,12 +23,11 @@ from etcdpilot.workflows.context.dry_run import end_if_dry
 @with_lineage
 @without_signature
 @KEEP
-@click.option(
+@flag(
     "--old-cluster-ended",
-    is_flag=True,
     help="The cluster from which this one was restored on other hosts is gone for good, so its backups may expire.",
 )
-@click.option("--yes", is_flag=True, help="Confirm the deletion. Without it, they are only listed.")
+@flag("--yes", help="Confirm the deletion. Without it, they are only listed.")
 def prune(call: Invocation, url: str | None, old_cluster_ended: bool, **keep: int) -> None:
     """Delete old backups. Without --yes, only list them.
 
@@ -50,8 +49,6 @@ def prune(call: Invocation, url: str | None, old_cluster_ended: bool, **keep: in
     settings, pruned = where.chosen.wanted.backup, Pruned((), ())
     if policy or (settings and settings.keep) or not old_cluster_ended:
         pruned = asyncio.run(prune_store(where.chosen, where.store, policy, delete=deletes))
-    if call.wants_json:
-        click.echo(documents.dump(views.pruned_document(pruned, done=deletes)))
-    else:
-        say(views.pruned_text(pruned, done=deletes))
+    document = views.pruned_document(pruned, done=deletes)
+    call.print_report(document, views.pruned_text(pruned, done=deletes))
     sys.exit(HostFailed.exit_code if pruned.has_failed else 0)

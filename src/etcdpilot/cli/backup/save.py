@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console import backups as views
+from etcdpilot.console.advice import warn
 from etcdpilot.console.backup_stores import find_where, with_store
 from etcdpilot.console.endpoints import ExternalCluster, opened
-from etcdpilot.console.groups import renamed_option
+from etcdpilot.console.groups import flag, renamed_option
 from etcdpilot.console.invocation import DRY_RUN, ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
@@ -37,7 +38,7 @@ if TYPE_CHECKING:
     is_flag=True,
     help="Save it as a schedule does: the cluster file's `keep` applies to it, and old backups are deleted afterwards.",
 )
-@click.option("--new-store", is_flag=True, help="Create a new store in place of a lost one.")
+@flag("--new-store", help="Create a new store in place of a lost one.")
 def save(
     call: Invocation,
     url: str | None,
@@ -74,8 +75,7 @@ def save(
     else:
         saved = asyncio.run(take())
     call.print_report(views.saved_document(saved), views.saved_text(saved))
-    for warning in saved.warnings:
-        click.echo(f"! {warning}", err=True)
+    warn(*saved.warnings)
     if where and where.chosen.wanted.backup and where.chosen.wanted.backup.keep:
         pruned = asyncio.run(prune_store(where.chosen, where.store))
         if not call.wants_json:

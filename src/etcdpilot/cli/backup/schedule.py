@@ -6,10 +6,11 @@ from functools import partial
 
 import click
 
-from etcdpilot.console.advice import say
+from etcdpilot.console.advice import say, warn
 from etcdpilot.console.as_root import continue_as_root
 from etcdpilot.console.changes import maintain
 from etcdpilot.console.cluster_selection import read
+from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import CHANGES, FILE, Invocation, shared
 from etcdpilot.console.retention import KEEP
 from etcdpilot.console.timers import print_installed, print_removed
@@ -35,14 +36,13 @@ def read_keep(ctx: click.Context, option: click.Parameter, text: str | None) -> 
 @click.option("--every", "schedule_", default=None, hidden=True)
 @click.option("--keep", callback=read_keep, hidden=True)
 @KEEP
-@click.option("--cron", is_flag=True, help="Print a line for crontab; install nothing.")
-@click.option(
+@flag("--cron", help="Print a line for crontab; install nothing.")
+@flag(
     "--on-members",
     "on_members",
-    is_flag=True,
     help="Install a timer on every member's host. It only needs etcdctl there.",
 )
-@click.option("--remove", "removing", is_flag=True, help="Remove the schedule. Backups are kept.")
+@flag("--remove", "removing", help="Remove the schedule. Backups are kept.")
 @shared(CHANGES)
 def schedule(
     call: Invocation,
@@ -68,8 +68,7 @@ def schedule(
     keep |= {rule: number for rule, number in numbers.items() if number}
     if removing:
         (remove_from_members if on_members else remove_here)(call, chosen)
-        return
-    if on_members:
+    elif on_members:
         install_on_members(call, chosen, when, keep)
     else:
         install_here(call, chosen, when, keep, cron=cron)
@@ -137,8 +136,7 @@ def install_on_members(
             ),
         )
     )
-    for warning in asyncio.run(v2_left_out_of(chosen)):
-        click.echo(f"! {warning}", err=True)
+    warn(*asyncio.run(v2_left_out_of(chosen)))
 
 
 def remove_from_members(call: Invocation, chosen: SelectedCluster) -> None:

@@ -9,6 +9,7 @@ import click
 from etcdpilot.console import backups as views
 from etcdpilot.console.backup_stores import Finder, opened_snapshot, with_keys, with_store
 from etcdpilot.console.completion import complete_backups
+from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.options import KEY_PREFIX
 
@@ -19,9 +20,9 @@ from etcdpilot.console.options import KEY_PREFIX
 @with_keys
 @click.argument("name", metavar="FILE|NAME|latest", shell_complete=complete_backups)
 @KEY_PREFIX
-@click.option("--keys", is_flag=True, help="List the keys.")
-@click.option("--values", is_flag=True, help="List the keys with their values.")
-@click.option("--sizes", is_flag=True, help="Show how much space each prefix takes.")
+@flag("--keys", help="List the keys.")
+@flag("--values", help="List the keys with their values.")
+@flag("--sizes", help="Show how much space each prefix takes.")
 @click.option(
     "--depth",
     type=click.IntRange(1, 20),
@@ -42,10 +43,6 @@ def show(call: Invocation, url: str | None, name: str, prefix: str, **options: A
 async def show_snapshot(finder: Finder, name: str, wanted: views.Wanted, *, as_json: bool) -> None:
     async with finder.snapshot(name) as snapshot:
         with opened_snapshot(snapshot) as database:
-            lines = (
-                views.snapshot_json(database, wanted, snapshot.manifest)
-                if as_json
-                else views.snapshot_lines(database, wanted, snapshot.manifest)
-            )
-            for line in lines:
+            view = views.snapshot_json if as_json else views.snapshot_lines
+            for line in view(database, wanted, snapshot.manifest):
                 click.echo(line)

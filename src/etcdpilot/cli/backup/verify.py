@@ -16,6 +16,7 @@ from etcdpilot.console.advice import shown
 from etcdpilot.console.backup_stores import Finder, is_path, key_options, with_keys, with_store
 from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, opened
+from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.libs.snapshot.values import Expected, Verdict
 from etcdpilot.model.advice import Command, Remedy
@@ -33,20 +34,17 @@ if TYPE_CHECKING:
 @with_store
 @with_keys
 @click.argument("names", metavar="[FILE|NAME|latest]...", nargs=-1, shell_complete=complete_backups)
-@click.option(
-    "--live",
-    is_flag=True,
-    help="Compare the keys with those of the running cluster at the snapshot's revision.",
+@flag(
+    "--live", help="Compare the keys with those of the running cluster at the snapshot's revision."
 )
 @click.option(
     "--cluster-id", help="Expected cluster ID, in hex. A snapshot of another cluster is an error."
 )
-@click.option(
+@flag(
     "--repair",
-    is_flag=True,
     help="Replace damaged files from the other store. Write off those without an intact copy, if a newer backup is intact.",
 )
-@click.option("--all-copies", is_flag=True, help="In JSON, list each store's copies and chains.")
+@flag("--all-copies", help="In JSON, list each store's copies and chains.")
 def verify(
     call: Invocation,
     url: str | None,

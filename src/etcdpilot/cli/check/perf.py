@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console.endpoints import opened
+from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import DRY_RUN, ENDPOINTS_ONLY, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean, columns, mark
 from etcdpilot.model.units import milliseconds, size
@@ -33,11 +34,7 @@ if TYPE_CHECKING:
     show_default=True,
     help="How long to measure.",
 )
-@click.option(
-    "--busy",
-    is_flag=True,
-    help="Measure even if the cluster is busy or writes slow down.",
-)
+@flag("--busy", help="Measure even if the cluster is busy or writes slow down.")
 @shared(FILE, ENDPOINTS_ONLY, OUTPUT, DRY_RUN)
 def perf(call: Invocation, load: str, seconds: int, busy: bool) -> None:
     """Measure how fast a cluster writes keys, reads them, and sends events to watches.

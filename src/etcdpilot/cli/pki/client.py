@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.advice import shown
 from etcdpilot.console.documents import fields_of
+from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean, mark
-from etcdpilot.model.advice import Command
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 
 if TYPE_CHECKING:
@@ -34,9 +34,8 @@ PARTS = ("C", "ST", "L", "O", "OU")
     default="",
     help="Common name. It is the etcd user name if etcd's auth is on.  [default: as before, or NAME]",
 )
-@click.option(
+@flag(
     "--without-user",
-    is_flag=True,
     help="Leave out the common name. Clients that use etcd's HTTP API and log in with a password need this.",
 )
 @click.option(
@@ -62,9 +61,7 @@ PARTS = ("C", "ST", "L", "O", "OU")
     type=click.IntRange(1, 36500),
     help="How long the certificate is valid.  [default: as long as those of members]",
 )
-@click.option(
-    "--force", is_flag=True, help="Replace files even if this command has not issued them."
-)
+@flag("--force", help="Replace files even if this command has not issued them.")
 def client(
     call: Invocation,
     name: str,
@@ -112,26 +109,20 @@ def part(text: str) -> tuple[str, str]:
     return name, value
 
 
-def as_text(issued: IssuedClient, options: ClientOptions, wanted: ClusterSpec) -> str:
+def as_text(issued: IssuedClient, options: ClientOptions, wanted: ClusterSpec) -> Remedy:
     get = Command("kv get KEY --endpoints {}", ",".join(wanted.client_urls))
     get = get.plus(
         "--cacert {} --cert {} --key {}", options.trusted, options.certificate, options.key
     )
     user = "" if issued.common_name else ", without a common name"
     files = f"{options.certificate}, {options.key} and {options.trusted}"
-    access = []
-    if wanted.auth is None:
-        access = [
-            "The client can read and write all keys, unless you list users under `auth` in the cluster file."
-        ]
-    return "\n".join(
-        [
-            f"{mark(True)} Certificate for {clean(issued.common_name or issued.name)}{user}, "
-            f"valid until {issued.not_after[:10]}: {clean(files)}",
-            *access,
-            "Read a key with it:",
-            f"    {shown(get)}",
-        ]
+    access = "The client can read and write all keys, unless you list users under `auth` in the cluster file."
+    return Remedy(
+        f"{mark(True)} Certificate for {clean(issued.common_name or issued.name)}{user}, "
+        f"valid until {issued.not_after[:10]}: {clean(files)}",
+        access if wanted.auth is None else "",
+        "Read a key with it:",
+        get,
     )
 
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from etcdpilot.console.documents import fields_of
 from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean
 from etcdpilot.files.pem_files import read_pem
@@ -99,9 +100,7 @@ def import_as_text(taken: ImportedCertificates) -> Remedy:
 def import_as_document(taken: ImportedCertificates) -> dict[str, object]:
     return {
         "imported": list(taken.names),
-        "authorities": list(taken.authorities),
-        "missing": list(taken.missing),
-        "unusable": list(taken.unusable),
+        **fields_of(taken, "authorities", "missing", "unusable"),
         "warnings": [
             {"rule": each.rule, "name": Path(each.where).stem, "what": each.what, "why": each.why}
             for each in taken.warnings

@@ -9,6 +9,7 @@ import click
 
 from etcdpilot.console.advice import say
 from etcdpilot.console.dialog import Terminal, confirm, confirm_name, confirm_steps
+from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, YES, Invocation, shared
 from etcdpilot.console.options import yes_i_mean
 from etcdpilot.model.advice import Advice, Command, Remedy
@@ -23,11 +24,7 @@ if TYPE_CHECKING:
 
 @click.command()
 @shared(FILE, OUTPUT)
-@click.option(
-    "--new-ca",
-    is_flag=True,
-    help="Create a new CA, because the old one has expired or its key is lost.",
-)
+@flag("--new-ca", help="Create a new CA, because the old one has expired or its key is lost.")
 @shared(YES)
 @yes_i_mean(
     "Confirm with the name of the cluster. Needed only if the CA keys are lost and the cluster is not local. "
@@ -65,13 +62,11 @@ def ask_for_rescue(context: ClusterContext, *, lost: bool, yes: bool, meant: str
     """If the CA keys are lost, it is not possible to check from here whether the cluster works. So
     on real hosts, the user must confirm with its name."""
     name = context.wanted.name
-    if context.wanted.tls.issuer.renews_on_hosts:
+    on_hosts = context.wanted.tls.issuer.renews_on_hosts
+    if on_hosts or not lost or not context.wanted.abilities.is_confirmed_by_name:
         if not yes and meant != name:
-            confirm("Carry out these steps?")
-        return
-    if not lost or not context.wanted.abilities.is_confirmed_by_name:
-        if not yes and meant != name:
-            confirm(f"Stop every member of {name}, write its certificates, and start it again?")
+            stop = f"Stop every member of {name}, write its certificates, and start it again?"
+            confirm("Carry out these steps?" if on_hosts else stop)
         return
     refused = f"Nothing was changed on {name}."
     why = "The keys of its CAs are not here, so its state cannot be checked, and a rescue stops every member."

@@ -10,6 +10,7 @@ import click
 from etcdpilot.console.advice import say
 from etcdpilot.console.certificates import CLIENTS_READY
 from etcdpilot.console.dialog import Terminal, confirm_steps
+from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.advice import Advice, Command, Remedy
@@ -24,20 +25,16 @@ if TYPE_CHECKING:
 @click.option(
     "--until", type=click.Choice(list(PHASES)), help="Stop after this phase.  [default: done]"
 )
-@click.option(
+@flag(
     "--yes",
-    is_flag=True,
     help=(
         "Do not ask for confirmation. Without --until, one phase then follows the other, and you cannot update clients "
         "between them."
     ),
 )
-@click.option(
-    "--again", is_flag=True, help="Rotate even if the last rotation ended less than a day ago."
-)
-@click.option(
+@flag("--again", help="Rotate even if the last rotation ended less than a day ago.")
+@flag(
     "--allow-client-lockout",
-    is_flag=True,
     help="Remove the old CA even if a certificate from `pki client` could not be issued again.",
 )
 @shared(EVENTS, DIFF)

@@ -12,11 +12,10 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.backup_stores import Finder, with_keys
-from etcdpilot.console.groups import renamed_option
+from etcdpilot.console.backup_stores import Finder
+from etcdpilot.console.groups import flag, renamed_option
 from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
-from etcdpilot.console.recoveries import ACCEPT_DATA_LOSS, MEMBER, recover_cluster
-from etcdpilot.console.restores import CONFIRMED, KEEP_REVISIONS, LOST, MEANT
+from etcdpilot.console.recoveries import RECOVERY, recover_cluster
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.survivors import RECOVER_DATA
@@ -51,19 +50,11 @@ NEW_FILE = click.Path(dir_okay=False, path_type=Path)
     help="With PATH: list every key as certain or doubtful in this file, as JSON lines.  "
     "[default: OUT.keys.jsonl, if a key is doubtful]",
 )
-@click.option(
+@flag(
     "--committed-only",
-    is_flag=True,
     help="With PATH: leave out entries without a commit mark in the WAL. They may have been acknowledged.",
 )
-@LOST
-@MEMBER
-@ACCEPT_DATA_LOSS
-@KEEP_REVISIONS
-@CONFIRMED
-@MEANT
-@with_keys
-@shared(EVENTS, DIFF)
+@shared(RECOVERY, EVENTS, DIFF)
 def data(
     call: Invocation,
     path: Path | None,

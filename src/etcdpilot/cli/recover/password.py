@@ -8,14 +8,14 @@ import click
 from etcdpilot.console import status
 from etcdpilot.console.dialog import Terminal, confirm_steps
 from etcdpilot.console.endpoints import ExternalCluster, execute_on
+from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import CHANGES, ENDPOINTS, FILE, Invocation, shared
 
 
 @click.command()
 @shared(FILE, ENDPOINTS)
-@click.option(
+@flag(
     "--allow-interruption",
-    is_flag=True,
     help="Restart a member although another one is down, and the quorum is lost meanwhile.",
 )
 @shared(CHANGES)

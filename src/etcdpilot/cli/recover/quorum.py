@@ -4,22 +4,13 @@ from typing import Any
 
 import click
 
-from etcdpilot.console.backup_stores import with_keys
 from etcdpilot.console.invocation import DIFF, EVENTS, FILE, Invocation, shared
-from etcdpilot.console.recoveries import ACCEPT_DATA_LOSS, MEMBER, recover_cluster
-from etcdpilot.console.restores import CONFIRMED, KEEP_REVISIONS, LOST, MEANT
+from etcdpilot.console.recoveries import RECOVERY, recover_cluster
 
 
 @click.command()
 @shared(FILE)
-@LOST
-@MEMBER
-@ACCEPT_DATA_LOSS
-@KEEP_REVISIONS
-@CONFIRMED
-@MEANT
-@with_keys
-@shared(EVENTS, DIFF)
+@shared(RECOVERY, EVENTS, DIFF)
 def quorum(call: Invocation, member: str | None, meant: str | None, **options: Any) -> None:
     """Rebuild the cluster if its quorum is lost for good. Compares the data of all
     remaining members, and uses the newest.

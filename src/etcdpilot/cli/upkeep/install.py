@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.advice import say
+from etcdpilot.console.advice import say, warn
 from etcdpilot.console.as_root import continue_as_root
+from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.timers import print_installed, print_removed
 from etcdpilot.model.advice import Command, Remedy
@@ -29,9 +30,9 @@ if TYPE_CHECKING:
     help="hourly, daily, or an interval such as 10m.  [default: hourly, or more often if backups or short-lived "
     "certificates need it]",
 )
-@click.option("--cron", is_flag=True, help="Print a line for crontab; install nothing.")
-@click.option("--force", is_flag=True, help="Install the timer even if a check fails.")
-@click.option("--remove", "removing", is_flag=True, help="Remove the timer.")
+@flag("--cron", help="Print a line for crontab; install nothing.")
+@flag("--force", help="Install the timer even if a check fails.")
+@flag("--remove", "removing", help="Remove the timer.")
 def install(
     call: Invocation, schedule: str | None, cron: bool, force: bool, removing: bool
 ) -> None:
@@ -68,4 +69,4 @@ def check_as_root(chosen: SelectedCluster, job: Job, *, force: bool) -> None:
         if not force:
             error.advice = Remedy("To install the timer anyway, add --force.")
             raise
-        click.echo(f"! {error.what} {error.why}", err=True)
+        warn(f"{error.what} {error.why}")

@@ -12,6 +12,7 @@ from etcdpilot.console import documents, endpoints
 from etcdpilot.console import maintenance as texts
 from etcdpilot.console.advice import say
 from etcdpilot.console.cluster_queries import find_diagnosis
+from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.reports.maintenance import Task, TaskResult
@@ -19,7 +20,6 @@ from etcdpilot.model.reports.progress import report
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster, require_records
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Dialog
     from etcdpilot.workflows.upkeep.unattended import MaintainedCluster
 
 NO_AGENT = (
@@ -38,15 +38,13 @@ NO_AGENT = (
     metavar="TASK",
     help="Only this task, even if it is not due. Can be repeated.",
 )
-@click.option(
+@flag(
     "--check",
     "checking",
-    is_flag=True,
     help="Only check that a run here can log in to the hosts and write to the backup store.",
 )
-@click.option(
+@flag(
     "--scheduled",
-    is_flag=True,
     help="For timers and cron. `upkeep status` then knows that runs start by themselves.",
 )
 def run(call: Invocation, names: tuple[str, ...], checking: bool, scheduled: bool) -> None:
@@ -115,17 +113,13 @@ def maintained(chosen: SelectedCluster) -> MaintainedCluster:
     file, state, external = str(chosen.file), str(chosen.state), endpoints.ExternalCluster()
     found = endpoints.from_file(file, state, external)
 
-    async def change(what: Change, dialog: Dialog) -> ChangeOutcome:
-        return await endpoints.execute_on(found, what, dialog)
-
     async def diagnose() -> Any:
-        look = find_diagnosis(file, state, external)
-        return await look(None)
+        return await find_diagnosis(file, state, external)(None)
 
     return MaintainedCluster(
         chosen.wanted,
         chosen.state,
-        change,
+        lambda change, dialog: endpoints.execute_on(found, change, dialog),
         lambda: endpoints.opened(found, external),
         diagnose,
         unforeseen,

@@ -16,6 +16,7 @@ import click
 from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import decrypt_with
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster
+from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import ENDPOINTS_ONLY, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import MissingExtra, SpecError
@@ -42,16 +43,11 @@ if TYPE_CHECKING:
     type=click.IntRange(1, 65535),
     help="Port on 127.0.0.1. By default, a different free port each time.",
 )
-@click.option(
+@flag(
     "--allow-changes",
-    is_flag=True,
     help="Allow plans to be carried out, and keys to be changed. Without it, the dashboard changes nothing.",
 )
-@click.option(
-    "--new-link",
-    is_flag=True,
-    help="Print a login link for the running dashboard.",
-)
+@flag("--new-link", help="Print a login link for the running dashboard.")
 @decrypt_with
 @shared(ENDPOINTS_ONLY)
 def dashboard(

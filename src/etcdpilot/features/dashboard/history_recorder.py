@@ -31,9 +31,7 @@ class HistoryWriter:
 
     history: StoredHistory = field(default_factory=StoredHistory)
     samples: deque[TopSample] = field(default_factory=lambda: deque(maxlen=RECENT))
-    recent: dict[str, MeasuredValues] = field(
-        default_factory=dict
-    )  # over the last minute, by member
+    recent: dict[str, MeasuredValues] = field(default_factory=dict)  # the last minute, by member
     sizes: tuple[tuple[float, int], ...] = ()  # of the largest database
     sight: ClusterSight | None = None
     _remembered: set[Happening] = field(default_factory=set)

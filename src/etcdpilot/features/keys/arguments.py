@@ -15,6 +15,7 @@ from etcdpilot.console.backup_stores import Finder
 from etcdpilot.console.cluster_selection import Callback
 from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, logged_in
+from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import printable
 from etcdpilot.etcd.errors import Denied
@@ -28,13 +29,11 @@ if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClusterConnection
 
 
-SECRETS = click.option(
-    "--secrets", is_flag=True, help="Show the values of Kubernetes' Secrets too."
-)
+SECRETS = flag("--secrets", help="Show the values of Kubernetes' Secrets too.")
 BACKUP = functools.partial(
     click.option, "--backup", metavar="NAME|FILE|latest", shell_complete=complete_backups
 )
-PREFIX = click.option("--prefix", is_flag=True, help="Include all keys that begin with KEY.")
+PREFIX = flag("--prefix", help="Include all keys that begin with KEY.")
 
 
 @dataclass(frozen=True, slots=True)

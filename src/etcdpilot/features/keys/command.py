@@ -16,7 +16,7 @@ import click
 from etcdpilot.console import documents as document
 from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import with_keys, with_store
-from etcdpilot.console.groups import Verbs, renamed_option
+from etcdpilot.console.groups import Verbs, flag, renamed_option
 from etcdpilot.console.invocation import DRY_RUN
 from etcdpilot.console.moments import IGNORE_HASH, at_option, one_moment
 from etcdpilot.console.text import columns, printable
@@ -41,16 +41,16 @@ def kv() -> None:
 @of_cluster
 @click.argument("names", metavar="KEY", nargs=-1, type=click.UNPROCESSED)
 @PREFIX
-@click.option("--keys-only", is_flag=True, help="Show no values.")
+@flag("--keys-only", help="Show no values.")
 @click.option("--revision", default=0, type=click.IntRange(0), help="Read at this older revision.")
 @at_option("Read at")
 @IGNORE_HASH
 @with_store
 @with_keys
 @click.option("--limit", default=0, type=click.IntRange(0), help="Show at most this many keys.")
-@click.option("--raw", is_flag=True, help="Print only the values, unchanged.")
-@click.option("--print-value-only", is_flag=True, hidden=True)
-@click.option("--count-only", is_flag=True, hidden=True)
+@flag("--raw", help="Print only the values, unchanged.")
+@flag("--print-value-only", hidden=True)
+@flag("--count-only", hidden=True)
 @SECRETS
 def get(
     where: KeyCluster,
@@ -178,8 +178,8 @@ def put(
 @of_cluster
 @click.argument("names", metavar="KEY", nargs=-1, type=click.UNPROCESSED)
 @PREFIX
-@click.option("--dry-run", is_flag=True, help="List the keys, and change nothing.")
-@click.option("--yes", is_flag=True, help="Do not ask. Needed for an empty prefix.")
+@flag("--dry-run", help="List the keys, and change nothing.")
+@flag("--yes", help="Do not ask. Needed for an empty prefix.")
 def delete(
     where: KeyCluster, output: str, names: tuple[str, ...], prefix: bool, dry_run: bool
 ) -> None:
@@ -236,7 +236,7 @@ def delete(
     type=click.IntRange(1, 50),
     help="Levels of the tree.",
 )
-@click.option("--sizes", is_flag=True, help="Show how much space each prefix takes.")
+@flag("--sizes", help="Show how much space each prefix takes.")
 def ls(where: KeyCluster, output: str, names: tuple[str, ...], depth: int, sizes: bool) -> None:
     """Show keys as a tree. With --sizes, show what fills the database."""
     from etcdpilot.features.keys import views
@@ -286,7 +286,7 @@ async def show_sizes(where: KeyCluster, output: str) -> None:
 @click.option(
     "--revision", default=0, type=click.IntRange(0), help="Start with this older revision."
 )
-@click.option("--prev", is_flag=True, help="In JSON, also show the previous value.")
+@flag("--prev", help="In JSON, also show the previous value.")
 @SECRETS
 def watch(
     where: KeyCluster,
@@ -340,7 +340,7 @@ async def follow(
 @click.argument("names", metavar="KEY", nargs=-1, type=click.UNPROCESSED)
 @with_store
 @with_keys
-@click.option("--only-etcd", is_flag=True, help="Read no recorded changes. It is faster.")
+@flag("--only-etcd", help="Read no recorded changes. It is faster.")
 @SECRETS
 def history(
     where: KeyCluster, output: str, names: tuple[str, ...], only_etcd: bool, secrets: bool

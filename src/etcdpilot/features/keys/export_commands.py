@@ -12,7 +12,9 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console import documents as document
+from etcdpilot.console.advice import warn
 from etcdpilot.console.backup_stores import with_keys, with_store
+from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import DRY_RUN
 from etcdpilot.console.moments import IGNORE_HASH, at_option, one_moment
 from etcdpilot.console.text import clean
@@ -110,11 +112,9 @@ async def print_export(lines: AsyncIterator[Line]) -> None:
 @click.command(name="import")
 @of_cluster
 @click.argument("source", metavar="FILE|-", type=click.Path(dir_okay=False, allow_dash=True))
-@click.option("--resume", is_flag=True, help="Write only keys that are missing or differ.")
-@click.option("--only-missing", is_flag=True, help="Keep the value of every key that exists.")
-@click.option(
-    "--leases", is_flag=True, help="Grant new leases for keys that had one, or a TTL of v2."
-)
+@flag("--resume", help="Write only keys that are missing or differ.")
+@flag("--only-missing", help="Keep the value of every key that exists.")
+@flag("--leases", help="Grant new leases for keys that had one, or a TTL of v2.")
 @API(help="With v2, write the keys to etcd's old API, with their directories and TTLs.")
 @DRY_RUN
 def import_(
@@ -142,10 +142,9 @@ def import_(
         done = asyncio.run(write_import(where, source, begin, quiet=output == "json"))
     if done.v2_users:
         names = clean(", ".join(done.v2_users))
-        click.echo(
-            f"! The users of the v2 API were not imported, because etcd shows no passwords: {names}. "
-            "The export lists their roles.",
-            err=True,
+        warn(
+            f"The users of the v2 API were not imported, because etcd shows no passwords: {names}. "
+            "The export lists their roles."
         )
     if output == "json":
         counts = {"written": done.written, "same": done.same, "without_lease": done.leaseless}
@@ -156,9 +155,8 @@ def import_(
         + (f"    {done.same} already existed" if done.same else "")
     )
     if done.leaseless:
-        click.echo(
-            f"! {done.leaseless} keys had a lease or a TTL, and now have none. --leases grants new ones.",
-            err=True,
+        warn(
+            f"{done.leaseless} keys had a lease or a TTL, and now have none. --leases grants new ones."
         )
 
 
@@ -204,7 +202,7 @@ async def write_import(
 @click.command()
 @of_cluster
 @click.argument("names", metavar="PREFIX|FILE PREFIX|FILE", nargs=-1, type=click.UNPROCESSED)
-@click.option("--exit-code", is_flag=True, help="Exit with 1 if they differ.")
+@flag("--exit-code", help="Exit with 1 if they differ.")
 def diff(where: KeyCluster, output: str, names: tuple[str, ...], exit_code: bool) -> None:
     """Compare two prefixes, or a prefix and an export: + added, - removed, ~ changed."""
     if len(names) != 2:

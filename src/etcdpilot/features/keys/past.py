@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from etcdpilot.console.advice import warn
 from etcdpilot.console.backup_stores import opened_snapshot
 from etcdpilot.console.cluster_selection import NoClusterFile, find_file
 from etcdpilot.console.moments import chains_of, snapshot_or_moment
@@ -143,9 +144,7 @@ async def with_recorded(
     for problem in chain.problems:
         click.echo(clean(f"! {problem}"), err=True)
     if recorded.has_unsigned:
-        click.echo(
-            "! Changes that are not signed are left out. --without-signature shows them.", err=True
-        )
+        warn("Changes that are not signed are left out. --without-signature shows them.")
     spans = sorted((*recorded.covered, (oldest, oldest)))
     gaps = [
         (end + 1, CompactedGap(end + 1, max(start, end + 2)))

@@ -14,6 +14,7 @@ from etcdpilot.console import documents
 from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import key_options, with_keys, with_store
 from etcdpilot.console.conventions import TIMED_OUT
+from etcdpilot.console.groups import flag
 from etcdpilot.console.moments import IGNORE_HASH, at_option, one_moment
 from etcdpilot.console.text import printable
 from etcdpilot.features.keys.arguments import BACKUP, KeyCluster, of_cluster, only
@@ -36,16 +37,14 @@ EFFECTS = {"added": "to bring back", "changed": "to change back", "removed": "to
 @at_option("Undo the changes after", "--since", "--at")
 @click.option("--revision", type=click.IntRange(1), help="Go back to this revision.")
 @BACKUP(help="Go back to the keys of this backup.")
-@click.option("--only-missing", is_flag=True, help="Bring back deleted keys, and change no other.")
-@click.option(
-    "--drop-leases", is_flag=True, help="Also write keys whose lease has ended. They never expire."
-)
-@click.option("--include-leased", is_flag=True, help="Also change leased keys, such as held locks.")
+@flag("--only-missing", help="Bring back deleted keys, and change no other.")
+@flag("--drop-leases", help="Also write keys whose lease has ended. They never expire.")
+@flag("--include-leased", help="Also change leased keys, such as held locks.")
 @IGNORE_HASH
 @with_store
 @with_keys
-@click.option("--dry-run", is_flag=True, help="Show all differences, and change nothing.")
-@click.option("--yes", is_flag=True, help="Do not ask.")
+@flag("--dry-run", help="Show all differences, and change nothing.")
+@flag("--yes", help="Do not ask.")
 def undo(
     where: KeyCluster,
     output: str,

@@ -2,10 +2,9 @@
 
 from collections.abc import AsyncIterator
 
-import click
-
 from etcdpilot.backups.export_lines import Line, read_line
 from etcdpilot.backups.v2_exports import below, lines_of_v2, nodes_of
+from etcdpilot.console.advice import warn
 from etcdpilot.console.endpoints import choose_cluster, opened
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.features.keys.arguments import KeyCluster
@@ -32,8 +31,7 @@ async def of_cluster(where: KeyCluster) -> list[Line]:
         content = await v2_store.read_v2_store(context.connection, hidden)
         if content is None:
             raise await not_served(context.connection)
-    for gap in gaps_of(content):
-        click.echo(f"! {gap}", err=True)
+    warn(*gaps_of(content))
     return list(lines_of_v2(content))
 
 
@@ -42,8 +40,7 @@ async def of_backup(where: KeyCluster, name: str) -> list[Line]:
         manifest = snapshot.manifest
     content = await where.finder.v2_export(name, manifest)
     assert manifest is not None and manifest.v2 is not None
-    for gap in gaps_of(manifest.v2):
-        click.echo(f"! {gap}", err=True)
+    warn(*gaps_of(manifest.v2))
     return [read_line(text, at, name) for at, text in enumerate(content.decode().splitlines(), 1)]
 
 

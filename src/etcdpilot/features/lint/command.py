@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console.advice import shown
-from etcdpilot.console.groups import renamed_option
+from etcdpilot.console.groups import flag, renamed_option
 from etcdpilot.console.invocation import DRY_RUN, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean, more_about
 from etcdpilot.libs.saved_text import changed_lines
@@ -37,7 +37,7 @@ PATIENCE = 10.0  # seconds, and as many more for every 200,000 characters
     metavar="VERSION",
     help="The release of etcd.  [default: all since 3.4]",
 )
-@click.option("--fix", is_flag=True, help="Write the corrections into the files.")
+@flag("--fix", help="Write the corrections into the files.")
 @renamed_option("--yes", "-y", is_flag=True, help="With --fix: do not ask.")
 @shared(OUTPUT, DRY_RUN)
 def lint(call: Invocation, files: tuple[str, ...], release: str | None, fix: bool) -> None:

@@ -9,11 +9,16 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, from_anywhere, opened
-from etcdpilot.console.groups import Verbs, renamed_option
+from etcdpilot.console.advice import warn
+from etcdpilot.console.endpoints import (
+    ExternalCluster,
+    absolute,
+    from_anywhere,
+    opened,
+)
+from etcdpilot.console.groups import Verbs, flag, renamed_option
 from etcdpilot.console.invocation import DRY_RUN, ENDPOINTS_ONLY, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.advice import Command
-from etcdpilot.workflows.context.dry_run import end_if_dry
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
@@ -35,11 +40,8 @@ def monitor() -> None:
     """
 
 
-with_export = click.option(
-    "--no-export",
-    "without_export",
-    is_flag=True,
-    help="Leave out what needs the metrics of `monitor export`.",
+with_export = flag(
+    "--no-export", "without_export", help="Leave out what needs the metrics of `monitor export`."
 )
 
 
@@ -171,7 +173,7 @@ def export(call: Invocation, listen: str, textfile: str | None, every: float) ->
 def monitored_cluster(call: Invocation) -> tuple[Chosen, MonitoredCluster]:
     from etcdpilot.features.monitor.targets import of_cluster_file, of_external_cluster
 
-    chosen = choose_cluster(call.file, call.state, call.external)
+    chosen = call.choose_cluster()
     anywhere = from_anywhere(chosen)
     if isinstance(chosen, SelectedCluster):
         return chosen, of_cluster_file(chosen.wanted, anywhere)
@@ -196,12 +198,10 @@ def files_for(
     if isinstance(chosen, SelectedCluster):
         from etcdpilot.features.monitor.client_certificate import client_files
 
-        end_if_dry("Would issue or renew the certificate for Prometheus, if that is due.")
         return client_files(chosen, certificates, owner)
     if chosen.in_pods and not chosen.cacert:
-        click.echo(
-            "! Prometheus needs these certificates as files. Name them with --cacert, --cert and --key.",
-            err=True,
+        warn(
+            "Prometheus needs these certificates as files. Name them with --cacert, --cert and --key."
         )
     given = (chosen.cacert, chosen.cert, chosen.key)
-    return ClientFiles(*(str(Path(path).absolute()) if path else "" for path in given))
+    return ClientFiles(*map(absolute, given))

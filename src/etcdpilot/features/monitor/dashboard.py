@@ -287,7 +287,7 @@ def graphs_of(cluster: MonitoredCluster) -> Iterator[Panel]:
         ((GREEN, None), (RED, thresholds.MANY_PENDING)),
     )
     yield Panel(
-        "Processor",
+        "CPU",
         "CPU seconds per second: 1 is one core.",
         {"{{member}}": recent(of("process_cpu_seconds_total"))},
     )

@@ -45,8 +45,8 @@ class OperatorMetrics(Collector):
         self.last_rounds.pop(key, None)
 
     def collect(self) -> Iterator[Metric]:
-        yield GaugeMetricFamily(f"{PREFIX}leader", "1 if this operator works.", self.is_leader)
-        yield CounterMetricFamily(f"{PREFIX}round_cpu_seconds", "Of all rounds.", self.cpu)
+        yield GaugeMetricFamily(f"{PREFIX}leader", "1 if this operator leads.", self.is_leader)
+        yield CounterMetricFamily(f"{PREFIX}round_cpu_seconds", "CPU time of all rounds.", self.cpu)
         rounds = CounterMetricFamily(f"{PREFIX}rounds", "Ended rounds.", labels=("result",))
         for result, number in dict(self.rounds).items():
             rounds.add_metric((result,), number)
@@ -61,7 +61,9 @@ class OperatorMetrics(Collector):
             "When the newest verified backup was taken.",
             {key: datetime.fromisoformat(at).timestamp() for key, at in backups.items() if at},
         )
-        yield gauge("last_round_timestamp_seconds", "When it ended.", dict(self.last_rounds))
+        yield gauge(
+            "last_round_timestamp_seconds", "When the last round ended.", dict(self.last_rounds)
+        )
         for name, value in (("condition", "True"), ("condition_unknown", "Unknown")):
             text = f"1 if the condition is {value.lower()}."
             conditions = GaugeMetricFamily(PREFIX + name, text, labels=(*CLUSTER, "type"))

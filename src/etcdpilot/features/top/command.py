@@ -18,6 +18,7 @@ import click
 
 from etcdpilot.console.cluster_selection import select_cluster
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, opened
+from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import printable
 from etcdpilot.model.errors import ClusterFailed
@@ -41,9 +42,8 @@ PIPE_WIDTH, PIPE_HEIGHT = 120, 50
 
 @click.command()
 @shared(FILE, OUTPUT, ENDPOINTS)
-@click.option(
+@flag(
     "--no-writes",
-    is_flag=True,
     help="Do not count writes by prefix. This saves network traffic, because etcd sends every write to `top` for this count.",
 )
 def top(call: Invocation, no_writes: bool) -> None:

@@ -1,6 +1,7 @@
 """Lays out the view for a terminal of any size. Pure."""
 
 from collections.abc import Callable, Iterator, Sequence
+from itertools import zip_longest
 
 from rich.text import Text
 
@@ -113,9 +114,7 @@ def quota(member: MemberView) -> Cell:
 
 
 def latency(seconds: float | None) -> str:
-    if seconds is None:
-        return "-"
-    return milliseconds(seconds)
+    return "-" if seconds is None else milliseconds(seconds)
 
 
 def per_second(rate: float | None) -> str:
@@ -134,10 +133,10 @@ def tables(view: View, width: int, height: int) -> list[Text]:
         left = write_lines(view, height, width // 2 - 2)
         right = request_lines(view, height)
         lines = []
-        for number in range(max(len(left), len(right))):
-            line = left[number] if number < len(left) else Text()
+        for write, request in zip_longest(left, right):
+            line = write or Text()
             line.truncate(width // 2 - 2, overflow="ellipsis", pad=True)
-            lines.append(line.append("  ").append(right[number] if number < len(right) else ""))
+            lines.append(line.append("  ").append(request or ""))
         return lines
     writes = write_lines(view, height, width)
     rest = height - len(writes) - 1

@@ -240,10 +240,8 @@ def contents_of(snapshot: BackupInput) -> tuple[dict[bytes, tuple[int, int]], li
     kept, sizes, tree = {}, {}, PrefixTree()
     with opened_snapshot(snapshot) as database:
         for kv in (kv for kv in live_keys(database) if kv.key):
-            kept[kv.key], sizes[kv.key] = (
-                (kv.mod_revision, hash(kv.value)),
-                len(kv.key) + len(kv.value),
-            )
+            kept[kv.key] = kv.mod_revision, hash(kv.value)
+            sizes[kv.key] = len(kv.key) + len(kv.value)
     for key in sorted(sizes):
         tree.add(key, sizes[key], 1, sizes[key])
     return kept, list(tree.sizes())
