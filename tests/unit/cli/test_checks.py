@@ -110,7 +110,7 @@ def test_a_refusal_of_apply_is_among_the_findings():
 
 def test_the_report_shows_the_measurements_of_each_host():
     text = hosts_text(HostReport(Load.SMALL, HOSTS, LINKS))
-    assert "etcd-0  4      16.0 GiB  SSD   100.0 GiB  1 ms          +0.0 s" in text
+    assert "etcd-0  4      16.0 GiB  SSD   100.0 GiB  1 ms       +0.0 s" in text
     assert "good enough for a small load" in text
 
 
