@@ -13,6 +13,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import IO
 
+from etcdpilot.files.environment import child_environment
 from etcdpilot.files.permissions import require_trusted
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import PEM_FILE
@@ -82,13 +83,12 @@ def program_of(command: SigningCommand) -> str:
 def run_signer(command: SigningCommand, words: list[str], request: bytes) -> bytes:
     """Its standard output. Files stand in for pipes: a child that it leaves behind, such as an
     agent, would keep these open."""
-    environment = {x: value for x, value in os.environ.items() if not x.startswith("ETCDPILOT_")}
     with tempfile.TemporaryFile() as output, tempfile.TemporaryFile() as errors:
         try:
             process = subprocess.Popen(
                 [program_of(command), *words[1:]],
                 cwd=command.folder,
-                env=environment,
+                env=child_environment(),
                 stdin=subprocess.PIPE,
                 stdout=output,
                 stderr=errors,

@@ -5,6 +5,8 @@ from collections.abc import Iterator
 from datetime import datetime
 from pathlib import Path
 
+from etcdpilot.files.environment import child_environment
+
 MOST_COMMITS, SECONDS = 50, 10
 
 
@@ -30,6 +32,7 @@ def git(path: Path, *words: str) -> str:
         done = subprocess.run(
             ["git", *words],
             cwd=path.parent,
+            env=child_environment(),
             stdin=subprocess.DEVNULL,
             capture_output=True,
             timeout=SECONDS,

@@ -2,12 +2,12 @@
 
 import asyncio
 import base64
-import os
 import subprocess
 from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from typing import Protocol
 
+from etcdpilot.files.environment import child_environment
 from etcdpilot.hosts.labels import LABEL
 from etcdpilot.hosts.shell_words import command
 from etcdpilot.hosts.write import GO_TO, SUFFIX
@@ -17,7 +17,6 @@ from etcdpilot.model.spec.consumers import SYSTEM_BUNDLES, ConsumerSpec
 from etcdpilot.model.spec.files import FileObservation, FileToWrite
 
 LOOK_SECONDS = 30.0
-OWN = "ETCDPILOT_"  # variables that may be passphrases, which no other program gets
 COMMAND_SECONDS = 180.0  # a service may take 90 s to stop
 
 # $1 the numbers of the files whose text is needed; then the files. The user of the program may own
@@ -304,7 +303,7 @@ class ThisMachine:
                 subprocess.run,
                 ["/bin/sh", "-c", command(script, *arguments)],
                 input=b"".join(stdin),
-                env={name: each for name, each in os.environ.items() if not name.startswith(OWN)},
+                env=child_environment(),
                 capture_output=True,
                 timeout=patience,
                 check=False,

@@ -19,6 +19,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.files.atomic_writes import NO_ROOM, no_room, write_private, writing
+from etcdpilot.files.environment import ETCD_PREFIXES, child_environment
 from etcdpilot.files.file_locks import try_lock
 from etcdpilot.files.permissions import make_directory
 from etcdpilot.files.sudo import caller_in
@@ -117,7 +118,7 @@ class LocalHost:
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.DEVNULL,
                 stderr=subprocess.DEVNULL,
-                env=without_etcd_settings(os.environ) | consent_for(PROCESSOR),
+                env=member_environment() | consent_for(PROCESSOR),
                 cwd=self.home,
                 start_new_session=True,
                 check=True,
@@ -378,15 +379,11 @@ def is_taken(port: int) -> bool:
     return False
 
 
-def without_etcd_settings(environment: os._Environ[str]) -> dict[str, str]:
-    """Without variables for other clusters, proxies and passphrases."""
-    dropped = ("ETCD_", "ETCDCTL_", "ETCDUTL_", "ETCDPILOT_")
+def member_environment() -> dict[str, str]:
+    """Leave out the variables for other clusters, proxies and passphrases."""
     proxies = ("http_proxy", "https_proxy", "all_proxy")
-    return {
-        name: value
-        for name, value in environment.items()
-        if not name.startswith(dropped) and name.lower() not in proxies
-    }
+    inherited = child_environment(*ETCD_PREFIXES)
+    return {name: value for name, value in inherited.items() if name.lower() not in proxies}
 
 
 def this_machine(data: str) -> Machine:

@@ -20,12 +20,12 @@ from asyncssh.kex import get_kex_algs
 from asyncssh.mac import get_mac_algs
 from asyncssh.public_key import get_certificate_algs, get_public_key_algs
 
+from etcdpilot.files.environment import child_environment
 from etcdpilot.hosts.host_keys import KeyChanged, OnlyKnownKeys, Trust
 from etcdpilot.hosts.identities import offered_keys
 from etcdpilot.hosts.ssh_config import (
     SshSettings,
     UnreadableSshConfig,
-    environment_of_commands,
     settings_for,
 )
 from etcdpilot.model.spec.cluster import HostKeys, Ssh
@@ -134,7 +134,7 @@ def socket_to_proxy(command: str) -> Iterator[socket.socket | None]:
             ["/bin/sh", "-c", f"exec {command}"],
             stdin=theirs.fileno(),
             stdout=theirs.fileno(),
-            env=environment_of_commands(),
+            env=child_environment(),
             start_new_session=True,  # after Ctrl-C, the lock must still be released
         )
     threading.Thread(target=proxy.wait, daemon=True).start()

@@ -21,6 +21,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from etcdpilot.files.environment import child_environment
 from etcdpilot.files.permissions import require_trusted
 from etcdpilot.libs.values import dataclass
 
@@ -140,11 +141,6 @@ def config_files() -> list[Path]:
     return found
 
 
-def environment_of_commands() -> dict[str, str]:
-    """For those that the configuration names. Our own variables may be passphrases."""
-    return {name: value for name, value in os.environ.items() if not name.startswith("ETCDPILOT_")}
-
-
 def asked(ssh: str, files: list[Path], words: list[str]) -> subprocess.CompletedProcess[bytes]:
     def run(*options: str) -> subprocess.CompletedProcess[bytes]:
         try:
@@ -152,7 +148,7 @@ def asked(ssh: str, files: list[Path], words: list[str]) -> subprocess.Completed
                 [ssh, "-G", "-T", *options, *words],
                 stdin=subprocess.DEVNULL,
                 capture_output=True,
-                env=environment_of_commands(),
+                env=child_environment(),
                 timeout=EVALUATE_SECONDS,
                 check=False,
             )

@@ -13,6 +13,7 @@ from dataclasses import field
 from pathlib import Path
 from subprocess import DEVNULL, PIPE
 
+from etcdpilot.files.environment import child_environment
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.state.observation import Process
@@ -104,6 +105,7 @@ async def running_here(name: str, stand_in: StandIn) -> AsyncIterator[None]:
         script = await asyncio.create_subprocess_exec(
             *("/bin/sh", "-c", UNTIL_END_OF_INPUT, "sh", place, "env", "-i"),
             *(f"PATH={os.pathsep.join(os.get_exec_path())}", *command),
+            env=child_environment(),
             stdin=PIPE,
             stdout=DEVNULL,
             stderr=PIPE,

@@ -5,6 +5,7 @@ import os
 import stat
 from collections.abc import Iterable, Iterator
 
+from etcdpilot.files.environment import child_environment
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.model.state.installed import THIS_MACHINE
@@ -69,13 +70,16 @@ class LocalMachine:
         import asyncio
         import subprocess
 
-        words, failed = (
-            ("sh", "-c", script, "sh", *arguments),
-            f"This machine failed while {doing}.",
-        )
+        words = ("sh", "-c", script, "sh", *arguments)
+        failed = f"This machine failed while {doing}."
         try:
             done = await asyncio.to_thread(
-                subprocess.run, words, input=stdin, capture_output=True, timeout=seconds
+                subprocess.run,
+                words,
+                input=stdin,
+                env=child_environment(),
+                capture_output=True,
+                timeout=seconds,
             )
         except subprocess.TimeoutExpired:
             why = f"It took longer than {seconds:.0f} s."

@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import os
 import subprocess
 import sys
 import time
@@ -12,6 +11,7 @@ from datetime import datetime
 
 import yaml
 
+from etcdpilot.files.environment import child_environment
 from etcdpilot.files.user_files import read_secret
 from etcdpilot.kube.errors import KubeUnauthorized
 from etcdpilot.kube.kubeconfig import KubeAccess, KubeCredentials, LoginProgram, first_document
@@ -66,11 +66,10 @@ class KubeLogin:
         asks = program.may_ask and all(x and x.isatty() for x in (sys.stdin, sys.stderr))
         request = {**program.request, "spec": {**program.request["spec"], "interactive": asks}}
         told = {"KUBERNETES_EXEC_INFO": json.dumps(request, default=str)}
-        inherited = {x: value for x, value in os.environ.items() if not x.startswith("ETCDPILOT_")}
         try:
             process = await asyncio.create_subprocess_exec(
                 *program.command,
-                env={**inherited, **program.environment, **told},
+                env={**child_environment(), **program.environment, **told},
                 stdin=None if asks else subprocess.DEVNULL,
                 stdout=subprocess.PIPE,
                 stderr=None if asks else subprocess.PIPE,

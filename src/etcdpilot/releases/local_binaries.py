@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from etcdpilot.files.environment import child_environment
 from etcdpilot.files.permissions import is_trusted, require_trusted
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
@@ -178,7 +179,7 @@ def version_of(binary: Path) -> Version:
     try:
         result = subprocess.run(
             [str(binary), "--version"],
-            env=os.environ | consent_for(PROCESSOR),
+            env=child_environment() | consent_for(PROCESSOR),
             capture_output=True,
             text=True,
             errors="replace",

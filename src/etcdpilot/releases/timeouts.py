@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Generic, TypeVar
 
+from etcdpilot.files.environment import child_environment
 from etcdpilot.model.reports.progress import DownloadProgress, report
 
 Result = TypeVar("Result")
@@ -106,7 +107,7 @@ def run_program(
         running = subprocess.Popen(
             words,
             cwd=directory,
-            env=environment,
+            env=environment or child_environment(),
             stdin=subprocess.DEVNULL,
             stdout=out,
             stderr=err,

@@ -8,6 +8,7 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import NoReturn
 
+from etcdpilot.files.environment import ETCD_PREFIXES, child_environment
 from etcdpilot.model.advice import mention
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.v2_api import OFF_BY_DEFAULT, V2Store
@@ -75,10 +76,7 @@ async def root_login(chosen: SelectedCluster, arguments: Sequence[str]) -> dict[
 
 
 def own_environment() -> dict[str, str]:
-    """This process's environment, without variables that etcdctl reads as options, and without our
-    passphrases."""
-    own = ("ETCD_", "ETCDCTL_", "ETCDUTL_", "ETCDPILOT_")
-    return {name: value for name, value in os.environ.items() if not name.startswith(own)}
+    return child_environment(*ETCD_PREFIXES)
 
 
 def takes_one_endpoint(arguments: Sequence[str]) -> bool:

@@ -10,6 +10,7 @@ from contextlib import AsyncExitStack
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.machines import host_findings
+from etcdpilot.files.environment import child_environment
 from etcdpilot.hosts import measurements
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.model.addresses import MemberUrl, is_address
@@ -103,8 +104,9 @@ async def measure(member: MemberSpec, context: ClusterContext) -> measurements.M
         member.paths.data, others, names_in(context.wanted), host_of(member)
     )
     if context.wanted.abilities.lives_in_its_folder:
+        words = ("sh", "-c", measurements.MEASURE, "sh", *arguments)
         process = await asyncio.create_subprocess_exec(
-            "sh", "-c", measurements.MEASURE, "sh", *arguments, stdout=asyncio.subprocess.PIPE
+            *words, env=child_environment(), stdout=asyncio.subprocess.PIPE
         )
         printed, _ = await process.communicate()
     else:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import json
-import os
 import shlex
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from etcdpilot.files.environment import child_environment
 from etcdpilot.files.permissions import is_trusted, require_private, require_trusted
 from etcdpilot.model.advice import Command, Remedy, remedy_fields, rendered
 from etcdpilot.model.errors import EtcdpilotError, MissingExtra, SpecError
@@ -24,7 +24,6 @@ if TYPE_CHECKING:
 
 PATIENCE = 60.0  # seconds for one message
 LONGEST = 10_000  # characters in a variable; Linux refuses too long ones
-OWN = "ETCDPILOT_"  # variables that may be passphrases, which no other program gets
 AGAIN = Remedy("After correcting it, send the messages again:", Command("upkeep run --only notify"))
 
 
@@ -84,7 +83,7 @@ async def run_command(command: str, notice: Notice, cluster: MaintainedCluster) 
         "ETCDPILOT_EVENT": notice.event.value,
         "ETCDPILOT_MESSAGE": clean(notice.what)[:LONGEST],
     }
-    others = {name: each for name, each in os.environ.items() if not name.startswith(OWN)}
+    others = child_environment()
     name_of_program, *arguments = shlex.split(command)
     program = find_program(name_of_program)
     pipe, both = asyncio.subprocess.PIPE, asyncio.subprocess.STDOUT
