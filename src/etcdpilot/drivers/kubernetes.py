@@ -299,7 +299,7 @@ class KubernetesDriver(PodData):
                 remedy=Remedy("Replace it:", Command("member replace {}", plain_name(self.name))),
             )
         claim = found.claim
-        if claim and not found.must_have_data and self.claims.waits_in_vain(claim):
+        if claim and not found.must_have_data and self.claims.needs_new_claim(claim):
             await self.claims.set_aside("unused")
             claim = None
         claim = claim or await self.claims.create(ClaimState.CURRENT)

@@ -143,9 +143,8 @@ class Claims(InNamespace):
         pods = pods_of(self.wanted)
         return f"{pods.storage_size} {pods.storage_class}".strip()
 
-    def waits_in_vain(self, claim: Claim) -> bool:
-        """For a volume of a class or a size that the cluster file has given up. Kubernetes lets
-        neither change, so it takes a new claim."""
+    def needs_new_claim(self, claim: Claim) -> bool:
+        """Tell whether an unbound claim asks for an outdated class or size. Both are immutable."""
         is_outdated = claim.noted(ASKED_ANNOTATION) != self._asked_for
         return is_outdated and claim.has_no_volume and not claim.member_id
 

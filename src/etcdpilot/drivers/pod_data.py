@@ -130,7 +130,7 @@ class PodData(InNamespace, Driver):
                 continue
             if claim.is_ready and claim.mark == mark:
                 return claim
-            if claim.is_ready or found is not None or self.claims.waits_in_vain(claim):
+            if claim.is_ready or found is not None or self.claims.needs_new_claim(claim):
                 await self.claims.note(claim, {ASIDE_ANNOTATION: "unused"}, pods.ClaimState.ASIDE)
             else:
                 found = claim

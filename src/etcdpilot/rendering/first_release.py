@@ -53,8 +53,8 @@ def with_present_guard(plan: Plan) -> Plan:
     return replace(plan, steps=tuple(replace(each, step=in_step(each.step)) for each in plan.steps))
 
 
-def as_it_read(wanted: ClusterSpec) -> ClusterSpec:
-    """What the cluster file meant to it, to carry out a plan that it has saved. Its units with
+def spec_as_in_first_release(wanted: ClusterSpec) -> ClusterSpec:
+    """Read the cluster file as that release did, for a plan that it has saved. Its units with
     `style: flags` read no environment file."""
     members = tuple(
         replace(each, service=replace(each.service, users_env_file="")) for each in wanted.members

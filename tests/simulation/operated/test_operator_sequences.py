@@ -61,7 +61,7 @@ DEFECTS = {
         (proposals.ApprovalGate, "is_superseded", lambda *_: False)
     ],
     "In a round, Degraded hides a fault.": [
-        (lookout, "glance", nothing),
+        (lookout, "write_status", nothing),
         (status_writer, "unknown", lambda *_: []),
         (
             status_writer.ResourceReport,

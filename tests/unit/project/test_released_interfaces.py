@@ -133,7 +133,7 @@ def test_an_example_of_a_release_gives_members_the_same_files(release, example):
     if release != FIRST:
         assert files_today(release, example) == before
         return
-    today = files_today(release, example, adapted=first_release.as_it_read)
+    today = files_today(release, example, adapted=first_release.spec_as_in_first_release)
     ((old, new),) = [pair for pair in zip(before, today, strict=True) if pair[0] != pair[1]]
     assert (old.content.sha256, new.content) == (first_release.GUARD_SHA256, Text(GUARD))
 

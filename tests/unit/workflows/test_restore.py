@@ -418,16 +418,14 @@ def test_unusable_copies_of_surviving_members_are_deleted_too(tmp_path: Path) ->
     before = set(state.root.rglob("*"))
     (recovery_folder(state) / "a.db").write_bytes(b"damaged")
     nothing: Any = None
-    SurvivorCollector(
-        (), ("a",), plain("abc"), nothing, nothing, state, nothing, RevisionFloor()
-    ).discard()
+    SurvivorCollector((), ("a",), nothing, state, RevisionFloor()).discard()
     assert set(state.root.rglob("*")) == before
 
 
 def test_members_with_a_dot_in_their_names_give_separate_snapshots(tmp_path: Path) -> None:
     nothing: Any = None
     state = writing(tmp_path)
-    found = SurvivorCollector((), (), nothing, nothing, nothing, state, nothing, RevisionFloor())
+    found = SurvivorCollector((), (), nothing, state, RevisionFloor())
     assert found.place_of("etcd.a") != found.place_of("etcd.b")
 
 
@@ -441,9 +439,7 @@ async def test_a_running_member_whose_log_cannot_be_applied_still_gives_a_snapsh
     monkeypatch.setattr(SurvivorCollector, "from_snapshot", from_snapshot)
     nothing: Any = None
     state = writing(tmp_path)
-    found = SurvivorCollector(
-        ("a", "b"), (), plain("ab"), nothing, nothing, state, nothing, RevisionFloor()
-    )
+    found = SurvivorCollector(("a", "b"), (), nothing, state, RevisionFloor())
     async for _ in found.gather():
         pass
     assert [(each.name, each.index) for each in found.found] == [("a", 10), ("b", 9)]

@@ -53,7 +53,7 @@ class AgendaEntry:
 
 @dataclass(slots=True)
 class Agenda:
-    """By `NAMESPACE/NAME`. A cluster never has two rounds at a time."""
+    """Schedules the rounds of each cluster, by `NAMESPACE/NAME`, never two at a time."""
 
     entries: dict[str, AgendaEntry] = field(default_factory=dict)
 

@@ -17,23 +17,25 @@ from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 LOOK_SECONDS = 5.0
 
 
-async def watched(work: Awaitable[None], report: ResourceReport, cluster: SelectedCluster) -> None:
+async def run_with_status_updates(
+    work: Awaitable[None], report: ResourceReport, cluster: SelectedCluster
+) -> None:
     """Do the work. Raises Busy if a step was interrupted, which every plan must survive."""
     try:
         async with asyncio.timeout(None) as limit:
-            looking = asyncio.create_task(keep_looking(report, cluster, limit))
+            polling = asyncio.create_task(poll_status(report, cluster, limit))
             await work
     except TimeoutError:
         raise Busy("A wait was ended, because the resource has changed.") from None
     finally:
-        looking.cancel()
-        await asyncio.gather(looking, return_exceptions=True)
+        polling.cancel()
+        await asyncio.gather(polling, return_exceptions=True)
 
 
-async def keep_looking(
+async def poll_status(
     report: ResourceReport, cluster: SelectedCluster, limit: asyncio.Timeout
 ) -> None:
-    """Only a step that lasts from one look to the next counts as a wait."""
+    """Write the status, and cancel a superseded step that lasts from one poll to the next."""
     while True:
         step = report.status.get("plan")
         await SystemClock().sleep(LOOK_SECONDS)
@@ -42,10 +44,10 @@ async def keep_looking(
             if waiting and waiting.is_superseded(report.read_again()):
                 limit.reschedule(0)
                 return
-            await glance(report, cluster)
+            await write_status(report, cluster)
 
 
-async def glance(report: ResourceReport, cluster: SelectedCluster) -> None:
+async def write_status(report: ResourceReport, cluster: SelectedCluster) -> None:
     """Write what the members answer now, without a diagnosis."""
     try:
         async with open_cluster(cluster.wanted, StateFolder(cluster.state)) as context:

@@ -22,7 +22,7 @@ NUMBERS = {
 
 
 class OperatorMetrics(Collector):
-    """By `NAMESPACE/NAME`. The web server reads it from another thread, so `collect` copies."""
+    """Holds each cluster's metrics, by `NAMESPACE/NAME`. `collect` copies, for another thread."""
 
     def __init__(self) -> None:
         self.is_leader = False

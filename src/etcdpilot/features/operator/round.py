@@ -23,7 +23,7 @@ from etcdpilot.features.operator.file_confinement import confine
 from etcdpilot.features.operator.first_start import settle_first_start
 from etcdpilot.features.operator.kubectl_advice import for_reader
 from etcdpilot.features.operator.log import log
-from etcdpilot.features.operator.lookout import glance, watched
+from etcdpilot.features.operator.lookout import run_with_status_updates, write_status
 from etcdpilot.features.operator.requests import DESTROY
 from etcdpilot.features.operator.setback import Setback
 from etcdpilot.features.operator.status_writer import ResourceReport, SpecDialog, StatusDialog
@@ -147,7 +147,7 @@ class Round:
             report.write({"setback": None, "requestSetback": None})
         if not is_paused(report.resource):
             with self.noting("RoundFailed"):
-                await watched(self.work(), report, self.cluster)
+                await run_with_status_updates(self.work(), report, self.cluster)
         if obstacle := self.why_gone() or self.not_started:
             return leave_alone(report, obstacle.reason, obstacle)
         is_settled = await self.publish() and not self.waits_for
@@ -157,7 +157,7 @@ class Round:
 
     async def work(self) -> None:
         if "plan" in self.report.status:  # a round was killed, and its lock may have to expire
-            await glance(self.report, self.cluster)
+            await write_status(self.report, self.cluster)
         with self.noting("RequestFailed"):
             await self.follow_request()
         self.failed_request = self.report.annotation(REQUEST) if self.problems else ""

@@ -85,7 +85,7 @@ class DataCopy:
         )
 
     def may_share_lineage(self, other: DataCopy) -> bool:
-        """Every restore gives the cluster a new ID. An equal ID proves nothing."""
+        """Tell whether the cluster IDs allow it. A restore changes the ID; equal is no proof."""
         return len({self.cluster_id, other.cluster_id} - {""}) < 2
 
 
@@ -121,7 +121,7 @@ def may_set_aside(copy: DataCopy, serving: Sequence[DataCopy]) -> bool:
 
 
 def by_log(kept: DataCopy, other: DataCopy) -> Relation:
-    """The files of two running members are read at different times, so either may seem behind."""
+    """Compare the logs. Two running members are read at different times: either may seem behind."""
     if kept.runs and other.runs and not kept.leader and kept.log.last < other.log.committed:
         return Relation.UNKNOWN
     return compare_logs(kept.log, other.log)

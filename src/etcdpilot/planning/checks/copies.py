@@ -64,19 +64,22 @@ class Stakes:
 
 
 def is_among(copy: DataCopy, names: Collection[str]) -> bool:
-    """A plan may call a member by the name of its successor, or by that in its own files."""
+    """Tell whether a plan means this copy, by its successor's name or that in its own files."""
     own = {copy.name, copy.place.name if copy.place else copy.name}
     return not set(map(common_name, own)).isdisjoint(map(common_name, names))
 
 
 def common_name(name: str) -> str:
-    """A host that was left behind shares nothing with the member that has its name now."""
+    """Return the name that a member shares with its successor. A host left behind shares none."""
     return name if role_of(name) is MemberRole.LEFT else plain_name(name)
 
 
 def stakes_of(plan: Plan, done: Sequence[Step]) -> Stakes:
-    """A restore has chosen its source from the inventory, and a member that this command has
-    stopped or started in the steps that are `done` cannot have other writes."""
+    """Sort the members by what the plan does to their data.
+
+    A restore has no stakes: it has chosen its source from the inventory. Nor has the start of a
+    member that the steps `done` have stopped or started, because it cannot have other writes.
+    """
     steps = [each.step for each in plan.steps]
     if any(isinstance(each, ProveRestored) for each in steps):
         return Stakes()
@@ -103,7 +106,7 @@ def stakes_of(plan: Plan, done: Sequence[Step]) -> Stakes:
 
 
 def started_by(step: Step) -> set[str]:
-    """Leave out the members that run, and that the step only waits for."""
+    """Name the members that a step starts, without those that it only waits for."""
     if isinstance(step, StartMembers):
         return set(step.members) - (set(step.running) - set(step.silent))
     return set(step.hosts) if Trait.STARTS in step.traits else set()

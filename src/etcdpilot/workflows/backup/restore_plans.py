@@ -4,6 +4,7 @@ import shutil
 import signal
 from collections.abc import Collection
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
 from etcdpilot.backups.source import statuses_of
@@ -298,14 +299,12 @@ def look_for_survivors(
     return SurvivorCollector(
         found.running,
         found.stopped,
-        context.wanted,
-        context.hosts,
-        context.connection,
+        partial(driver_of, context.wanted, hosts=context.hosts),
         context.state,
-        context.clock,
         recorded_floor(context, raises=not options.keep_revisions),
         tuple(name for name in with_data(inputs, old.id) if name in lost),  # their logs count
         old,
+        context,
     )
 
 
@@ -359,7 +358,8 @@ def accepted_loss(
     }
     lost = tuple(losses(chosen, logs, () if named else gathering.old.voters))
     lost += tuple(stored := gathering.other_losses(chosen))
-    if not (gathering.wanted.serves_v2 and gathering.running):  # else they are exported
+    serves_v2 = gathering.context is not None and gathering.context.wanted.serves_v2
+    if not (serves_v2 and gathering.running):  # else they are exported
         lost += tuple(gathering.v2_losses(chosen.name))
     is_shown = options.shown_loss is None or set(lost) <= set(options.shown_loss)
     if not lost or (options.accept_data_loss and is_shown):

@@ -24,11 +24,8 @@ from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.plain_snapshot import BackupInput, damage_in, require_sqlite, within
 from etcdpilot.backups.save import save_to_store
 from etcdpilot.drivers.interface import Driver
-from etcdpilot.drivers.registry import driver_of
-from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.files.permissions import make_directory
-from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.hosts.wal_extent import log_end
 from etcdpilot.libs.durable_files import rename_durably
@@ -50,12 +47,10 @@ from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.sources import best_source, rivals_of, stored_losses
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.model.reports.survivors import Survivor, loses_least, losses, may_be_base
-from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.old_logs import LogEnd, OldLogs
 from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.model.units import plural
 from etcdpilot.observing import restore_source
-from etcdpilot.observing.clock import Clock
 from etcdpilot.observing.starts.data_copies import (
     copy_of_data,
     end_of_log,
@@ -67,6 +62,7 @@ from etcdpilot.observing.starts.failed_starts import damage_of
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.places import RECOVERY
 from etcdpilot.state.restores import keep_fetched, recovery_folder
+from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.stored_copies import StoredCopies
 
 TERMS = restore_source.Terms(of_another=True)  # it comes from the member itself
@@ -101,14 +97,12 @@ class SurvivorCollector:
 
     running: tuple[str, ...]
     stopped: tuple[str, ...]
-    wanted: ClusterSpec
-    hosts: ClusterHosts
-    connection: ClusterConnection | None  # needed for those that run
+    driver: Callable[[str], Driver | MemberData]
     state: StateFolder
-    clock: Clock
     floor: RevisionFloor
     left_out: tuple[str, ...] = ()
     old: OldCluster = OldCluster()
+    context: ClusterContext | None = None  # for snapshots of the running members
     base: BackupInput | None = None
     named: str | None = None
     find_stored: Callable[[], Awaitable[StoredCopies]] | None = None
@@ -356,16 +350,16 @@ class SurvivorCollector:
             recovery_folder(self.state), ignore_errors=True
         )  # also copies that could not be used
 
-    def driver(self, name: str) -> Driver | MemberData:
-        return driver_of(self.wanted, name, self.hosts)
-
     def place_of(self, name: str) -> Path:
         return (recovery_folder(self.state) / f"{name}.db").absolute()
 
     async def from_snapshot(self, name: str) -> Survivor:
-        assert self.connection is not None
+        context = self.context
+        assert context is not None
         store = DirectoryStore(self.state.backups)
-        saved = await save_to_store(self.connection, name, self.wanted.name, store, self.clock)
+        saved = await save_to_store(
+            context.connection, name, context.wanted.name, store, context.clock
+        )
         path = self.state.backups / saved.manifest.snapshot_name
         with BoltFile.open(path) as database:
             progress, writes = read_progress(database), newest_writes(database)

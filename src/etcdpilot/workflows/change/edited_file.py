@@ -75,7 +75,7 @@ async def read_and_edit(path: Path, state: StateFolder, change: Change) -> Edite
 
         await require_consent_of_resource(wanted, change.command, edits=text != before)
     if change.origin is Origin.FIRST_RELEASE:
-        wanted = first_release.as_it_read(wanted)
+        wanted = first_release.spec_as_in_first_release(wanted)
     return EditedFile(path, before, text, wanted, warnings, wanted_before, on_disk)
 
 

@@ -51,43 +51,76 @@ STORE_SECONDS = 5.0  # a store that does not answer must not prolong an outage
 async def through_gate(
     plan: Plan, context: ClusterContext, consent: Consent, effort: Effort
 ) -> Plan:
-    """Return the plan with what keeps its data safe, or with a refusal.
+    """Return the plan with the steps that keep its data safe, or with a refusal.
 
-    `effort`: for comparing the members before one of them is copied.
+    The invariant: a write that one copy is known to have, and another lacks, is given up only with
+    `consent`. Data that cannot be compared is copied before a leader may overwrite it, or named in
+    a warning. The history is settled first, because the other checks assume that there is one.
+
+    `effort` limits the comparison of the members before one of them is copied.
     """
-    stakes = checks.stakes_of(plan, context.done)
-    if not context.wanted.abilities.has_shell and context.wanted.has_hosts:
-        stakes = replace(stakes, starting=await scaled_down(stakes.starting, context))
+    stakes = await stakes_of(plan, context)
     if plan.refusals or not stakes.is_any:
         return plan
-    evidence = await evidence_for_plan(
-        context, stakes, effort if stakes.filled else Effort.NONE, plan
-    )
+    effort = effort if stakes.filled else Effort.NONE
+    evidence = await evidence_for_plan(context, stakes, effort, plan)
     copies = evidence.copies
 
-    histories = checks.open_choice(stakes, copies)
-    given_up = checks.given_up_with(consent, histories, stakes) if histories else []
-    serves = any(each.has_leader for each in evidence.returned)
-    if given_up is not None and (
-        stop := checks.until_old_cluster_stops(plan, copies, serves=serves)
-    ):
-        return stop
-    if given_up is None or not consent_covers(consent, given_up):
-        return replace(plan, refusals=(choice_refusal(histories, stakes, evidence),))
+    # 1. Between histories, only the user chooses.
+    if held_back := until_history_is_chosen(plan, stakes, evidence, consent):
+        return held_back
 
-    if stakes.starting and context.wanted.has_hosts and not any(each.leader for each in copies):
+    # 2. A cluster that is down must not start beside its predecessor, or behind its backups.
+    has_quorum = any(each.leader for each in copies)
+    if stakes.starting and context.wanted.has_hosts and not has_quorum:
         returned = (*evidence.returned, *await answering_on_left_hosts(context))
         if refusal := checks.second_cluster_refusal(stakes, returned):
             return replace(plan, refusals=(refusal,))
         if not consent.accepts_loss:
             plan = await with_backups_compared(plan, context, copies)
+
+    # 3. A new member copies the leader, so the leader must have the right data.
     if stakes.filled:
         plan = with_difference_settled(plan, stakes, evidence)
-    with_data = stakes.set_aside if evidence.managed else stakes.set_aside | stakes.removed
-    plan = replace(plan, warnings=(*plan.warnings, *checks.uncompared(with_data, copies)))
+
+    # 4. Data that could not be compared is named if it leaves, and copied if it starts.
+    leaving = stakes.set_aside if evidence.managed else stakes.set_aside | stakes.removed
+    plan = replace(plan, warnings=(*plan.warnings, *checks.uncompared(leaving, copies)))
     if context.wanted.has_hosts and len(plan.start.names) < 2:
         return plan  # no leader could overwrite its only member
     return checks.with_copies_kept(plan, stakes, copies, consent)
+
+
+async def stakes_of(plan: Plan, context: ClusterContext) -> Stakes:
+    """Name the members whose data the plan touches.
+
+    A pod counts as starting only if it is scaled down: Kubernetes starts the others anyway.
+    Reading its volume takes a pod of ours, which a preview does not create.
+    """
+    stakes = checks.stakes_of(plan, context.done)
+    if context.wanted.abilities.has_shell or not context.wanted.has_hosts:
+        return stakes
+    scaled_down = set()
+    for name in stakes.starting if context.lock is not None else ():
+        host = await driver_of(context.wanted, name, context.hosts).inspect()
+        if host.service.has_ended and host.data.has_member:
+            scaled_down.add(name)
+    return replace(stakes, starting=frozenset(scaled_down))
+
+
+def until_history_is_chosen(
+    plan: Plan, stakes: Stakes, evidence: ClusterEvidence, consent: Consent
+) -> Plan | None:
+    """Refuse or shorten a plan that may give up writes without consent. None lets it pass."""
+    histories = checks.open_choice(stakes, evidence.copies)
+    given_up = checks.given_up_with(consent, histories, stakes) if histories else []
+    if given_up is not None:
+        serves = any(each.has_leader for each in evidence.returned)
+        if shortened := checks.until_old_cluster_stops(plan, evidence.copies, serves=serves):
+            return shortened
+        if consent_covers(consent, given_up):
+            return None
+    return replace(plan, refusals=(choice_refusal(histories, stakes, evidence),))
 
 
 def choice_refusal(
@@ -97,7 +130,7 @@ def choice_refusal(
     leaving = [each for history in histories for each in history if stakes.gives_up(each)]
     remedy = Remedy(
         ways_to_choose(histories, evidence),
-        "Or, if you do not need the data that this command gives up, do this, and repeat it."
+        "Or, if you do not need the data that this command gives up, run this first, then repeat the command."
         if leaving
         else None,
         *(giving_up(each, evidence) for each in leaving),
@@ -114,10 +147,9 @@ async def with_backups_compared(
     stored = await stored_copies(context, (), STORE_SECONDS)
     newer = checks.newer_than_quorum(stored.ranked(context.identity.cluster_id), copies)
     if newer is None:
-        unread = (
-            f"The members were not compared with {x}. {why}" for x, why in stored.unexamined.items()
-        )
-        return replace(plan, warnings=(*plan.warnings, *unread))
+        gaps = stored.unexamined.items()
+        warnings = (f"The members were not compared with {place}. {why}" for place, why in gaps)
+        return replace(plan, warnings=(*plan.warnings, *warnings))
     is_recorded = newer.kind is CopyKind.RECORDING
     remedy = Remedy(
         "To get these writes back:",
@@ -125,9 +157,9 @@ async def with_backups_compared(
         "To start the members without them:",
         Command("repair --accept-data-loss"),
     )
-    ends = ", ".join(f"{each.name} {each.revision}" for each in copies if each.revision)
+    revisions = ", ".join(f"{each.name} {each.revision}" for each in copies if each.revision)
     what = f"The data of the members is older than {newer.name}, at revision {newer.revision}."
-    why = f"Their disks may have been reset to a snapshot. Their revisions: {ends}."
+    why = f"Their disks may have been reset to a snapshot. Their revisions: {revisions}."
     refusal = Refusal(what, why, remedy, "REF-043", facts={"topic": Topic.DATA_LOSS.value})
     return replace(plan, refusals=(refusal,))
 
@@ -139,7 +171,8 @@ def with_difference_settled(plan: Plan, stakes: Stakes, evidence: ClusterEvidenc
     """
     gone = set(map(plain_name, stakes.removed_first))
     for difference, finding in zip(differences_in(evidence), different_data(evidence), strict=True):
-        if sum(not gone.issuperset(map(plain_name, side)) for side in difference.sides) < 2:
+        staying = [side for side in difference.sides if not gone.issuperset(map(plain_name, side))]
+        if len(staying) < 2:
             continue
         wrong = [each for each in evidence.copies if each.name in difference.outliers]
         right = [each for each in evidence.copies if each.leader and each not in wrong]
@@ -154,6 +187,7 @@ def with_difference_settled(plan: Plan, stakes: Stakes, evidence: ClusterEvidenc
 
 
 def skipped_comparison(stakes: Stakes, evidence: ClusterEvidence) -> list[Remedy]:
+    """Warn if the hashes of the members are missing, as for a large database."""
     serving = [each for each in evidence.members if isinstance(each.read, Known)]
     hashes = [each.hash for each in serving if isinstance(each.hash, Unknown)]
     if len(serving) < 2 or not hashes:
@@ -161,17 +195,6 @@ def skipped_comparison(stakes: Stakes, evidence: ClusterEvidence) -> list[Remedy
     names = listed(tuple(sorted(stakes.filled)))
     what = f"The members were not compared before {names} copies one of them: {hashes[0].why}."
     return [Remedy(what, "To compare them first:", Command("doctor --compare-data"))]
-
-
-async def scaled_down(names: frozenset[str], context: ClusterContext) -> frozenset[str]:
-    """Name the members in pods that only this command starts. Kubernetes starts the others.
-
-    Reading their volumes takes pods of ours, which a preview does not create.
-    """
-    if context.lock is None:
-        return frozenset()
-    seen = [(x, await driver_of(context.wanted, x, context.hosts).inspect()) for x in names]
-    return frozenset(name for name, host in seen if host.service.has_ended and host.data.has_member)
 
 
 async def evidence_for_plan(
@@ -185,26 +208,34 @@ async def evidence_for_plan(
     inventory = Inventory(evidence, context.connection, context, bool(stakes.starting))
     steps = [each.step for each in plan.steps] if plan else []
     if wanted.has_hosts:
-        has_quorum = any(isinstance(each.read, Known) for each in evidence.members)
-        needs_all = stakes.starting or (stakes.set_aside and wanted.abilities.has_shell)
-        others = () if has_quorum or not needs_all else (*wanted.names, *wanted.former_names)
-        readable = stakes.set_aside if wanted.abilities.has_shell else frozenset()
-        places = inventory.places_of(sorted({*stakes.starting, *readable, *others}))
+        places = inventory.places_of(members_to_read(stakes, evidence, context))
         moved = {each.member: each.before for each in steps if isinstance(each, MoveData)}
         places = [replace(each, data=moved.get(each.name, each.data)) for each in places]
-        looks = [process_of(each, context) for each in silent(places, evidence)]
+        processes = [process_of(each, context) for each in silent(places, evidence)]
     else:
         installed = [each for each in context.installed if not each.is_hidden]
         pairs = [(each, place_after_edits(each, steps)) for each in installed]
-        looks = [installed_process(*each) for each in pairs if silent([each[1]], evidence)]
-    copies = await inventory.take(await asyncio.gather(*looks))
-    read = {each.name for each in context.volume_copies}
-    rest = (each for each in copies if each.url or each.name not in read)
-    return replace(evidence, copies=(*rest, *context.volume_copies))
+        processes = [installed_process(x, place) for x, place in pairs if silent([place], evidence)]
+    copies = await inventory.take(await asyncio.gather(*processes))
+    in_volumes = {each.name for each in context.volume_copies}
+    others = (each for each in copies if each.url or each.name not in in_volumes)
+    return replace(evidence, copies=(*others, *context.volume_copies))
+
+
+def members_to_read(
+    stakes: Stakes, evidence: ClusterEvidence, context: ClusterContext
+) -> list[str]:
+    """Name those at stake. Without a quorum to compare them with, all others are needed too."""
+    wanted = context.wanted
+    names = stakes.starting | stakes.set_aside if wanted.abilities.has_shell else stakes.starting
+    has_quorum = any(isinstance(each.read, Known) for each in evidence.members)
+    if names and not has_quorum:
+        names = names.union(wanted.names, wanted.former_names)
+    return sorted(names)
 
 
 def silent(places: Sequence[StartQuestion], evidence: ClusterEvidence) -> list[StartQuestion]:
-    """A successor's answer says nothing about the host that its predecessor has left."""
+    """Drop the members that respond. A successor does not speak for its predecessor's host."""
     answering = {each.name for each in evidence.members if isinstance(each.read, Known)}
     answering |= set(map(plain_name, answering))
     others = (x for x in places if not (evidence.managed and x.name in answering))

@@ -1,8 +1,4 @@
-"""Lists the copies of the data that members have, and collects the evidence to compare them.
-
-Stopped members are read first, and those with a quorum are asked last. So within one history, no
-copy is ahead of one that is compared with it later.
-"""
+"""Lists the copies of the data that members have, and collects the evidence to compare them."""
 
 from __future__ import annotations
 
@@ -82,7 +78,7 @@ class ReadCopy(NamedTuple):
 
 @dataclass
 class Inventory:
-    """`reads_volumes`: temporary pods may be created for members that have no shell."""
+    """Reads and judges the copies. With `reads_volumes`, it may create temporary pods for that."""
 
     evidence: ClusterEvidence
     connection: ClusterConnection
@@ -91,34 +87,45 @@ class Inventory:
     one_reader: asyncio.Lock = field(default_factory=asyncio.Lock)  # each holds a WAL file
 
     async def take(self, silent: Sequence[StartEvidence]) -> tuple[DataCopy, ...]:
-        """Return the judged copies of the members that answer, and of the `silent` ones."""
+        """Return the judged copies of the members that respond, and of the `silent` ones.
+
+        Clients may write meanwhile. So the copies that cannot change are read first: in the other
+        order, a member could seem to have a write that the quorum lacks.
+        """
         from etcdpilot.observing.keys.separate_histories import data_served_by, with_samples
 
-        silent = [replace(each, runs=self.runs(each)) for each in silent]
-        read = await asyncio.gather(*(self.read(each) for each in silent if not each.runs))
-        read += await asyncio.gather(*(self.read(each) for each in silent if each.runs))
+        # 1. Read the files of stopped members, then those of members that run without a quorum.
+        silent = [replace(each, runs=self.may_run(each)) for each in silent]
+        on_disk = await asyncio.gather(*(self.read(each) for each in silent if not each.runs))
+        on_disk += await asyncio.gather(*(self.read(each) for each in silent if each.runs))
 
-        ways = {str(each): each for each in self.connection.endpoints.values()}
+        # 2. Ask the members that respond.
         answering = [await self.located(each) for each in answering_copies(self.evidence)]
-        client = self.connection.client()
-        clients = {x.name: client.at(ways.get(x.url) or Endpoint.parse(x.url)) for x in answering}
+        clients = {each.name: self.client_at(each.url) for each in answering}
         serving = {each.name: clients[each.name] for each in answering if each.leader}
         served = await asyncio.gather(*map(data_served_by, clients.values()))
 
-        found = [self.as_served(*each, read) for each in zip(answering, served, strict=True)]
+        # 3. List each copy once. Beside a quorum, other clusters on the same hosts do not count.
+        listed = [self.as_served(*each, on_disk) for each in zip(answering, served, strict=True)]
         places = [each.place for each in answering if each.place]
-        further = (each for each in read if each.copy.place not in places)
-        found += (each for each in further if each.is_related or not serving)
-        copies = await asyncio.gather(*(with_samples(x.copy, x.data, serving) for x in found))
+        only_on_disk = (each for each in on_disk if each.copy.place not in places)
+        listed += (each for each in only_on_disk if each.is_related or not serving)
+
+        # 4. Search the other copies for the newest keys and log entries of each.
+        copies = await asyncio.gather(*(with_samples(x.copy, x.data, serving) for x in listed))
         return judged(await self.with_logs(copies, serving))
 
-    def runs(self, seen: StartEvidence) -> bool:
+    def client_at(self, url: str) -> CoreClient:
+        endpoints = {str(each): each for each in self.connection.endpoints.values()}
+        return self.connection.client().at(endpoints.get(url) or Endpoint.parse(url))
+
+    def may_run(self, seen: StartEvidence) -> bool:
         member = member_for(seen.asked, self.evidence)
         is_heard = member is not None and standing(member, self.evidence).runs_in_vain
         return seen.runs is not False or is_heard
 
     async def read(self, seen: StartEvidence) -> ReadCopy:
-        """A copy whose files cannot be found has no place."""
+        """Read the files of one member. If they cannot be found, its copy has no place."""
         from etcdpilot.observing.starts.data_files import data_at
 
         data, runs = seen.data, bool(seen.runs)
@@ -135,13 +142,16 @@ class Inventory:
             return unseen
         member = failed_member(replace(seen, data=data), self.evidence)
         copy = await self.at_place(replace(unseen.copy, name=member.name), seen.asked)
-        copy = await self.if_returned(copy.with_files(data.value))
+        copy = await self.marked_if_returned(copy.with_files(data.value))
         is_own = any(x.cluster_id == copy.cluster_id for x in answering_copies(self.evidence))
         return ReadCopy(copy, data.value, self.evidence.managed or member.is_supported or is_own)
 
-    async def if_returned(self, copy: DataCopy) -> DataCopy:
-        """A restore sets the data of the old members aside. If one of these copies has the last
-        write of a returned member, that restore has kept it, or had the consent to give it up."""
+    async def marked_if_returned(self, copy: DataCopy) -> DataCopy:
+        """Mark a copy from before a restore, and whether that restore has settled its writes.
+
+        A restore sets the old data aside. If any of that has the last write of this copy, the
+        restore has kept it, or had the consent to give it up.
+        """
         from etcdpilot.observing.starts.data_files import entries_at, places_set_aside
 
         if self.context is None or copy.cluster_id not in self.connection.former_ids:
@@ -190,8 +200,9 @@ class Inventory:
         return await asyncio.gather(*map(self.with_origin, copies))
 
     async def with_entries(self, copy: DataCopy, others: Iterable[DataCopy]) -> DataCopy:
-        reached = (x.log for x in others if x.may_share_lineage(copy) and x is not copy)
-        behind = (each for each in reached if each.committed <= copy.log.last)
+        """Add its log entries at the indexes where the `others` end, as far as it reaches."""
+        related = (x.log for x in others if x.may_share_lineage(copy) and x is not copy)
+        behind = (each for each in related if each.committed <= copy.log.last)
         indexes = {at for x in behind if x.committed not in copy.log.marks for at in x.anchors}
         if not indexes:
             return copy
@@ -216,7 +227,7 @@ class Inventory:
 
     @asynccontextmanager
     async def shell(self, place: StartQuestion) -> AsyncIterator[RunScript]:
-        """Raise HostFailed if no script can run there."""
+        """Yield a way to run scripts beside this data. Raise HostFailed if there is none."""
         wanted = self.spec_with(place.name)
         if wanted is None:
             machine = machine_at(place.host, self.evidence.installed)
@@ -235,7 +246,7 @@ class Inventory:
             yield run
 
     def spec_with(self, name: str) -> ClusterSpec | None:
-        """Hosts that were left behind are known only to those who have looked at them."""
+        """Return the spec that has this member. Only that of `hosts` has hosts left behind."""
         if self.context is None or not self.evidence.managed:
             return None
         specs = (self.context.wanted, self.context.hosts.wanted)

@@ -21,6 +21,8 @@ from etcdpilot.model.reports.copies import as_shown, consent_covers
 from etcdpilot.model.reports.sources import best_source
 from etcdpilot.model.reports.survivors import losses
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
+from etcdpilot.model.spec.external import external_cluster
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import EtcdObservation, Observation
 from etcdpilot.model.state.restore_record import RestoreSource
@@ -35,8 +37,10 @@ from etcdpilot.workflows.context.cluster_context import ClusterContext, with_loc
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.lost_hosts import ALL_HOSTS, REJOIN_INSTEAD, require_left_out_lost
 from etcdpilot.workflows.repair.rebuild import NewCluster, Rebuild
-from etcdpilot.workflows.repair.remains import NO_CLUSTER, Remains
+from etcdpilot.workflows.repair.remains import Remains
 from etcdpilot.workflows.repair.volume_change import follow
+
+NO_CLUSTER = external_cluster("etcd", ClientAccess(()), (RosterEntry("etcd", (), ()),))
 
 AGAIN = Command("repair", again=True)
 DELETE_HISTORY = ("--delete-history",)

@@ -6,34 +6,26 @@ from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.backups.plain_snapshot import BackupInput
-from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.libs.salvage.results import Salvage
 from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.model.etcd.revisions import RevisionFloor
 from etcdpilot.model.reports.survivors import Survivor
-from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
-from etcdpilot.model.spec.external import external_cluster
-from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.backup.survivors import SurvivorCollector
 from etcdpilot.workflows.context.stored_copies import StoredCopies
-
-NO_CLUSTER = external_cluster("etcd", ClientAccess(()), (RosterEntry("etcd", (), ()),))
 
 
 class Remains(SurvivorCollector):
     """Reads only files, so it has no cluster file and no connection."""
 
     def __init__(self, members: Mapping[str, MemberData], work: Path) -> None:
-        access = (NO_CLUSTER, hosts_of(NO_CLUSTER), None, StateFolder(work))
-        super().__init__((), tuple(members), *access, SystemClock(), RevisionFloor())
+        super().__init__(
+            (), tuple(members), members.__getitem__, StateFolder(work), RevisionFloor()
+        )
         self.members, self.find_stored = members, self.own_snapshots
         self.results: dict[str, Salvage] = {}
-
-    def driver(self, name: str) -> MemberData:
-        return self.members[name]
 
     async def examine(self, name: str) -> AsyncIterator[str]:
         """A member with neither a WAL nor keys counts as a lost disk, and not as a damaged one."""
