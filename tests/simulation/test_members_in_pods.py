@@ -99,7 +99,9 @@ def test_the_advice_for_a_lost_node_names_no_host(begin):
     user = begin(in_pods=True)
     fault(user, "lose", 1)
     user.world.pass_time(60)
-    assert user.type("apply").text.endswith("etcdpilot member replace etcd-1\n")
+    by_hand, _, next_step = user.type("apply").text.partition("\n  Next step:")
+    assert by_hand.endswith("etcdpilot member replace etcd-1")
+    assert next_step.endswith("etcdpilot repair\n")
 
 
 @pytest.mark.parametrize(

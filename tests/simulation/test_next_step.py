@@ -53,6 +53,15 @@ def test_without_any_data_no_refusal_advises_a_recovery(begin, command):
     assert "etcdpilot restore latest" in said and "recover quorum" not in said
 
 
+@pytest.mark.parametrize("command", ["restart", "plan", "upkeep run --only doctor"])
+def test_refusals_and_upkeep_name_repair_where_it_does_the_job(begin, command):
+    user = broken(begin(), "wipe")
+    advice = user.type(command).text.partition("Next step:")[2]
+    assert advice.splitlines()[0].endswith("etcdpilot repair")
+    assert user.type("repair --yes").code == 0
+    assert document_of(user, "doctor")["next_step"] is None
+
+
 def test_a_healthy_cluster_tries_no_plan(begin, monkeypatch):
     user = begin()
     monkeypatch.delattr(OwnMembers, "trial")

@@ -16,7 +16,12 @@ from etcdpilot.console.text import clean, indented, more_about, wrapped
 from etcdpilot.files.atomic_writes import NO_ROOM, no_room
 from etcdpilot.model.advice import Command, Remedy, remedy_fields
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, InternalError, Refused, SpecError
-from etcdpilot.model.next_step import DISCARDING, PURPOSES, first_repair
+from etcdpilot.model.next_step import (
+    DISCARDING,
+    PURPOSES,
+    ending_with_repair,
+    first_repair,
+)
 from etcdpilot.model.selection import Selection
 
 if TYPE_CHECKING:
@@ -38,7 +43,8 @@ def show(error: EtcdpilotError, call: dict[str, object] | None = None) -> None:
     if isinstance(error, SpecError):
         for problem in error.problems:
             click.echo(wrapped("  ", clean(str(problem)), err=True), err=True)
-    for line in indented("  ", Remedy(error.why, error.advice), err=True, cluster=cluster):
+    advice = ending_with_repair(error.advice, error.next_step)
+    for line in indented("  ", Remedy(error.why, advice), err=True, cluster=cluster):
         click.echo(line, err=True)
     if error.promise:
         click.echo(f"  {more_about([error.promise])}", err=True)

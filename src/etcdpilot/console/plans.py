@@ -14,11 +14,12 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console.advice import as_called
+from etcdpilot.console.errors import wants_json
 from etcdpilot.console.status import quorum_text
 from etcdpilot.console.text import clean, indented, marked, more_about, terminal_width, wrapped
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.v2_api import ENABLE_V2
-from etcdpilot.model.next_step import first_repair
+from etcdpilot.model.next_step import ending_with_repair, first_repair
 from etcdpilot.model.plans import events
 from etcdpilot.model.plans.plans import FileChange, Plan, Refusal
 from etcdpilot.model.reports.progress import report, time_left
@@ -170,7 +171,8 @@ def advised_refusals(plan: Plan) -> tuple[Refusal, ...]:
         add_next_step(error, context.obj)
     if error.next_step is None:
         return plan.refusals
-    return (replace(first, remedy=error.advice), *without_repairs(others))
+    remedy = error.advice if wants_json() else ending_with_repair(error.advice, error.next_step)
+    return (replace(first, remedy=remedy), *without_repairs(others))
 
 
 def without_repairs(refusals: Iterable[Refusal]) -> tuple[Refusal, ...]:

@@ -176,3 +176,10 @@ def names_repair(advice: Advice) -> bool:
 def is_by_hand(step: NextStep) -> bool:
     """Tell whether its remedy names other commands for what `repair` would do."""
     return is_repairable(step) and not names_repair(step.remedy)
+
+
+def ending_with_repair(advice: Advice, step: NextStep | None) -> Advice:
+    """Name `repair` after advice for single commands, if its table has the same step."""
+    if step is None or not is_by_hand(step) or names_repair(advice):
+        return advice
+    return Remedy(advice, "Next step: Repair the cluster. This shows its plan first: " + REPAIR)

@@ -20,6 +20,7 @@ from etcdpilot.model.next_step import (
     agrees,
     cautions_in,
     first_repair,
+    is_by_hand,
 )
 from etcdpilot.workflows.change.status import status_of_cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext, open_cluster
@@ -137,7 +138,8 @@ async def advise(error: EtcdpilotError, cluster: SelectedCluster, failed: Comman
             return  # the command has found out more than its trial
         kept = None if first_repair(error.advice) else error.advice
         cause = f"{step.cause.where}: {step.cause.what}" if isinstance(step, Repair) else None
-        error.advice = Remedy(kept, cause, "Next step: " + step.remedy)
+        lead = "By hand: " if is_by_hand(step) else "Next step: "
+        error.advice = Remedy(kept, cause, lead + step.remedy)
     error.next_step = step
 
 

@@ -6,6 +6,7 @@ that fails does not keep the others from running.
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 
@@ -13,6 +14,7 @@ from etcdpilot.libs.snapshot.values import Expected
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Busy, EtcdpilotError, NotInCharge
 from etcdpilot.model.moments import PastMoment
+from etcdpilot.model.next_step import ending_with_repair
 from etcdpilot.model.reports.backups import repair_advice
 from etcdpilot.model.reports.health import ProofOf
 from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult, Trouble, UpkeepRecord
@@ -226,12 +228,13 @@ async def drill(cluster: MaintainedCluster, *, has_chain: bool) -> TaskResult:
 
 async def diagnose(cluster: MaintainedCluster) -> TaskResult:
     """Errors and critical findings need a person."""
-    found = (await cluster.diagnose()).findings
+    diagnosis = await cluster.diagnose()
+    found = diagnosis.findings
     bad = [each for each in found if each.severity.is_bad]
-    troubles = tuple(map(Trouble.of, bad))
-    if troubles:
+    if bad:
+        bad[0] = replace(bad[0], remedy=ending_with_repair(bad[0].remedy, diagnosis.next_step))
         text = f"found {listed(tuple(dict.fromkeys(each.rule for each in bad)))}"
-        return TaskResult(Task.DOCTOR, Outcome.FAILED, text, troubles)
+        return TaskResult(Task.DOCTOR, Outcome.FAILED, text, tuple(map(Trouble.of, bad)))
     minor = f"no errors; {len(found)} less urgent: " + Command("doctor") if found else "no findings"
     return done(Task.DOCTOR, minor)
 

@@ -79,8 +79,8 @@ async def repair(cluster: MaintainedCluster, change: AutomaticChange, used: set[
         change.member,
         f"{change.title}. No spare host is left.",
         remedy=Remedy(
-            "Name another one in the cluster file, as upkeep.spare, or replace the member yourself:",
-            Command("member replace {} HOST", change.member),
+            "Add one to upkeep.spare in the cluster file. Or, if the old host is gone for good:",
+            Command("repair --lost {} --new-host HOST", change.member),
         ),
     )
     for host in free_spares(cluster.wanted, cluster.policy):
