@@ -170,7 +170,7 @@ def finish_change(site: Site, words: Words, found: Run, verdict: Verdict) -> int
     """After the fault, finish the change or repeat the command. It must succeed."""
     site.expire_locks()
     done = site.run(*words, code=None, timeout=PATIENCE)
-    if "ended after the change" in done.stdout + done.stderr:
+    if "exited after the change" in done.stdout + done.stderr:
         found.said.append(done.stdout + done.stderr)
         allow_another_try(site.file, found.said[-1])
         done = site.run(*words, code=None, timeout=PATIENCE)

@@ -362,7 +362,7 @@ def test_the_lock_of_a_dead_controller_is_taken_over_once_it_gave_no_sign(site: 
     going.kill()
     going.communicate()
     said = site.apply(code=3)
-    assert f"process {going.pid} of" in said and "30 s after its last sign" in said, said
+    assert f"process {going.pid} of" in said and "30 s after its last renewal" in said, said
     for host in site.lab.hosts:  # as after half a minute
         host.run("touch -d '-31 seconds' /run/etcdpilot/prod.lock/owner")
     site.apply()

@@ -88,7 +88,7 @@ def assert_whole(site):
 def test_a_harmful_edit_is_taken_back_and_reaches_no_second_member(site):
     files = [each.read(SETTINGS) for each in site.hosts]
     before = processes(site)
-    with pytest.raises(ClusterFailed, match="ends after its correction"):
+    with pytest.raises(ClusterFailed, match="exits after its correction"):
         correct(site, setting({"election-timeout": "1"}))
     assert [each.read(SETTINGS) for each in site.hosts] == files
     assert sum(old != new for old, new in zip(before, processes(site), strict=True)) == 1

@@ -76,4 +76,4 @@ def test_no_member_leaves_while_nothing_can_sign_for_its_successor(begin):
     user = begin(tls="signer")
     set_signer(user, user.site.new_signer("other"))
     said = must(user, f"member replace etcd-1 --host {HOSTS[5]}", 2)
-    assert "Nothing can sign" in said and "✓ [" not in said
+    assert "No signing key or command" in said and "✓ [" not in said

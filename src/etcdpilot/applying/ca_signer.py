@@ -51,7 +51,7 @@ def issuing(name: str, pair: KeptPair, wanted: ClusterSpec) -> Issue:
         outside = OutsideAuthority(signer.command, pair.certificate.encode())
         return lambda spec, _: outside.issue(spec)
     raise SignerChanged(
-        f"Nothing can sign for {name}.",
+        f"No signing key or command is available for {name}.",
         why="Its key is not in the state, and tls.signer has no command for this CA.",
         remedy=Remedy(
             "Set tls.signer back in the cluster file.",

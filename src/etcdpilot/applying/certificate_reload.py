@@ -104,7 +104,7 @@ async def until_delivered(
             await context.driver(name).configure(files)
         await context.clock.sleep(3 * PAUSE_SECONDS)
     raise ClusterFailed(
-        f"{name} does not show its new certificate after {seconds:.0f} s.",
+        f"{name} does not serve its new certificate after {seconds:.0f} s.",
         why="The certificate was written, but has not reached the member. It uses it at the latest when it restarts.",
         remedy=Remedy("Restart it:", Command("restart --member {}", name)),
     )

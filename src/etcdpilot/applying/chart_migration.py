@@ -167,9 +167,9 @@ class ChartChanges:
                 raise self.scaled_up(step)
             pod = await self.api.get(kinds.POD, self.namespace, step.pod)
             is_gone = pod is None or is_on_silent_node(pod)
-            return "" if is_gone else f"waiting until pod/{step.pod} has ended"
+            return "" if is_gone else f"waiting until pod/{step.pod} has terminated"
 
-        what = f"pod/{step.pod} has not ended within {PATIENCE:.0f} s."
+        what = f"pod/{step.pod} has not terminated within {PATIENCE:.0f} s."
         describe = self.pods.kubectl("describe pod {}", step.pod)
         await self.wait(running, HostFailed(step.pod, what, remedy=Remedy(WHY, describe)))
 

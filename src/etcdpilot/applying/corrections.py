@@ -40,7 +40,7 @@ async def change_in_place(
             case CorrectMembers():
                 await member.make_edits(correction)
     if isinstance(step, CorrectMembers):
-        context.show_wait(f"watching how {listed(step.members)} will start")
+        context.show_wait(f"waiting for {listed(step.members)} to start")
         await restart_or_roll_back(step.corrections, context)
 
 
@@ -61,7 +61,7 @@ async def restart_or_roll_back(
             error = await roll_back(correction, failure, context)
         elif failure and member.installed.engine and is_only_start(correction):
             log = Remedy("Read its log:", member.installed.log.command)
-            error = ClusterFailed(f"The start of {member.installed.where} has failed.", remedy=log)
+            error = ClusterFailed(f"Could not start {member.installed.where}.", remedy=log)
         elif failure:  # the next round of the repair looks for its next fault
             context.failed_starts.append(f"{correction.name} did not come up")
         await member.finish()
@@ -121,7 +121,7 @@ async def restart(correction: MemberCorrection, context: StepContext) -> str:
         before = process
         process = await member.process()
         if not process or before not in (STARTING, process):
-            return "ends"
+            return "exits"
         if process != STARTING and seconds >= watch:
             if not must_answer and seconds > scaled(STEADY_SECONDS):
                 return ""

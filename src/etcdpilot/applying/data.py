@@ -55,7 +55,9 @@ async def keep_copy(step: KeepCopy, context: StepContext) -> None:
     if step.may_skip:
         context.tell(f"{what} It starts without one.")
         return
-    all_hosts = "With the hosts of all members in `--host`, their logs may make the copy needless."
+    all_hosts = (
+        "With the hosts of all members in `--host`, their logs may make the copy unnecessary."
+    )
     remedy = Remedy(
         None if context.wanted.has_hosts else all_hosts,
         f"Free or add {size(int(lacking) << 10)} there, and run this again. To start it without a copy:",

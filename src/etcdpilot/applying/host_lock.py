@@ -385,7 +385,7 @@ def refuse_if_held(answers: Mapping[str, LockState], clock: Clock, *, expires: b
                 "This machine does not manage the cluster any more.",
                 why=f"Another machine has taken over: {answer.by}.",
                 remedy=Remedy(
-                    "Work there. To manage the cluster from here again, take over in turn:",
+                    "Run commands there. To manage the cluster from here again:",
                     Command("state take-over"),
                 ),
             )
@@ -399,7 +399,7 @@ def held_by_another(holder: Holder, place: str, clock: Clock, *, expires: bool) 
     since = f" for {held_for}" if held_for else ""
     doing = f" and is at {holder.progress}" if holder.progress else ""
     killed = (
-        f" If it was killed, its lock expires {STALE_SECONDS} s after its last sign of life."
+        f" If it was killed, its lock expires {STALE_SECONDS} s after its last renewal."
         if expires
         else ""
     )

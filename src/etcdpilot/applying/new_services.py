@@ -30,7 +30,9 @@ async def try_service(name: str, step: TryServices, context: StepContext) -> Non
     printed = await shell.run("trying its new service", TRY_SERVICE, *words)
     problem = printed.decode(errors="replace").strip().rstrip("/")
     if problem == "unknown":
-        context.tell(f"The new service of {name} could not be tried. Going on without that check.")
+        context.tell(
+            f"The new service of {name} could not be tested. Continuing without that check."
+        )
     elif problem:
         raise HostFailed(
             name,

@@ -45,7 +45,7 @@ async def check_old_release(step: CheckOldRelease, context: StepContext) -> None
     if not written.holds:
         raise ClusterFailed(
             "The cluster has no v3 data, which the next release needs, and a first write failed.",
-            remedy=Remedy(written.why, "Solve this, then run the same command again."),
+            remedy=Remedy(written.why, "Fix this, then run the same command again."),
         )
 
 

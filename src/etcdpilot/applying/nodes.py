@@ -89,7 +89,7 @@ async def api_servers_answer(names: tuple[str, ...], context: StepContext) -> No
                 f"etcd works, but kube-apiserver is not ready on {listed(names)}.",
                 why="\n".join(whys),
                 remedy=Remedy(
-                    "Read its log there, solve the cause, and run the same command again:",
+                    "Read its log there, fix the cause, and run the same command again:",
                     Command.shell("tail -n 20 {}", API_LOG),
                 ),
             )

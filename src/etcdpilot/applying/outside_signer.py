@@ -42,7 +42,7 @@ class OutsideAuthority:
             issued = accepted(answer, spec, key, self.certificates, datetime.now(UTC))
         except ValueError as error:
             raise SpecError(
-                f"The answer of the signer {self.command.words[0]} for {title_of(spec)} is not used.",
+                f"The output of the signer {self.command.words[0]} for {title_of(spec)} was rejected.",
                 why=str(error),
                 remedy="The command must sign the request on its standard input as it is, with the CA in "
                 f"tls.signer, and print the certificate. Correct it, {AGAIN}",
@@ -107,7 +107,7 @@ def run_signer(command: SigningCommand, words: list[str], request: bytes) -> byt
                     os.killpg(process.pid, signal.SIGKILL)
                 process.wait()
         if process.returncode:
-            raise failed(command, f"ended with exit code {process.returncode}", last_words(errors))
+            raise failed(command, f"exited with code {process.returncode}", last_words(errors))
         output.seek(0)
         return output.read(PEM_FILE.largest)
 

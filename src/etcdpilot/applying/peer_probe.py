@@ -194,7 +194,7 @@ def turned_away(way: Way, found: Handshake) -> HostFailed:
         )
         if found.outcome is HandshakeOutcome.SAME_SUBJECT
         else Remedy(
-            "The cluster was not changed. Solve this and run this again. To see the certificates:",
+            "The cluster was not changed. Fix this and run this again. To see the certificates:",
             Command("pki status"),
         ),
     )

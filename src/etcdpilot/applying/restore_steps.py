@@ -301,7 +301,7 @@ def require_healthy(found: Health, members: tuple[str, ...], verb: str) -> None:
             "The restored cluster failed a check.",
             remedy=Remedy(
                 *(f"{proof.title}: " + proof.why for proof in failed),
-                "Solve this, then run this again to continue:",
+                "Fix this, then run this again to continue:",
                 Command.recorded(verb),
             ),
         )

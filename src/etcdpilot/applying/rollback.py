@@ -126,7 +126,7 @@ def disable_rollback(context: StepContext, moving: str = "") -> None:
 
 
 async def require_others_running(names: tuple[str, ...], context: StepContext) -> None:
-    """Raise StalePlanError if another voter has ended during this step. It may have had a fatal
+    """Raise StalePlanError if another voter has exited during this step. It may have had a fatal
     configuration, and without it, waiting for `names` may be in vain."""
     for name in sorted(context.wanted.names - set(names)):
         if context.before_step.state_of(name) is not MemberState.VOTING:
@@ -135,7 +135,7 @@ async def require_others_running(names: tuple[str, ...], context: StepContext) -
         status = observed.status(name)
         if not isinstance(status, Known) and await is_stopped(name, context):
             raise StalePlanError(
-                f"{name} has ended during this step.",
+                f"{name} has exited during this step.",
                 remedy="Run the same command again. It makes a new plan from the current state.",
             )
 
@@ -209,7 +209,7 @@ async def roll_back_all(context: StepContext) -> None:
     while context.changed:
         name = await most_urgent(context)
         context.show_wait(
-            f"a changed member has ended; restoring the previous configuration of {name}"
+            f"a changed member has exited; restoring the previous configuration of {name}"
         )
         try:
             outcomes.append(await roll_back_one(name, context))
@@ -218,7 +218,7 @@ async def roll_back_all(context: StepContext) -> None:
         context.forget_member(name)
     remedy = Remedy("If that was not due to the change, run the same command again.")
     raise ClusterFailed(
-        "The change was stopped, because a member has ended after it.",
+        "The change was stopped, because a member exited after it.",
         why="\n".join((context.rollout.failure, *outcomes)),
         remedy=CORRECT_OR_RETRY if context.rollout.suspects else remedy,
     )

@@ -1,4 +1,4 @@
-"""Watches the members of a rolling change, because etcd may answer and end seconds later.
+"""Watches the members of a rolling change, because etcd may respond and crash seconds later.
 
 A member has ended if the process that first answered with the change is gone. Its supervisor may
 have started another one, so an answer proves nothing.
@@ -73,7 +73,7 @@ async def record_endings(context: StepContext) -> None:
         if host is None or not has_ended(member, host, platform):
             continue
         cause = await explain_end(name, context)
-        causes.append(f"{name} ended after the change: {cause}.")
+        causes.append(f"{name} exited after the change: {cause}.")
         is_in_cluster_file = member.files or member.binaries or member.is_final
         if is_in_cluster_file and not platform.was_ended_from_outside(host, member.boot):
             suspects[name] = member.settings
@@ -128,7 +128,7 @@ async def watch(names: tuple[str, ...], context: StepContext) -> None:
 
 
 async def forgive_outside_stops(context: StepContext) -> None:
-    """Watch a member anew if somebody has stopped it, or if it has run since a reboot."""
+    """Watch a member again if somebody has stopped it, or if it has run since a reboot."""
     started = {name: member for name, member in context.changed.items() if member.process}
     for name, member in () if context.rollout.failure else started.items():
         host = await look_unless_lost(name, context)

@@ -228,7 +228,7 @@ async def prove_write(step: ProveWrite, context: StepContext) -> None:
             "The cluster is not healthy yet.",
             remedy=Remedy(
                 *(f"{proof.title}: " + proof.why for proof in failed),
-                "Solve this, then run this again.",
+                "Fix this, then run this again.",
                 "" if membership.quorum.is_complete else USE_REPAIR,
             ),
         )

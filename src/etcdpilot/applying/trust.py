@@ -75,7 +75,7 @@ async def all_show(context: StepContext) -> None:
         own = signer.facts.subject_key_id if signer else None
         return bool(met.chain) and read_certificate(met.chain[0]).authority_key_id == own
 
-    await all_listeners(None, context, shows, "does not show its new certificate")
+    await all_listeners(None, context, shows, "does not serve its new certificate")
 
 
 async def all_listeners(

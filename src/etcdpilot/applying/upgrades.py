@@ -87,7 +87,7 @@ async def require_no_alarm(context: StepContext) -> None:
             "The members cannot be upgraded or downgraded while an alarm is raised.",
             why=f"{', '.join(raised)} is raised.",
             remedy=Remedy(
-                "Solve this first. Begin with:", repair, "Then run the same command again."
+                "Clear the alarm first. Start with:", repair, "Then run the same command again."
             ),
         )
 

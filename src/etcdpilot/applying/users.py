@@ -241,7 +241,7 @@ def users_with_certificates(context: StepContext) -> list[UserSpec]:
 
 async def require_listed_administrators(context: StepContext) -> None:
     """Until authentication was enabled, every client could get the role root, also after the plan
-    was made. ClusterFailed if somebody gets it again and again."""
+    was made. ClusterFailed if somebody keeps getting it."""
     others = context.wanted.auth.users if context.wanted.auth else ()
     listed_ones = {ROOT, *(user.name for user in others if ROOT in user.roles)}
     for _ in range(TIMES):

@@ -156,7 +156,7 @@ def _bytes(fields: dict[str, object], name: str) -> bytes:
         return text.encode()
     encoded = fields.get(f"{name}_base64")
     if text is not None:
-        raise ValueError(f"its {name} is not a text; put it in double quotes")
+        raise ValueError(f"its {name} is not a string; put it in double quotes")
     if not isinstance(encoded, str):
         raise ValueError(f"it contains neither {name} nor {name}_base64")
     return base64.b64decode(encoded, validate=True)

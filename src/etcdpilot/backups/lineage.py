@@ -255,7 +255,7 @@ class Attribution:
         named = {self.lineages[each] for each in selected if each in self.lineages}
         advice = "Add --lineage ID to say which one you mean."
         if names and not selected:
-            what = "The store has this only from another cluster with the same name."
+            what = "The only match in the store is from another cluster with the same name."
             advice += " For a restore, --of-another-cluster does too." if len(names) == 1 else ""
         elif len(named) > 1 and not self.is_certain:
             what = "The store has backups of several clusters with this name."

@@ -190,7 +190,7 @@ class ObjectStore(SnapshotStore):
                             yield bytes(waiting)
                             waiting.clear()
                         download.note_progress(len(piece))
-                    download.problem = "The store ended the answer too early."
+                    download.problem = "The store's response was truncated."
                 except TimeoutError:
                     download.problem = "The store sent nothing."
                 except self._errors as error:
@@ -412,7 +412,7 @@ def _require_web_address(endpoint: str, url: str) -> None:
     scheme, _, rest = endpoint.partition("://")
     if endpoint and (scheme.lower() not in ("http", "https") or not rest or " " in rest):
         raise SpecError(
-            f"The endpoint of {url} is not a web address: {endpoint.rpartition('@')[2]!r}.",
+            f"The endpoint of {url} is not a URL: {endpoint.rpartition('@')[2]!r}.",
             remedy="Write it as https://HOST:PORT, in the cluster file or in the variable that sets it.",
         )
 

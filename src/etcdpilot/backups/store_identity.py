@@ -57,7 +57,7 @@ class ClusterStoreGuard(StoreGuard):
                 raise StoreMissing(
                     store.url,
                     f"The backup store {store.url} is missing.",
-                    why="This place has neither its identity nor the last backup.",
+                    why="Neither its identity file nor the last backup is there.",
                     remedy=MISSING_STORE_ADVICE,
                 )
         self.is_checked = is_bucket

@@ -115,7 +115,7 @@ class HelperPods(InNamespace):
                     raise
         if done.code:
             last = done.stderr.decode(errors="replace").strip().splitlines()[-1:]
-            raise self.failed(doing, "".join(last) or f"It ended with the code {done.code}.")
+            raise self.failed(doing, "".join(last) or f"It exited with code {done.code}.")
         return done
 
     def failed(self, doing: str, why: str, remedy: Advice = "") -> HostFailed:

@@ -77,7 +77,7 @@ class KubeadmDriver(SystemdDriver):
         await self._change("putting etcd.yaml back", static_pods.START_ETCD)
 
     async def restart(self, voters: int = 0) -> None:
-        await self._change("ending etcd, which the kubelet starts again", static_pods.RESTART_ETCD)
+        await self._change("stopping etcd, which the kubelet restarts", static_pods.RESTART_ETCD)
 
     async def stop(self, *, stay_down: bool = False) -> None:
         """It always stays down."""

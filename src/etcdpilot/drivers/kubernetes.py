@@ -343,7 +343,7 @@ class KubernetesDriver(PodData):
             await asyncio.sleep(PAUSE_SECONDS)
         raise HostFailed(
             self.name,
-            f"The pod of {self.name} has not ended within {END_SECONDS:.0f} s.",
+            f"The pod of {self.name} has not terminated within {END_SECONDS:.0f} s.",
             remedy=Remedy(
                 "Find out why, then run the same command again:",
                 pods.pods_of(self.wanted).kubectl("describe pod {}", self.pod_name),
@@ -380,7 +380,7 @@ class KubernetesDriver(PodData):
     @asynccontextmanager
     async def standing_in(self, stand_in: StandIn) -> AsyncIterator[str]:
         if (pod := await self.own_pod()) is None:
-            raise HostFailed(self.name, f"The pod of {self.name} has just ended.")
+            raise HostFailed(self.name, f"The pod of {self.name} has just terminated.")
         await require_admission(self.api, await self.objects())
         await self.stop()
         try:

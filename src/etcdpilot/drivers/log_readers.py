@@ -127,7 +127,7 @@ class HostLog:
         elif log.unit:
             words = [READ_JOURNAL, str(lines), last.place, log.unit]
         else:
-            raise HostFailed(self.host, "It is not known where this etcd writes its log.")
+            raise HostFailed(self.host, "The log location of this etcd is unknown.")
         place, _, rest = (await self.run(DOING, *words)).partition(b"\0")
         offset, _, content = rest.partition(b"\0")
         before, _, last_line = content.removesuffix(b"\n").rpartition(b"\n")

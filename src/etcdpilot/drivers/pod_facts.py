@@ -114,7 +114,7 @@ def obstacle_of(pod: KubeObject | None) -> str:
         return f"its container cannot be created: {message or reason}"
     ending = last_ending(pod).get("reason", "")
     if ending in ("OOMKilled", "StartError") and not runs(pod):
-        return f"its container ended with {ending}"
+        return f"its container exited with {ending}"
     return ""
 
 

@@ -41,7 +41,7 @@ async def restore_in_pod(
             words = (f"{BINARIES}/{tool}", "snapshot", "restore", RECEIVED, *flags)
             await helpers.run(pod, words, doing)
     except TimeoutError:
-        raise helpers.failed(doing, f"{tool} has not ended in an hour.") from None
+        raise helpers.failed(doing, f"{tool} has not finished in an hour.") from None
 
 
 async def send(helpers: HelperPods, pod: str, path: Path, release: Version) -> None:
@@ -93,7 +93,7 @@ async def upload(stream: PodStream, path: Path, release: Version) -> None:
     answer = b""
     while b"\r\n\r\n" not in answer:
         if not (more := await asyncio.wait_for(stream.read(), SAVING_SECONDS)):
-            raise ConnectionResetError("The connection ended early")
+            raise ConnectionResetError("The connection closed early")
         answer += more
     head, _, said = answer.decode(errors="replace").partition("\r\n\r\n")
     if not head.startswith("HTTP/1.1 204"):

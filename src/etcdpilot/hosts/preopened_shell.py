@@ -81,7 +81,7 @@ async def waiting_shell(connection: asyncssh.SSHClientConnection) -> Process:
         if not connection.is_closed():
             raise
         raise asyncssh.ConnectionLost(
-            "The connection ended while a channel was being opened."
+            "The connection closed while a channel was being opened."
         ) from error
 
 

@@ -345,7 +345,7 @@ def why_not_begun(output: str, user: str) -> tuple[str, Advice]:
             "Install sudo there, or log in as root.",
         )
     return (
-        f"The login ended before it ran a command.\n{quoted(output)}".strip(),
+        f"The SSH session closed before it ran a command.\n{quoted(output)}".strip(),
         "Log in as a user who has a shell and may run any command.",
     )
 

@@ -153,7 +153,9 @@ def asked(ssh: str, files: list[Path], words: list[str]) -> subprocess.Completed
                 check=False,
             )
         except subprocess.TimeoutExpired:
-            raise UnreadableSshConfig(f"`ssh -G` did not end within {EVALUATE_SECONDS} s") from None
+            raise UnreadableSshConfig(
+                f"`ssh -G` did not finish within {EVALUATE_SECONDS} s"
+            ) from None
 
     if Path.home() == home_of_ssh():
         return run()

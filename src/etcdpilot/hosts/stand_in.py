@@ -120,6 +120,6 @@ async def running_here(name: str, stand_in: StandIn) -> AsyncIterator[None]:
             if script.returncode:
                 raise HostFailed(
                     name,
-                    f"The temporary etcd in place of {name} has ended.",
+                    f"The temporary etcd in place of {name} has exited.",
                     why=said.decode(errors="replace").strip(),
                 )

@@ -52,7 +52,7 @@ class ChannelSocket:
         )
         if response.status_code != 101:
             await response.aclose()
-            raise transport.unreachable(doing, "A proxy on the way does not pass WebSockets.")
+            raise transport.unreachable(doing, "A proxy in between does not forward WebSockets.")
         return cls(response)
 
     async def receive(self) -> tuple[int, bytes] | None:
@@ -117,7 +117,7 @@ class ChannelSocket:
             try:
                 await self._stream.write(self._frames.send(event))
             except Exception as error:
-                raise ConnectionResetError("the connection to the pod has ended") from error
+                raise ConnectionResetError("the connection to the pod was closed") from error
 
     async def _ping(self) -> None:
         with suppress(ConnectionError, ProtocolError):

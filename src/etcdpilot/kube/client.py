@@ -365,7 +365,9 @@ class KubeApi:
                     await stdout(bytes(kept[STDOUT]))
                     kept[STDOUT].clear()
         if not kept[STATUS]:
-            raise self._transport.unreachable(doing, "The connection ended before the command did.")
+            raise self._transport.unreachable(
+                doing, "The connection closed before the command finished."
+            )
         status = self._parsed(doing, bytes(kept[STATUS]))
         causes = (status.get("details") or {}).get("causes") or ()
         code = next((int(x["message"]) for x in causes if x.get("reason") == "ExitCode"), 0)

@@ -19,7 +19,7 @@ class KubeTooBusy(KubeUnreachable):
 
 
 class KubeUnauthorized(KubeFailed):
-    """401, or the login program of the kubeconfig failed."""
+    """401, or the credential plugin of the kubeconfig failed."""
 
 
 class KubeForbidden(KubeFailed):

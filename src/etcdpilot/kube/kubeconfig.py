@@ -81,7 +81,7 @@ class ConfigEntry:
     def text(self, key: str) -> str:
         value = self.values.get(key)
         if isinstance(value, dict | list):
-            raise self.wrong(f"`{key}` must be a text.")
+            raise self.wrong(f"`{key}` must be a string.")
         return "" if value is None else str(value).strip()
 
     def part(self, key: str) -> ConfigEntry:
@@ -196,7 +196,7 @@ def from_files(files: Sequence[Path], context: str, environment: Mapping[str, st
     where = listed(tuple(map(str, files)))
     if ("context", context) not in entries:
         known = sorted(name for kind, name in entries if kind == "context")
-        what = f"There is no context {context}" if context else "No context is current"
+        what = f"There is no context {context}" if context else "No current context is set"
         raise SpecError(
             f"{what} in {where}.",
             why=f"Its contexts: {', '.join(known[:20]) or 'none'}.",

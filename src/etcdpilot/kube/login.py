@@ -57,7 +57,7 @@ class KubeLogin:
         name = access.program.command[0] if access.program else ""
         return KubeUnauthorized(
             access.server,
-            f"The login program {name} of {access.source} gave no credentials.",
+            f"The credential plugin {name} of {access.source} gave no credentials.",
             why=why,
             remedy=remedy or "Log in as you do for kubectl, then run this again.",
         )
@@ -84,9 +84,9 @@ class KubeLogin:
         except TimeoutError:
             with suppress(ProcessLookupError):
                 process.kill()
-            raise self._failure(f"It did not end within {PROGRAM_SECONDS:.0f} s.") from None
+            raise self._failure(f"It did not finish within {PROGRAM_SECONDS:.0f} s.") from None
         if process.returncode:
-            raise self._failure(f"It ended with code {process.returncode}. {said}".strip())
+            raise self._failure(f"It exited with code {process.returncode}. {said}".strip())
         return printed
 
     def _parsed(self, printed: bytes) -> tuple[KubeCredentials, float]:

@@ -110,7 +110,7 @@ class PodRoutes:
         except EtcdpilotError as error:
             # A refusal on the way must not be taken for one by the member.
             why = re.sub("(?i)connection refused", "no connection", error.why).rstrip(".")
-            raise ConnectionAbortedError(f"the forward to its pod fails: {why}") from None
+            raise ConnectionAbortedError(f"port forwarding to its pod fails: {why}") from None
         needed = min(OPENING_MARGIN * (time.monotonic() - began), LONGEST_OPENING)
         self.opening_seconds = max(self.opening_seconds, needed)
         return NotingStream(stream, partial(self._listens.__setitem__, (pod, port)))

@@ -195,7 +195,7 @@ class KubeTransport:
             if " quota: " in message:
                 remedy = "Raise that ResourceQuota, or free what uses it, such as claims that were set aside."
         elif status in PASSING:
-            remedy = "If this has passed, run the same command again."
+            remedy = "If the error was temporary, run the same command again."
         why = message or f"{access.server} answers with HTTP status {status}."
         error = BY_STATUS.get(status, usual)(access.server, what, why=why, remedy=remedy)
         error.answer = message

@@ -25,7 +25,7 @@ def accepted(
     try:
         found = load_certificates(answer)
     except SpecError:
-        raise ValueError("It has printed no certificate in PEM.") from None
+        raise ValueError("It printed no PEM certificate.") from None
     public = public_key_digest(load_key(key).public_key())
     leaf = next((each for each in found if read_certificate(pem(each)).public_key == public), None)
     if leaf is None:
@@ -47,7 +47,7 @@ def faults_of(
     elif facts.authority_key_id != ca.subject_key_id:
         yield "lacks the key identifier of its CA (authorityKeyIdentifier)"
     if facts.is_ca:
-        yield "is that of a CA"
+        yield "is a CA certificate"
     if facts.common_name != spec.common_name:
         yield f"has the common name {facts.common_name!r}, not {spec.common_name!r}"
     if missing := sorted(set(spec.hosts) - set(facts.hosts)):

@@ -126,7 +126,7 @@ def published_digest(address: str, patience: Patience) -> str:
     if path is None and not address.startswith("https://"):
         raise SpecError(
             f"The digest that is published beside {address} cannot be trusted.",
-            why="Both come without https: an attacker who can change one can change the other.",
+            why="Both are fetched without https: an attacker who can change one can change the other.",
             remedy="Use https, or write the archive's own digest under etcd.source.sha256.",
         )
     if path is not None:

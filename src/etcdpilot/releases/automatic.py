@@ -86,7 +86,7 @@ def from_mirror() -> LocalBinary:
     remedy = Remedy(
         "Correct it, or let etcdpilot choose a source:",
         Command.shell("unset {}", ARCHIVE),
-        "Without a network, one of these helps then:",
+        "Without a network, use one of these:",
         Command("up --etcd-dir /path/to/etcd"),
         INSTALL_WHEEL if HAS_PYTHON else None,
     )
@@ -116,7 +116,7 @@ def find_release(version: Version, architecture: str, glibc: Glibc | None = None
         [(name, partial(for_host, get)) for name, get in attempts],
         f"etcd {version} was not found, and could not be downloaded.",
         Remedy(
-            "Download it elsewhere, and write its place into the section `etcd` of the cluster file:\n    source: "
+            "Download it elsewhere, and write its path into the section `etcd` of the cluster file:\n    source: "
             f"{{directory: /path/to/etcd-v{version}-linux-{architecture}}}\nOr:",
             Command.shell(
                 "export {}=/path/to/etcd-v{}-linux-{}.tar.gz", ARCHIVE, version, architecture

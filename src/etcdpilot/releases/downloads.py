@@ -71,7 +71,7 @@ class Opener(urllib.request.HTTPRedirectHandler):
         if req.full_url.startswith("https:") and not newurl.startswith("https:"):
             raise urllib.error.URLError(f"it redirects from https to {urlsplit(newurl).scheme}")
         if LOGIN.match(newurl):
-            raise urllib.error.URLError("it redirects to an address with a login")
+            raise urllib.error.URLError("it redirects to a URL with credentials")
         self.last, self.was_redirected = newurl, True
         return super().redirect_request(req, fp, code, msg, headers, newurl)
 
@@ -245,7 +245,7 @@ def require_usable_address(address: str) -> None:
     """Refuse a malformed URL, and a login: urllib would send it to DNS as a part of the name."""
     if LOGIN.match(address):
         raise SpecError(
-            "The archive's address contains a login.",
+            "The archive's URL contains credentials.",
             why="etcdpilot cannot log in to a mirror. Download the archive, and give its path.",
         )
     try:

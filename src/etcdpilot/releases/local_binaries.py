@@ -50,7 +50,7 @@ def named(path: str) -> LocalBinary:
         require_trusted_programs(binary.parent)
     except PermissionError as error:
         raise SpecError(
-            f"{given} cannot be looked at.",
+            f"{given} is not accessible.",
             why=f"{error.strerror}.",
             remedy="Give --etcd-dir a directory that this user may read.",
         ) from error

@@ -90,7 +90,7 @@ class AptView:
 
     def update_lists(self, suite: str, patience: Patience | None = None) -> None:
         self.use_own_lists(suite)
-        # Without a network, apt would try again and again.
+        # Without a network, apt would keep retrying.
         retries = ["-o", "Acquire::Retries=0"] if patience else []
         what = f"Downloading the list of packages{suite and f' of {suite}'}"
         done = self.run("apt-get", [*retries, "update", "-qq"], what, patience, "lists/**/*")

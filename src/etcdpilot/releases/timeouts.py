@@ -120,7 +120,7 @@ def run_program(
                 if done != before:
                     before, last_progress = done, time.monotonic()
                 if time.monotonic() - last_progress > timeout:
-                    how = "received nothing more for" if done else "did not end within"
+                    how = "received nothing more for" if done else "did not finish within"
                     raise TimeoutError(f"`{words[0]}` {how} {timeout:.0f} s")
                 if what:
                     report(DownloadProgress(what if done or not patience else LOOKING, done))

@@ -117,7 +117,7 @@ class ClusterLease:
 
     def confirm(self) -> None:
         """Renew it now. Raises LockLost if it is not ours any more, or if that is not known."""
-        deadline, why = CLOCK.seconds() + LIFE_SECONDS, "Its answers came too late."
+        deadline, why = CLOCK.seconds() + LIFE_SECONDS, "Its responses timed out."
         while CLOCK.seconds() < deadline:
             try:
                 if self._renew() and self.is_fresh:
@@ -157,7 +157,7 @@ class ClusterLease:
                 return None
         raise Busy(
             "Other commands are changing this cluster.",
-            why=f"They were faster to take {self.place}.",
+            why=f"They were first to take {self.place}.",
             remedy="Run this again.",
         )
 
@@ -168,7 +168,7 @@ class ClusterLease:
             if waited > 2 * RENEW_SECONDS and not is_told:
                 is_told = True
                 self._tell(
-                    f"The holder of the lock shows no sign of life: {holder_in(found).owner}. "
+                    f"The lock holder has stopped renewing it: {holder_in(found).owner}. "
                     f"Waiting {LIFE_SECONDS - waited:.0f} s until its lock expires."
                 )
             CLOCK.sleep(LOOK_SECONDS if waited < 2 * RENEW_SECONDS else 1.0)

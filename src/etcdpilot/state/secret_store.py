@@ -221,7 +221,7 @@ class RecordSecret:
         return HostFailed(
             self.secret.api.server,
             f"Could not write {self.secret}.",
-            why="Something else changes it all the time.",
+            why="Something else keeps modifying it.",
         )
 
     def _full(self, name: str, contents: Contents) -> HostFailed:

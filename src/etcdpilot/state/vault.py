@@ -118,7 +118,7 @@ class Vault:
         return document.cluster == self.cluster and document.has_had(self.settings.signed_by)
 
     def _rollback(self, stored: SharedDocument, copy: SharedDocument | None) -> StateProblem | None:
-        """A copy does not count if the cluster file names the signer of a state that began anew."""
+        """A copy does not count if the cluster file names the signer of a re-created state."""
         url, now = self.shelf.url, stored.version
         if copy is not None and (self.is_authentic(copy) or stored.has_had(copy.signer)):
             if not stored.follows(copy):

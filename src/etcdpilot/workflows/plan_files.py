@@ -123,7 +123,7 @@ def read_plan(path: Path) -> SavedPlan:
             ) from error
         again = Remedy("Write one with this version of etcdpilot:", Command("plan --out plan.json"))
         raise SpecError(
-            f"{path} is not a plan that can be carried out.",
+            f"{path} is not a plan that can be applied.",
             why=f"{str(error).removesuffix('.')}.",
             remedy=again,
         ) from error
@@ -161,6 +161,8 @@ def applying_proposal(
         hosts = {each.name: each.host for each in cluster_file.read_file(chosen.file)[0].members}
         error.advice = Remedy("To see what is proposed now:", Command("upkeep run"))
         if proposed.host and hosts.get(proposed.member) == proposed.host:
-            error.advice = Remedy("This change was begun already. To finish it:", Command("apply"))
+            error.advice = Remedy(
+                "This change has already started. To finish it:", Command("apply")
+            )
         raise
     drop_proposal(StateFolder(chosen.state), proposed.key)

@@ -96,7 +96,10 @@ def test_a_leader_with_other_data_is_found(cluster, folder):
     advice = said.split("etcdpilot ")[-1].split()
     findings = folder.run("-o", "json", *advice, code=1).document["findings"]
     assert (findings[0]["rule"], findings[0]["where"]) == ("DATA-002", odd)
-    assert "is not equal" in folder.run("upkeep", "run", "--only", "compare", code=1).out
+    assert (
+        "The members have different data"
+        in folder.run("upkeep", "run", "--only", "compare", code=1).out
+    )
 
     folder.run("backup", "save", "odd.db", "--member", odd)
     assert "canary" in folder.run("backup", "verify", "odd.db", "--live", code=1).out

@@ -189,7 +189,7 @@ async def test_endpoint_and_region_come_from_the_environment(
     await open_store(cloud.url).put("prod/a", b"x")
     assert "/eu-7/s3/" in cloud.logins[-1]
     monkeypatch.setenv(name, cloud.endpoint.removeprefix("http://"))
-    with pytest.raises(SpecError, match="is not a web address"):
+    with pytest.raises(SpecError, match="is not a URL"):
         await open_store(cloud.url).list()
 
 
@@ -266,7 +266,7 @@ def test_timers_get_role_endpoint_and_region_and_cron_gets_no_keys(
     cloud.has_role = False
     assert "There are no credentials" in str(schedule_with_cron(tmp_path).exception)
     export(monkeypatch, KEYS)
-    assert "cannot carry credentials" in str(schedule_with_cron(tmp_path).exception)
+    assert "cannot hold credentials" in str(schedule_with_cron(tmp_path).exception)
 
 
 @pytest.mark.parametrize("cloud", ["gs"], indirect=True)

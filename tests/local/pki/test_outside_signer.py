@@ -67,15 +67,15 @@ def with_extension(line: str) -> str:
 
 
 WRONG = {
-    "printed no certificate": "#!/bin/sh\necho done",
+    "printed no PEM certificate": "#!/bin/sh\necho done",
     "not for the key in the request": "#!/bin/sh\ncat pki/root.crt",
-    "exit code 3.\nno token": "#!/bin/sh\necho no token >&2; exit 3",
+    "exited with code 3.\nno token": "#!/bin/sh\necho no token >&2; exit 3",
     "cannot be started": "no program",
     "was not signed by": SIGN.replace("$1", "peers"),
     "lacks the SANs.*does not allow client auth": SIGN.replace("-copy_extensions copy", ""),
     "has the common name 'root'": SIGN.replace("-days", "-subj /CN=root -days"),
     "renewed again at once": SIGN.replace('"$2"', "0"),
-    "is that of a CA": with_extension("basicConstraints=CA:TRUE"),
+    "is a CA certificate": with_extension("basicConstraints=CA:TRUE"),
     "not requested: other.example.com": with_extension("subjectAltName=DNS:other.example.com"),
     "lacks the key identifier": with_extension("authorityKeyIdentifier=none"),
 }

@@ -82,7 +82,7 @@ async def test_a_recorder_that_takes_over_copies_what_the_other_has_left(site: R
         await site.stored()
         await site.write(2)
     mirror.add((await site.chains.all())[0].stretches[0].last)
-    assert "has got later changes, up to revision 7" in (await site.copy.keys_at(LATEST))[1]
+    assert "has later changes, up to revision 7" in (await site.copy.keys_at(LATEST))[1]
     await mirror.catch_up()
     assert (await site.copy.keys_at(LATEST))[0] == await site.live()
 

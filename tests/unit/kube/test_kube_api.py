@@ -147,7 +147,7 @@ def test_a_kubeconfig_works_however_it_was_saved(tmp_path, form):
     ("document", "context", "cause"),
     [
         (config(), "b", "no context b .*\nIts contexts: a.\n.*hosts.kubernetes.context"),
-        (config() | {"current-context": ""}, "", "No context is current"),
+        (config() | {"current-context": ""}, "", "No current context"),
         (config() | {"clusters": []}, "", "Its cluster `c` is not in"),
         (config() | {"users": "u"}, "", "`users` must be a list"),
         (config(server="https://[x"), "", "`server` must be a URL"),
@@ -420,7 +420,7 @@ async def test_a_watch_resumes_and_misses_no_deletion_in_a_compacted_history(tmp
 async def test_a_broken_forward_is_not_taken_for_a_closed_port(tmp_path, server):
     server.answers = [(500, {"message": "dialing the kubelet: connection refused"})]
     with through_pods(client(tmp_path, server), "n"):
-        with pytest.raises(OSError, match="forward to its pod fails") as raised:
+        with pytest.raises(OSError, match="forwarding to its pod fails") as raised:
             await dialer.connect("etcd-0.etcd.n.svc.cluster.local", 2379)
         assert not isinstance(raised.value, ConnectionRefusedError)
         assert "refused" not in str(raised.value)

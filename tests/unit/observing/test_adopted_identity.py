@@ -66,7 +66,7 @@ def test_the_member_list_is_that_of_the_most_advanced_data() -> None:
 
 def test_a_missing_host_with_another_address_is_only_taken_with_the_name_of_its_member() -> None:
     login = HostArgument("", "", "db3.example", 0)
-    with pytest.raises(Refused, match="not known which member"):
+    with pytest.raises(Refused, match="Cannot tell which member"):
         identify([stopped(1), stopped(2)], [MissingHost(login, "it is off")])
     named = MissingHost(replace(login, name="n3"), "it is off")
     assert identify([stopped(1)], [named]).members[2].member.login == named.login
@@ -77,8 +77,8 @@ def test_a_missing_host_with_another_address_is_only_taken_with_the_name_of_its_
     [
         (stopped(3, cluster_id="c2"), "belong to 2 clusters"),
         (stopped(3, member_id=as_hex(MEMBERS[0].id)), "data of the same member"),
-        (stopped(3, stored=MEMBERS[2:]), "has no other member"),
-        (stopped(3, stored=MEMBERS[2:], logged=99), "has no other member"),
+        (stopped(3, stored=MEMBERS[2:]), "single-member cluster"),
+        (stopped(3, stored=MEMBERS[2:], logged=99), "single-member cluster"),
         (stopped(4, member_id="4", logged=1), "not a member of this cluster"),
     ],
 )

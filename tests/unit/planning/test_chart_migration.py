@@ -92,7 +92,7 @@ def test_the_key_for_tokens_must_be_in_a_secret():
     ("changes", "cause"),
     [
         ({}, ""),
-        ({"listen-client-urls": "http://0.0.0.0:2379"}, "Only its peers"),
+        ({"listen-client-urls": "http://0.0.0.0:2379"}, "only between peers"),
         ({"client-cert-auth": "false"}, "need no certificate"),
         ({"peer-cert-allowed-cn": "etcd"}, "option peer-cert-allowed-cn"),
         ({"trusted-ca-file": "/in/the/image"}, "not in Secrets"),

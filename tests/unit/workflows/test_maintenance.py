@@ -147,7 +147,7 @@ def test_two_runs_never_overlap(tmp_path: Path) -> None:
 def test_destroy_waits_for_a_run(tmp_path: Path) -> None:
     """The run may be testing a backup in the state directory, and would create it again."""
     state = StateFolder(tmp_path / "state")
-    with only_run(state), pytest.raises(Busy, match="`upkeep run` is at work"):
+    with only_run(state), pytest.raises(Busy, match="`upkeep run` is still using it"):
         archive(state.root, "prod", MIDNIGHT)
     assert archive(state.root, "prod", MIDNIGHT).is_dir() and not state.root.exists()
 

@@ -53,7 +53,7 @@ def stopped(number, stored=ALL):
     ],
 )
 def test_adopt_names_both_sides(readings, live):
-    with pytest.raises(Refused, match="1 has no other member") as refused:
+    with pytest.raises(Refused, match="1 is that of a single-member cluster") as refused:
         identify(readings, [], live)
     hosts = [each.arguments[:-2] for each in refused.value.advice.commands]
     assert hosts == [("10.0.0.2", "10.0.0.3"), ("10.0.0.1",)]

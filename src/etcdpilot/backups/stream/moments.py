@@ -111,7 +111,7 @@ def later_than(end: SegmentHead, newest: NewestData, noted: Recording | None) ->
             f"! The snapshot {snapshot.name} is newer: it has revision {snapshot.revision}."
         )
     if noted and noted.until and noted.until > end.until and noted.revision != end.last:
-        notes.append(f"! {noted.store} has got later changes, up to revision {noted.revision}.")
+        notes.append(f"! {noted.store} has later changes, up to revision {noted.revision}.")
     return tuple(notes)
 
 

@@ -171,7 +171,7 @@ def write(
     if revision == gathered.base.revision:
         notes = ()
     elif expected is None or ignore_hash:
-        why = NO_HASH if expected is None else "You have switched that off."
+        why = NO_HASH if expected is None else "You have disabled that check."
         notes = (f"{unchecked(gathered.base.revision, revision)} {why}",)
     elif expected.revision <= revision:
         notes = compare(target, expected, gathered)

@@ -59,7 +59,7 @@ def warnings_of_names(wanted: ClusterSpec, observed: NamesObservation) -> tuple[
     ]
     if cannot_ask_dns(wanted):
         warnings.append(
-            "etcd 3.4 cannot read SRV records for http (a defect of etcd), so the members are listed in its configuration"
+            "etcd 3.4 cannot read SRV records for http (an etcd bug), so the members are listed in its configuration"
         )
     return tuple(warnings)
 

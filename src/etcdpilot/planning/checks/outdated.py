@@ -90,13 +90,13 @@ def outdated_file(
     name: str, applied: AppliedFile, edits: Sequence[SettingChange], *, can_revert: bool = True
 ) -> Outdatedness:
     revert = Remedy(
-        "If you want to take these changes back:",
+        "If you want to revert these changes:",
         Command("plan --allow-revert"),
         Command("apply --allow-revert"),
     )
     return Outdatedness(
         f"{name} is older than the cluster file that was applied last.",
-        f"It would take back changes up to this one: {applied.made}.",
+        f"It would revert changes up to this one: {applied.made}.",
         Remedy(way_to_newer_file(name, edits), revert if can_revert else ""),
         misleads=any(each.key.startswith(HOW_TO_REACH) for each in edits),
     )

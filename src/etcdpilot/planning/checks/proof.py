@@ -24,7 +24,7 @@ from etcdpilot.planning.checks.adopted import expired_originals, renewing_origin
 
 START_FIRST = Remedy("Start the members that are down first:", Command("up"))
 GET_CLOSER = Remedy(
-    "Run this on a machine that reaches the client URL of every member, or give an endpoint of its own "
+    "Run this on a machine that reaches the client URL of every member, or pass a separate endpoint "
     "for each member, such as a forwarded port. To see their URLs:",
     Command("member list"),
 )

@@ -13,7 +13,7 @@ def suspect_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator
     if rollout is None or rollout.current(inputs.wanted):
         return
     if rollout.is_suspect(inputs.wanted) and any(map(changes_running_member, steps)):
-        what = "This change has failed before, so no working member gets it."
+        what = "This change has failed before, so it is not applied to a working member."
         yield Refusal(what, rollout.failure, CORRECT_OR_RETRY, "I29")
 
 

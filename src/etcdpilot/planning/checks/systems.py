@@ -41,7 +41,7 @@ def unfit_system_refusals(inputs: PlanningInput, members: Collection[str]) -> It
     for version, names in grouped(inputs, members, too_old):
         yield Refusal(
             f"The systemd of {listed(names)} is too old: it is {version}, and etcdpilot needs {OLDEST_SYSTEMD}.",
-            "CentOS 7, RHEL 7, Amazon Linux 2 and Ubuntu 16.04 have such an old one.",
+            "CentOS 7, RHEL 7, Amazon Linux 2 and Ubuntu 16.04 are affected.",
             Remedy(
                 "Use hosts with RHEL 8, Amazon Linux 2023, Debian 10, Ubuntu 20.04, SLES 15 SP3 or newer. If etcd "
                 "already runs on the old ones, save its data, and restore it on the new ones:",
@@ -73,7 +73,7 @@ def sandbox_refusals(inputs: PlanningInput, members: Collection[str]) -> Iterato
         yield Refusal(
             f"The systemd of {listed(names)} is too old for the sandbox: it is {version}, and the "
             f"sandbox needs {OLDEST_FOR_SANDBOX}.",
-            "etcd would not start with the filter of system calls in its unit.",
+            "etcd would not start with the system call filter in its unit.",
             "Write `sandbox: false` below hosts.service in the cluster file, and run this again.",
             "REF-014",
             members=names,

@@ -200,7 +200,7 @@ def require_no_split(readings: Sequence[MemberReading], live: Sequence[MemberEnt
         return
     others = [each for each in readings if each is not alone[0]]
     raise Refused(
-        f"The data on {alone[0].host} has no other member, but there is more data on {hosts_of(others)}.",
+        f"The data on {alone[0].host} is that of a single-member cluster, but there is also data on {hosts_of(others)}.",
         why="The others were removed, or it was started with --force-new-cluster, or without its data. Since then, "
         f"both sides may have accepted writes: {summary(alone[:1])}; {summary(others)}.",
         remedy=Remedy(
@@ -317,7 +317,7 @@ def unread_members(
     if waiting:
         members = listed(tuple(f"{title_of(each)} ({each.peer_urls[0]})" for each in entries))
         raise Refused(
-            f"It is not known which member {waiting[0].login.host} has: {waiting[0].why}.",
+            f"Cannot tell which member belongs to {waiting[0].login.host}: {waiting[0].why}.",
             why=f"No missing member has this address. Missing: {members or 'none'}.",
             remedy=Remedy(
                 "Write it as MEMBER=HOST, or leave it out:" if entries else "Leave it out:",

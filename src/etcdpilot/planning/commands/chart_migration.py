@@ -164,7 +164,7 @@ def warnings(inputs: PlanningInput, chart: OldChart) -> Iterator[Advice]:
         )
     if chart.jobs:
         yield (
-            f"Jobs of the chart end with it: {listed(chart.jobs)}. For backups and defragmentation, write `backup` into "
+            f"Removing the chart removes its Jobs: {listed(chart.jobs)}. For backups and defragmentation, write `backup` into "
             "the cluster file, and run after the move: " + Command("upkeep install")
         )
 

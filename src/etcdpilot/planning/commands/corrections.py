@@ -1,7 +1,7 @@
 """Plans corrections in the own files of members that somebody else runs.
 
 One plan deals with one group, and the order is safe: members that do not vote start first and
-together, which can only help the quorum. Then one joins anew. Members that work come last, one at a
+together, which can only help the quorum. Then one rejoins. Members that work come last, one at a
 time. What is left is planned after a new look, because an edit can change how a member is reached.
 """
 
@@ -101,7 +101,7 @@ def rejoin_steps(member: CorrectionFacts, inputs: PlanningInput) -> Iterator[Ste
     yield record
     if is_old:
         yield from hand_over(name, inputs)
-        yield RemoveMember(name, member.correction.member_id, because="it joins anew")
+        yield RemoveMember(name, member.correction.member_id, because="it rejoins with empty data")
     if is_old or entry is None:
         yield EmptyMembers(record.members, record.corrections)
         yield AddLearner(name, member.peer_urls)
@@ -132,7 +132,7 @@ def rolling_plan(
     if running.voters > 1 and sum(each.switches_data for each in members) >= running.needed:
         refusals.append(
             Refusal(
-                "Cannot give the members other data one at a time.",
+                "Cannot switch the members to other data in a rolling restart.",
                 "Two histories with the same IDs would meet, and one could overwrite the other.",
                 "Stop all members, make the changes above, and start them again.",
                 "I7",

@@ -58,7 +58,10 @@ def member_stop_plan(inputs: PlanningInput, name: str) -> Plan:
     left = stop.after(inputs.observed.membership).quorum
     if not left.holds:
         what = f"Cannot stop {name}: the quorum needs it."
-        whole = Remedy("That takes three members. To stop the whole cluster:", Command("down"))
+        whole = Remedy(
+            "Stopping one member needs a cluster of at least three. To stop the whole cluster:",
+            Command("down"),
+        )
         remedy = whole if left.voters < 3 else START_FIRST
         refusals.append(Refusal(what, f"Without it, {short_of(left)}.", remedy, "I2"))
     return plan_of(inputs, [] if refusals else [*hand_over(name, inputs), stop], refusals)

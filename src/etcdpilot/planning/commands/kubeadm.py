@@ -172,7 +172,7 @@ def left_to_manager(command: str, wanted: ClusterSpec) -> Refusal | None:
     if not steps:
         return None
     return Refusal(
-        f"{mention(asked.verb)} is not for {wanted.name}, because {manager.name} manages its members and their release.",
+        f"{mention(asked.verb)} is not available for {wanted.name}: {manager.name} manages its members and their release.",
         f"Nothing was changed. etcdpilot notices what {manager.name} changes.",
         steps,
         "REF-009",

@@ -39,5 +39,5 @@ def proposal_notice(proposal: Proposal) -> Notice:
         f"proposal {proposal.change.key}",
         f"{proposal.title}. A change waits for your consent.",
         "\n".join(proposal.steps),
-        Remedy("To carry it out:", Command("apply {}", proposal.file)),
+        Remedy("To apply it:", Command("apply {}", proposal.file)),
     )

@@ -80,18 +80,17 @@ TABLE = {name: row + WHILE_IMPORTING.get(name, (REFUSE, REFUSE)) for name, row i
 # What to do if an operation cannot be finished. No exit merely deletes its record. A restore or a
 # recovery also stops refusing other repairs once its start has failed.
 SECOND_EXITS = {
-    OperationKind.FIRST_START: "give it up, which renames all data: " + Command("destroy"),
+    OperationKind.FIRST_START: "abandon it, which renames all data: " + Command("destroy"),
     OperationKind.REPLACEMENT: "begin again: " + Command("member replace NAME HOST"),
     OperationKind.RESTORE: "begin again with a backup: " + Command("restore FILE"),
     OperationKind.RECOVERY: "begin again with a backup: " + Command("restore FILE"),
     OperationKind.ROTATION: Remedy(
-        "use an outage:", Command("down"), Command("pki rescue --new-ca")
+        "replace the CAs with downtime:", Command("down"), Command("pki rescue --new-ca")
     ),
     OperationKind.RESCUE: "rebuild the cluster with the new CA: " + Command("recover quorum"),
     OperationKind.DESTROY: "give up the hosts that are gone: " + Command("destroy --lost NAME"),
     OperationKind.PAUSE: "take that Patroni out of `consumers`, and run: " + Command("apply"),
-    OperationKind.MOVE_IN: "let a broken new member join anew: "
-    + Command("ctl -- member remove ID"),
+    OperationKind.MOVE_IN: "let a broken new member rejoin: " + Command("ctl -- member remove ID"),
     OperationKind.IMPORT: "begin again with any copy: " + Command("state import FILE"),
     OperationKind.TAKE_OVER: "begin again with another copy: " + Command("state import FILE"),
 }
@@ -132,7 +131,7 @@ def refusal_by(operation: OpenOperation, cluster: str) -> Refusal:
             f"{cluster} is being destroyed.",
             f"{mention('destroy')} was interrupted, or could not reach all hosts.",
             Remedy(
-                "Finish it. It renames all data, and says at its end how to bring the cluster back:",
+                "Finish it. It renames all data, and then prints how to bring the cluster back:",
                 operation.command,
             ),
             "REF-007",

@@ -120,7 +120,7 @@ def other_changes(plan: Plan, member: str) -> Iterator[Refusal]:
             yield Refusal(
                 f"{member} is not replaced, because other changes are due.",
                 f"They need this step: {each.step}.",
-                Remedy("Carry them out first:", Command("apply")),
+                Remedy("Apply them first:", Command("apply")),
                 "REF-008",
             )
             return

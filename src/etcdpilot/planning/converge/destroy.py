@@ -180,7 +180,7 @@ def missing_member_refusals(inputs: PlanningInput, machines: list[MemberSpec]) -
         )
         yield Refusal(
             f"The running cluster {wanted.name} has members that the cluster file lacks: {listed(tuple(missing))}.",
-            "Perhaps only a part of a running cluster would be stopped. Nothing was changed.",
+            "This might stop only a part of a running cluster. Nothing was changed.",
             Remedy(
                 "To stop all of it, use the cluster file that contains every member:",
                 Command("destroy -f FILE"),

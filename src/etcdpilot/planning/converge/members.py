@@ -298,13 +298,13 @@ def leave(name: str, inputs: PlanningInput, joined: Sequence[str] = ()) -> Itera
     why = "another member replaces it" if is_replaced else "it is no longer in the cluster file"
     has_host = name in inputs.wanted.former_names
     if entry and is_replaced and not has_host and plain_name(name) in voting(inputs.observed):
-        why = f"the move to {entry.peer_urls[0]} is taken back"
+        why = f"the move to {entry.peer_urls[0]} is reverted"
     yield RemoveMember(name, member_id, because=why)
     yield from clear(name, inputs)
 
 
 def clear(name: str, inputs: PlanningInput) -> Iterator[Step]:
-    """Stop and disable the service: systemd would start a removed member again and again."""
+    """Stop and disable the service: systemd would keep restarting a removed member."""
     host = inputs.observed.reachable.get(name)
     if (
         host is None

@@ -60,7 +60,7 @@ def repair_first(refused: Plan, inputs: PlanningInput) -> Plan:
 def without_failed_successors(inputs: PlanningInput) -> Plan | None:
     """Remove new members that cannot start, while those that they replace still work.
 
-    That loses nothing, and the quorum gets no larger. The next plan lets them join anew.
+    That loses nothing, and the quorum gets no larger. The next plan lets them rejoin.
     """
     observed = inputs.observed
     failed = {
@@ -68,7 +68,9 @@ def without_failed_successors(inputs: PlanningInput) -> Plan | None:
         *(x for x, on in observed.reachable.items() if on.is_between_crashes),
     }
     steps = [
-        RemoveMember(name, as_hex(entry.id), because="it has failed before the old one has left")
+        RemoveMember(
+            name, as_hex(entry.id), because="it failed before the member that it replaces had left"
+        )
         for name, entry in inputs.entries.items()
         if name in failed
         and observed.membership.state_of(retired(name)) is MemberState.VOTING
@@ -153,7 +155,7 @@ def way_to_take_back(
     if "etcd.version" in edits and isinstance(inputs.wanted.source, Directory):
         edits["etcd.version"] += " (and etcd.source as it was)"
     return Remedy(
-        f"To replace or add {listed(waiting)} first, take the other change back: in the cluster file, "
+        f"To replace or add {listed(waiting)} first, revert the other change: in the cluster file, "
         f"set {listed(tuple(edits.values()))}. Make it again when all members run.",
         edits=[SpecEdit(key, value, is_guess=True) for key, value in present.items()],
     )

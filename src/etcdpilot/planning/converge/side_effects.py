@@ -55,7 +55,7 @@ def edit_refusal(edits: Iterable[SettingChange], by_hand: Remedy) -> Refusal:
         "This repair would also apply edits of the cluster file that were never applied.",
         "\n".join(lines),
         Remedy(
-            "To repair without them, take them back in the cluster file, and run:",
+            "To repair without them, revert them in the cluster file, and run:",
             replace(REPAIR, again=True),
             "To repair and apply them:",
             by_hand,

@@ -170,7 +170,7 @@ async def kept_after_checks(
         if not unread:
             return staying
         if may_wait and not is_worth_reading(unread, going):
-            return staying + [Kept(each, ("goes with the next batch",)) for each in going]
+            return staying + [Kept(each, ("will be deleted in the next batch",)) for each in going]
         for manifest in unread:
             verdicts[manifest.name] = await is_as_saved(store, manifest)
             if marks and verdicts[manifest.name] is False and not is_foreign(store, manifest):
@@ -203,7 +203,7 @@ async def prune_store(
     wanted = policy or (settings.keep if settings is not None else None)
     if wanted is None:
         raise SpecError(
-            "Nothing was deleted, because no option or setting tells how many backups to keep.",
+            "Nothing was deleted, because no option or setting says how many backups to keep.",
             remedy=Remedy(
                 "Set `backup: {keep: {daily: 7}}` in the cluster file, or run for example:",
                 Command("backup prune --keep-last 7"),
@@ -271,7 +271,7 @@ async def with_room(
         with suppress(HostFailed):
             await copy_backup(saved.manifest, others[0], first)
             note_damage(StateFolder(root), {f"{first.url}/{saved.manifest.name}": ""})
-            later = f"After pruning, {first.url} has got this backup too."
+            later = f"After pruning, {first.url} has this backup too."
             return replace(saved, warnings=(*saved.warnings, later))
     return saved
 

@@ -368,7 +368,7 @@ def accepted_loss(
     if gathering.failed.keys() - gathering.damage.keys():
         remedy = "If the cause above can be removed, such as a full disk on this machine, do that and run this again."
     elif gathering.uncopied:
-        remedy = "Nothing is lost if its files can be copied. Solve this, and run this again:"
+        remedy = "Nothing is lost if its files can be copied. Fix this, and run this again:"
     remedy = Remedy(remedy, about_copies(gathering))
     if gathering.stored.unexamined:
         unread = (f"  {name}: {why}" for name, why in gathering.stored.unexamined.items())

@@ -64,5 +64,5 @@ def require_complete(outcome: ChangeOutcome) -> None:
     if outcome.remaining is not None and outcome.remaining.steps:
         raise StalePlanError(
             "All agreed steps are done, but the cluster has changed meanwhile and needs more steps.",
-            remedy=Remedy("To see these steps and carry them out:", Command("apply")),
+            remedy=Remedy("To review and apply them:", Command("apply")),
         )

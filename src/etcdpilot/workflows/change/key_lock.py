@@ -1,6 +1,6 @@
 """The lock on a cluster whose hosts cannot be reached: a key with a lease in the cluster itself.
 
-The lease ends when its command does, or half a minute after its last sign of life. Then the key is
+The lease ends when its command does, or half a minute after its last renewal. Then the key is
 gone, and another command can take the lock. Before each change the key is read again, through a
 quorum.
 

@@ -47,7 +47,7 @@ def about_binary(binary: LocalBinary) -> Iterator[Advice]:
     yield f"Using etcd {binary.version} {binary.source_text}"
     if not is_suitable(binary.version):
         yield (
-            f"etcd {binary.version} has serious defects or gets no corrections any more, so use this cluster "
+            f"etcd {binary.version} has serious defects or is end-of-life, so use this cluster "
             f"only to try things out. For a cluster with important data, download etcd {NEWEST[0]}, and run "
             + Command("up NEW-NAME --etcd-dir DIR")
             + "."

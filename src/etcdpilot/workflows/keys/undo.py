@@ -134,7 +134,7 @@ class KeyUndo:
         """The keys of the plan that were not written, by the reason."""
         reasons = {
             "Kept, because others have changed them meanwhile": self.kept,
-            "Left out, because their lease has just ended": self.expired,
+            "Left out, because their lease has just expired": self.expired,
             "Too large for a transaction. Raise etcd's max-request-bytes for": self.too_large,
         }
         return {why: keys for why, keys in reasons.items() if keys}
@@ -213,7 +213,9 @@ class KeyUndo:
             if watching.done():
                 watching.result()
             if asyncio.get_running_loop().time() > end:
-                raise ClusterFailed("etcd's watch did not tell what others have changed meanwhile.")
+                raise ClusterFailed(
+                    "etcd's watch did not report what others have changed meanwhile."
+                )
             await asyncio.sleep(0.01)
         for key, revision in self._created.items():
             if self._deleted.get(key, revision) < revision:

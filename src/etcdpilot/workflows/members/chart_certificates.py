@@ -57,7 +57,9 @@ def why_not_movable(pod: PodSettings) -> str:
     """Empty if the new members can be to its clients and peers what it is."""
     if not uses_tls(pod, "client"):
         return (
-            "Only its peers use TLS. Ours use it for clients too." if uses_tls(pod, "peer") else ""
+            "It uses TLS only between peers, and the new members would use it for clients too."
+            if uses_tls(pod, "peer")
+            else ""
         )
     old = ChartCertificates.of(pod)
     if pod.options.get("client-cert-auth") not in TRUE:

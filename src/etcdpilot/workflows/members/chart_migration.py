@@ -228,14 +228,14 @@ async def require_rights(wanted: ClusterSpec, needs: dict[str, str]) -> None:
     api, namespace = kube_of(pods_of(wanted)), pods_of(wanted).namespace
     asked = [(verb, resource) for resource, verbs in needs.items() for verb in verbs.split()]
     if missing := [" ".join(each) for each in asked if not await api.allows(namespace, *each)]:
-        what = f"The move needs more rights in the namespace {namespace}: {', '.join(missing)}."
-        raise KubeForbidden(api.server, what, remedy="Get them, and run the same command again.")
+        what = f"The move needs more RBAC permissions in the namespace {namespace}: {', '.join(missing)}."
+        raise KubeForbidden(api.server, what, remedy="Grant them, and run the same command again.")
 
 
 def assume_cluster(
     wanted: ClusterSpec, state: StateFolder, running: RunningChart, operation: OpenOperation
 ) -> None:
-    """Written only after the user has agreed. The identity is last: without it, all begins anew."""
+    """Written only after the user has agreed. The identity is last: without it, all starts over."""
     old = {
         OLD + pod: replace(
             wanted.members[0],

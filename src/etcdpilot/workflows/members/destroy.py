@@ -289,7 +289,7 @@ def archive(root: Path, cluster: str, now: datetime) -> Path:
     with only_run(StateFolder(root)) as alone, locked(StateFolder(root), "destroy", now):
         if not alone:
             raise Busy(
-                f"{root} cannot be renamed yet, because `upkeep run` is at work in it.",
+                f"{root} cannot be renamed yet, because `upkeep run` is still using it.",
                 why="Everything else is done.",
                 remedy=Remedy(
                     "Wait until it has finished, then run this again:", Command("destroy")

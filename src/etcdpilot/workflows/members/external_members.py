@@ -101,7 +101,9 @@ def with_comparison(plan: Plan, manager: Manager, name: str) -> Plan:
     """Warn before the user agrees, because the volume of somebody else's pod was not read."""
     if not isinstance(manager, InPods) or not plan.steps:
         return plan
-    choice = "Go on only if you choose the history of the others instead. Keep the old data."
+    choice = (
+        "Continue only if you want to keep the history of the other members. Keep the old data."
+    )
     return replace(plan, warnings=(*plan.warnings, Remedy(manager.replacement(name), choice)))
 
 

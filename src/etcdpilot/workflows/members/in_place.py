@@ -78,7 +78,7 @@ async def open_installed(
 ) -> AsyncIterator[ClusterContext]:
     """Open the cluster that answers. If none does, its members are those that are installed.
 
-    A member that joins anew is not asked: it may run as a cluster of its own.
+    A member that rejoins is not asked: it may run as a cluster of its own.
     """
     installed = config.installed
     urls = {e: distinct_url(x, installed) for x in installed for e in edits if e.target.is_for(x)}

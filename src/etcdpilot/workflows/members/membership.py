@@ -217,7 +217,7 @@ def without_move(
         return set_host(text, name, host, file.place)
     if new is None or not new.is_voter:
         return None
-    back = Remedy("Take that move back first:", Command("member replace {} {}", name, old_host))
+    back = Remedy("Revert that move first:", Command("member replace {} {}", name, old_host))
     raise Refused(
         f"The move of {name} from {old_host} to {wanted.member(name).host} is not finished.",
         why="The old and the new member are both voters.",

@@ -90,7 +90,7 @@ async def assume_identity(context: ClusterContext) -> None:
 def of_another_cluster(name: str) -> Refused:
     return Refused(
         f"This state belongs to another cluster named {name} than the one on the hosts.",
-        why="That one was created anew. It was not restored from the cluster of this state.",
+        why="That one was created from scratch, not restored from the cluster of this state.",
         remedy=Remedy("Import the state that it was created with:", Command("state import FILE")),
         code="I1",
     )
@@ -220,7 +220,7 @@ async def keep_accepted_passwords(
             Remedy(
                 f"The password of {listed(tuple(map(quoted, rejected)))} was changed after this copy was made, "
                 f"and stays as it is. The old one is in {folder} now.",
-                "etcdpilot needs that of root. To set a new one:" if needs_root else "",
+                "etcdpilot needs the password of root. To set a new one:" if needs_root else "",
                 Command("recover password") if needs_root else "",
             )
         )

@@ -97,11 +97,11 @@ def has_lost_shared_state(state: StateFolder, *, or_directory: bool = True) -> b
 
 
 def share_again(cluster: SelectedCluster, tell: Callable[[Advice], None]) -> None:
-    """Begin a lost shared state anew. Its signing key was lost too, so the cluster file changes."""
+    """Re-create a lost shared state. Its signing key was lost too, so the cluster file changes."""
     if has_lost_shared_state(StateFolder(cluster.state)):
         shared_records(cluster).folder.write(BEGUN, b"")
         if share(cluster, lambda plan: None).edits_file:
-            tell(f"! The shared state begins anew. Commit `state.signed-by` in {cluster.file}.")
+            tell(f"! The shared state was re-created. Commit `state.signed-by` in {cluster.file}.")
 
 
 def require_no_shared_state(cluster: SelectedCluster) -> None:

@@ -69,9 +69,9 @@ def require_login_program(chosen: SelectedCluster) -> None:
     if access and access.program and not shutil.which(access.program.command[0], path=CRON_PATH):
         name = access.program.command[0]
         raise SpecError(
-            f"cron would not find {name}, the login program of {access.source}.",
+            f"cron would not find {name}, the credential plugin of {access.source}.",
             why=f"It looks only in {CRON_PATH}.",
-            remedy=f"Write its whole path as `command` into the kubeconfig: {shutil.which(name) or name}",
+            remedy=f"Write its absolute path as `command` into the kubeconfig: {shutil.which(name) or name}",
         )
 
 
@@ -81,7 +81,7 @@ def cron_text(chosen: SelectedCluster, job: Job) -> str:
     variables = store_variables(chosen.wanted, os.environ)
     if secret := next((name for name in variables if is_secret(name)), ""):
         raise SpecError(
-            "A line for cron cannot carry credentials.",
+            "A crontab entry cannot hold credentials.",
             why=f"{secret} is set here, and cron would not have it.",
             remedy="Put them into a file with mode 0600 and name it in the cluster file as `credentials-file`, beside `store`.",
         )

@@ -73,7 +73,7 @@ def own_command() -> str:
     done = run(found, "version")
     if done.returncode or __version__ not in done.stdout:
         raise SpecError(
-            f"{found} is another etcdpilot than the one that runs now.",
+            f"{found} is not the etcdpilot that is running now.",
             why=(done.stderr or done.stdout).strip()[:300]
             or f"It failed with exit code {done.returncode}.",
             remedy="Install this version. In the directory with its source, run:\n    pipx install --force .",
@@ -129,7 +129,7 @@ def require_systemd(command: Command, *, on_hosts: bool = False) -> None:
             "This machine does not run systemd, so a timer cannot be installed.",
             why=f"{BOOTED} is missing.",
             remedy=Remedy(
-                "Print a line for cron instead:",
+                "Print a crontab entry instead:",
                 command.plus("--cron"),
                 members if on_hosts else None,
             ),

@@ -99,7 +99,7 @@ async def remove_timer(
     """That of `backup schedule`, or else that of `upkeep install`."""
     name = chosen.wanted.name
     unit = timer_name(name) if of_backups else upkeep_timer(name)
-    end_if_dry(f"Would remove {unit}.timer, or forget its line for cron.")
+    end_if_dry(f"Would remove {unit}.timer, or forget its crontab entry.")
     if is_installed(unit):
         become_root()
     command = "backup schedule" if of_backups else "upkeep install"

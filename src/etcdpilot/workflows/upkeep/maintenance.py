@@ -161,7 +161,7 @@ async def compare_data(cluster: MaintainedCluster) -> TaskResult:
         return TaskResult(Task.COMPARE, Outcome.WAITING, "No member answers reads.")
     if found.holds:
         return done(Task.COMPARE, "all members that answer have the same data")
-    what = "The data of the members was compared, and is not equal."
+    what = "The members have different data."
     if not found.checked:
         what = "The data of the members could not be compared."
     remedy = Remedy("To see the cause, and what to do:", Command("doctor --compare-data"))

@@ -104,10 +104,10 @@ async def run_command(command: str, notice: Notice, cluster: MaintainedCluster) 
     except TimeoutError:
         process.kill()
         await process.wait()
-        raise failed(str(program), f"It did not end within {PATIENCE:.0f} s.") from None
+        raise failed(str(program), f"It did not finish within {PATIENCE:.0f} s.") from None
     if process.returncode:
         said = output.decode(errors="replace").strip()[-500:]
-        raise failed(str(program), f"It ended with {process.returncode}. {said}")
+        raise failed(str(program), f"It exited with code {process.returncode}. {said}")
 
 
 def find_program(name: str) -> Path:
@@ -144,7 +144,7 @@ def send_with_apprise(file: str, notice: Notice, cluster: MaintainedCluster) -> 
     body = "\n\n".join(rendered(part, cluster.selection) for part in parts if part)
     # Without the format, mail programs would show what a host has said as HTML, with its links.
     if not sender.notify(body=clean(body), title=title, body_format=apprise.NotifyFormat.TEXT):
-        raise failed(file, "At least one service did not take the message.")
+        raise failed(file, "At least one service did not accept the message.")
 
 
 def failed(way: str, why: str) -> SpecError:
