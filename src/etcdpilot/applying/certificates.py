@@ -57,11 +57,8 @@ async def make_authorities(step: CreateAuthorities, context: StepContext) -> Non
     await asyncio.to_thread(
         make_missing, step.names, context.wanted, context.state, context.clock.now()
     )
-    kept = tuple(
-        found
-        for name in context.state.authorities()
-        if (found := kept_authority(context.state, name))
-    )
+    state = context.state
+    kept = tuple(ca for name in state.authorities() if (ca := kept_authority(state, name)))
     context.recorded = replace(context.recorded, authorities=kept, has_operator=True)
     await context.reconnect()
 
@@ -189,9 +186,8 @@ def issue_leaf(spec: CertificateSpec, context: StepContext) -> Issued:
 def fingerprint_and_hash(leaf: Issued) -> tuple[str, str]:
     from etcdpilot.pki.certificate_parser import read_certificates
 
-    return read_certificates(leaf.certificate_pem)[0].fingerprint, hashlib.sha256(
-        leaf.key_pem
-    ).hexdigest()
+    fingerprint = read_certificates(leaf.certificate_pem)[0].fingerprint
+    return fingerprint, hashlib.sha256(leaf.key_pem).hexdigest()
 
 
 def content(file: FileSpec, issued: dict[str, Issued], context: StepContext) -> bytes:

@@ -1,23 +1,18 @@
 """Writes the Secret of a program in Kubernetes, and restarts the workloads that read it."""
 
-from __future__ import annotations
-
 import posixpath
 from collections.abc import Sequence
 from functools import partial
-from typing import TYPE_CHECKING
 
+from etcdpilot.applying.context import StepContext
 from etcdpilot.hosts.secret_host import SecretHost
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.spec.consumers import ConsumerSpec
+from etcdpilot.model.spec.files import FileToWrite
 from etcdpilot.observing.clock import until
 from etcdpilot.rendering.client_secrets import settings_in_secret
-
-if TYPE_CHECKING:
-    from etcdpilot.applying.context import StepContext
-    from etcdpilot.model.spec.consumers import ConsumerSpec
-    from etcdpilot.model.spec.files import FileToWrite
-    from etcdpilot.rendering.consumers import ConsumerAccess
+from etcdpilot.rendering.consumers import ConsumerAccess
 
 ROLLOUT_SECONDS = 600.0  # the default deadline of a Deployment
 

@@ -1,18 +1,13 @@
 """Waits until a program that uses the cluster works."""
 
-from __future__ import annotations
-
 import asyncio
-from typing import TYPE_CHECKING
 
+from etcdpilot.applying.context import StepContext
 from etcdpilot.hosts.consumer_host import ConsumerHost
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.consumers import ConsumerSpec
 from etcdpilot.rendering.consumer_commands import check_command
-
-if TYPE_CHECKING:
-    from etcdpilot.applying.context import StepContext
 
 WORKS_SECONDS = 180.0
 AGAIN_SECONDS = 0.5

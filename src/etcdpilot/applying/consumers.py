@@ -1,15 +1,13 @@
 """Updates a program that uses the cluster: writes its files, lets it read them, and waits until it
 works."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterator
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from etcdpilot.applying.certificates import files_of
 from etcdpilot.applying.consumer_checks import lasting_failure, until_it_works
+from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.failover import pause
 from etcdpilot.hosts.consumer_host import ConsumerHost, open_consumer
 from etcdpilot.model.advice import Command, Remedy
@@ -38,9 +36,6 @@ from etcdpilot.state.clients import forget_clients
 from etcdpilot.state.records import ISSUED
 from etcdpilot.state.rotation import all_authorities
 from etcdpilot.state.users import password_of
-
-if TYPE_CHECKING:
-    from etcdpilot.applying.context import StepContext
 
 PAUSED_SECONDS = 30.0  # Patroni looks for a pause every 10 s
 

@@ -58,9 +58,7 @@ class StepContext:
     watch_seconds: float = 0.0
     before_step: Membership = field(default_factory=Membership)
     lock: HeldLock | None = None
-    releases: dict[str, Version] = field(
-        default_factory=dict
-    )  # by member, as each has answered since this run began
+    releases: dict[str, Version] = field(default_factory=dict)  # as members reported in this run
     installed: tuple[InstalledMember, ...] = ()  # of an external cluster
     uncorrected: dict[str, MemberCorrection] = field(default_factory=dict)  # of these, by name
     failed_starts: list[str] = field(default_factory=list)  # that do not stop the present step
@@ -108,11 +106,8 @@ class StepContext:
         """As etcd reports it, or as the last wait has seen it if nothing was changed since."""
         observed, self._last_observation = self._last_observation, None
         if observed is None or self.clock.monotonic() - observed[0] > NOW_SECONDS:
-            return membership(
-                self.wanted.roster,
-                await ask(self.connection, patience_with(self.recorded)),
-                self.recorded,
-            )
+            answers = await ask(self.connection, patience_with(self.recorded))
+            return membership(self.wanted.roster, answers, self.recorded)
         return membership(self.wanted.roster, observed[1], self.recorded)
 
     async def confirm_lock(self, progress: Progress, *, first_start: bool) -> None:
@@ -121,9 +116,9 @@ class StepContext:
 
     def note_observation(self, observed: EtcdObservation) -> None:
         """Remember what a wait has seen, if all members answered."""
-        for name, status in observed.statuses:
-            if isinstance(status, Known) and status.value.version:
-                self.releases[name] = Version.parse(status.value.version)
+        for name, status in observed.answers.items():
+            if status.version:
+                self.releases[name] = Version.parse(status.version)
         everything = isinstance(observed.members, Known) and all(
             isinstance(status, Known) for _, status in observed.statuses
         )
@@ -150,15 +145,7 @@ class StepContext:
 
     def switch_to_restored_cluster(self, restore: Restore) -> None:
         """Switch to the identity of the restored cluster."""
-        self._write_identity(
-            replace(
-                self.recorded,
-                token=restore.token,
-                cluster_id=restore.cluster_id,
-                member_ids=restore.member_ids,
-                formed=True,
-            )
-        )
+        self._write_identity(self.recorded.restored_as(restore))
 
     def _write_identity(self, recorded: RecordedState) -> None:
         identity = Identity(

@@ -125,12 +125,8 @@ async def restart(correction: MemberCorrection, context: StepContext) -> str:
         if process != STARTING and seconds >= watch:
             if not must_answer and seconds > scaled(STEADY_SECONDS):
                 return ""
-            if await answers(correction.name, context):
+            observed = await ask_only(context.connection, (correction.name,))
+            if isinstance(observed.status(correction.name), Known):
                 return ""
         await clock.sleep(0.3)
     return "does not answer"
-
-
-async def answers(name: str, context: StepContext) -> bool:
-    observed = await ask_only(context.connection, (name,))
-    return isinstance(observed.status(name), Known)

@@ -1,10 +1,8 @@
 """Renames and moves data. It is never deleted: the new name contains the time."""
 
-from __future__ import annotations
-
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
+from etcdpilot.applying.context import StepContext
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.data_files import COPY_SECONDS, KEEP_COPY
 from etcdpilot.model.advice import Command, Remedy
@@ -15,9 +13,6 @@ from etcdpilot.model.steps.steps import FreeHosts, KeepCopy, MoveData, MoveDataA
 from etcdpilot.model.units import size
 from etcdpilot.state.records import KEPT_DATA, KeptData
 from etcdpilot.state.restores import note_kept
-
-if TYPE_CHECKING:
-    from etcdpilot.applying.context import StepContext
 
 
 def time_suffix(context: StepContext) -> str:

@@ -1,11 +1,9 @@
 """Pauses the automatic failover of Patroni, and resumes it."""
 
-from __future__ import annotations
-
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 from etcdpilot.applying.consumer_checks import check_since, until_it_works
+from etcdpilot.applying.context import StepContext
 from etcdpilot.hosts.consumer_host import ConsumerHost, open_consumer
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed, SpecError
@@ -24,9 +22,6 @@ from etcdpilot.rendering.patroni_commands import (
     patronictl,
 )
 from etcdpilot.state.paused import note_paused, note_resumed, paused_programs
-
-if TYPE_CHECKING:
-    from etcdpilot.applying.context import StepContext
 
 
 async def pause(step: PauseFailover, context: StepContext) -> None:

@@ -74,12 +74,8 @@ def one_cluster(observed: EtcdObservation) -> Proof:
     ids = {status.cluster_id for status in observed.answers.values()}
     leaders = {status.leader for status in observed.answers.values()}
     if len(ids) > 1:
-        return Proof(
-            SAME_CLUSTER,
-            "",
-            False,
-            f"the endpoints belong to {len(ids)} different clusters",
-        )
+        why = f"the endpoints belong to {len(ids)} different clusters"
+        return Proof(SAME_CLUSTER, "", False, why)
     if len(leaders - {0}) > 1:
         return Proof(SAME_CLUSTER, "", False, "the members have different leaders")
     return Proof(SAME_CLUSTER, "", True)

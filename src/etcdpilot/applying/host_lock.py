@@ -56,9 +56,8 @@ DESTROY = Command("destroy", again=True)
 RENEW_SECONDS = 5.0
 # a change on a host may begin so long after a confirmation: half of the time until it is stale
 FRESH_SECONDS = 15.0
-ANSWER_SECONDS = (
-    15.0  # a busy host; what is left until the lock is stale is more than etcd needs for a request
-)
+# for a busy host; what is left until the lock is stale is more than etcd needs for a request
+ANSWER_SECONDS = 15.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -226,12 +225,8 @@ class ClusterLock(HeldLock):
 
     def _prove(self, answers: Mapping[str, LockState]) -> bool:
         """Whether a majority has our lock, without those that got it back a moment ago."""
-        ours = [
-            name
-            for name, answer in answers.items()
-            if isinstance(answer, Ours) and name not in self._returned
-        ]
-        return len(ours) >= self.majority
+        ours = {name for name, answer in answers.items() if isinstance(answer, Ours)}
+        return len(ours - self._returned) >= self.majority
 
     async def _ask(self) -> dict[str, LockState]:
         """What the hosts of `names` say, until a majority has confirmed the lock. The others may
@@ -269,10 +264,8 @@ class ClusterLock(HeldLock):
             return None
 
     async def _release_on(self, name: str) -> None:
-        try:
+        with suppress(HostFailed):  # it expires by itself
             await (await self._hosts.host(name)).release(self._lock)
-        except HostFailed:
-            return  # it expires by itself
 
     async def _give_back(self) -> None:
         """To hosts that have restarted; a majority of the others has just answered that the lock is
@@ -343,9 +336,7 @@ async def locked_hosts(
     not so on one machine, where the kernel keeps it.
     """
     counted = [member.name for member in hosts.wanted.members]
-    counted += [
-        member.name for member in hosts.wanted.former if member.name in voters
-    ]  # until it has left the cluster
+    counted += [x.name for x in hosts.wanted.former if x.name in voters]  # until they have left
     names = tuple(name for name in counted if name not in without)
     leaving = tuple(
         member.name for member in hosts.wanted.former if member.name not in {*counted, *without}

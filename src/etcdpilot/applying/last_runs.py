@@ -5,12 +5,10 @@ record therefore names the release that a start would use, and every check that 
 has passed.
 """
 
-from __future__ import annotations
-
 import posixpath
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
+from etcdpilot.applying.context import StepContext
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.versions import Version
@@ -21,9 +19,6 @@ from etcdpilot.rendering.certificate_files import files_owner
 from etcdpilot.rendering.marker import read_marker, with_last_run
 from etcdpilot.rendering.process_options import running_options
 from etcdpilot.state.records import LAST_RUNS
-
-if TYPE_CHECKING:
-    from etcdpilot.applying.context import StepContext
 
 
 async def last_run(name: str, context: StepContext) -> LastRun | None:

@@ -199,10 +199,8 @@ def progress(name: str, observed: EtcdObservation) -> str:
 async def entry_of(name: str, context: StepContext) -> MemberEntry | None:
     """Its entry in the member list, by its name in the cluster file."""
     roster = context.wanted.roster
-    return next(
-        (entry for entry in await entries(context.connection) if roster.name_of(entry) == name),
-        None,
-    )
+    members = await entries(context.connection)
+    return next((entry for entry in members if roster.name_of(entry) == name), None)
 
 
 async def remove(step: RemoveMember, context: StepContext) -> None:
@@ -234,8 +232,7 @@ async def move_leader(step: MoveLeader, context: StepContext) -> None:
     leading = [name for name, status in observed.statuses if leads(status, giver)]
     if giver is None or successor is None or not leading:
         return
-    status = observed.status(leading[0])
-    if isinstance(status, Known) and Capability.MOVE_LEADER.is_missing_in(status.value.version):
+    if Capability.MOVE_LEADER.is_missing_in(observed.answers[leading[0]].version):
         return  # it hands over when it is stopped
     at = context.connection.client().at(context.connection.endpoints[leading[0]])
     with suppress(UnknownOutcome):  # the leader is checked below

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import EtcdpilotError, HostFailed, Refused, StalePlanError
+from etcdpilot.model.errors import PLAN_AGAIN, EtcdpilotError, HostFailed, Refused, StalePlanError
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import earlier
 from etcdpilot.model.sentences import listed
@@ -130,11 +130,7 @@ def may_have_run(host: HostObservation, restore: Restore) -> bool:
 
 
 def outdated(what: str) -> StalePlanError:
-    return StalePlanError(
-        what,
-        why="The restored cluster was not started.",
-        remedy="Run the same command again. It makes a new plan from the current state.",
-    )
+    return StalePlanError(what, why="The restored cluster was not started.", remedy=PLAN_AGAIN)
 
 
 async def require_gone(names: Collection[str], restore: Restore, context: StepContext) -> None:

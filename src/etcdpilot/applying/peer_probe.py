@@ -11,9 +11,9 @@ import tempfile
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from etcdpilot.applying.ca_signer import PROBE_LIFETIME
+from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.trust import written_pair
 from etcdpilot.etcd.cluster_connection import speaks_tls
 from etcdpilot.etcd.endpoints import Endpoint
@@ -26,9 +26,6 @@ from etcdpilot.model.steps.member_steps import ProbePeer
 from etcdpilot.observing.probes.handshake import ClientPair, HandshakeTarget, shake_hands
 from etcdpilot.rendering.certificate_files import peer_authority, peer_certificate
 from etcdpilot.rendering.options import InitialCluster, member_options
-
-if TYPE_CHECKING:
-    from etcdpilot.applying.context import StepContext
 
 # For each connection, and before that for the listener; less than half of the listener's time. On a
 # busy host, a single handshake may need all of it.

@@ -5,7 +5,7 @@ The source and the new identity are recorded in the state directory before the f
 
 import asyncio
 from collections.abc import AsyncIterator, Iterable, Mapping
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -218,8 +218,7 @@ async def hashes_on(
     time, and the leader of a large database hands over first."""
     observed = await ask(context.connection)
     leading = frozenset(leaders(observed))
-    statuses = list(observed.answers.values())
-    is_small = all(map(is_quick_to_hash, statuses))
+    is_small = all(map(is_quick_to_hash, observed.answers.values()))
     hashes = {}
     for name in sorted(members, key=lambda each: each in leading):
         if not is_small:
@@ -274,23 +273,16 @@ async def without_alarms(restore: Restore, context: StepContext) -> None:
     client = context.connection.client()
     if any(each.type is AlarmType.CORRUPT for each in observed.alarms):  # it forbids compacting
         await client.maintenance.disarm(alarm=AlarmType.CORRUPT)
-    answering = list(observed.answers)
     leading = frozenset(leaders(observed))
     context.show_wait("compacting, because the snapshot contains alarms")
     revision = max(status.revision for status in observed.answers.values())
     seconds = patience_for(restore)
-    await compact(revision, seconds, context)
-    for name in sorted(answering, key=lambda each: (each in leading, each)):
+    with suppress(Compacted):  # the restore has already marked this revision as compacted
+        await client.kv.compact(revision, physical=True, timeout=seconds)
+    for name in sorted(observed.answers, key=lambda each: (each in leading, each)):
         context.show_wait(f"defragmenting {name}")
         await client.at(context.connection.endpoints[name]).maintenance.defragment(timeout=seconds)
     await client.maintenance.disarm()
-
-
-async def compact(revision: int, seconds: float, context: StepContext) -> None:
-    try:
-        await context.connection.client().kv.compact(revision, physical=True, timeout=seconds)
-    except Compacted:
-        return  # the restore has already marked this revision as compacted
 
 
 def require_healthy(found: Health, members: tuple[str, ...], verb: str) -> None:

@@ -18,7 +18,7 @@ from etcdpilot.applying.waits import answers, waits_for_answers
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.libs import pem
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import ClusterFailed, HostFailed, StalePlanError
+from etcdpilot.model.errors import PLAN_AGAIN, ClusterFailed, HostFailed, StalePlanError
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.spec.files import FileToWrite, Text
@@ -134,10 +134,7 @@ async def require_others_running(names: tuple[str, ...], context: StepContext) -
         observed = await ask_only(context.connection, (name,))
         status = observed.status(name)
         if not isinstance(status, Known) and await is_stopped(name, context):
-            raise StalePlanError(
-                f"{name} has exited during this step.",
-                remedy="Run the same command again. It makes a new plan from the current state.",
-            )
+            raise StalePlanError(f"{name} has exited during this step.", remedy=PLAN_AGAIN)
 
 
 async def is_stopped(name: str, context: StepContext) -> bool:
@@ -256,10 +253,7 @@ async def roll_back_one(name: str, context: StepContext) -> str:
 
 async def roll_back(name: str, failed: ClusterFailed, context: StepContext) -> None:
     """Roll back a member that does not start. Always raises ClusterFailed, which says so."""
-    if name not in context.changed:
-        raise failed
-    obstacle = await restore_previous(name, context)
-    if obstacle:
+    if name not in context.changed or await restore_previous(name, context):
         raise failed
     context.show_wait(
         f"{name} does not start with the new configuration; restoring the previous one"

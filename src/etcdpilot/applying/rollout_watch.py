@@ -72,7 +72,8 @@ async def record_endings(context: StepContext) -> None:
     for (name, member), host in zip(started.items(), hosts, strict=True):
         if host is None or not has_ended(member, host, platform):
             continue
-        cause = await explain_end(name, context)
+        ending = await why_not_running(context.wanted.machine(name), context.hosts)
+        cause = ending.sentence.rstrip(".") or "it was started again"
         causes.append(f"{name} exited after the change: {cause}.")
         is_in_cluster_file = member.files or member.binaries or member.is_final
         if is_in_cluster_file and not platform.was_ended_from_outside(host, member.boot):
@@ -80,12 +81,6 @@ async def record_endings(context: StepContext) -> None:
     if causes:
         failed = replace(context.rollout, failure="\n".join(causes), suspects=suspects)
         context.record(replace(failed, watch_seconds=context.watch_seconds))
-
-
-async def explain_end(name: str, context: StepContext) -> str:
-    """Say why a member has ended, as part of a sentence."""
-    cause = await why_not_running(context.wanted.machine(name), context.hosts)
-    return cause.sentence.rstrip(".") or "it was started again"
 
 
 async def note_process(name: str, context: StepContext) -> None:
@@ -110,9 +105,8 @@ def configuration_digest(name: str, context: StepContext) -> str:
 
 async def watch(names: tuple[str, ...], context: StepContext) -> None:
     """Watch these changed members, unless one with the same configuration was watched before."""
-    unwatched = {configuration_digest(name, context) for name in names} - set(
-        context.rollout.watched
-    )
+    digests = {configuration_digest(name, context) for name in names}
+    unwatched = digests.difference(context.rollout.watched)
     if not unwatched or not context.watch_seconds:
         return
     context.show_wait(

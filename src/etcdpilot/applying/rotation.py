@@ -4,15 +4,14 @@ Before each phase, TLS handshakes verify that the last one is complete on all me
 enough, because a member that was not restarted does not trust a new authority.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 from dataclasses import replace
 from datetime import datetime
-from typing import TYPE_CHECKING, assert_never
+from typing import assert_never
 
 from etcdpilot.applying.certificates import new_authority, write_operator
+from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.trust import all_accept, all_refuse, all_show
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.rotation import Rotation, RotationPhase
@@ -21,9 +20,6 @@ from etcdpilot.observing.recorded_state import authority, authority_beside, oper
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.records import AUTHORITIES, NEXT_AUTHORITIES
 from etcdpilot.state.rotation import note_rotation, retire_authority
-
-if TYPE_CHECKING:
-    from etcdpilot.applying.context import StepContext
 
 
 async def issue_operator(step: IssueOperatorCertificate, context: StepContext) -> None:

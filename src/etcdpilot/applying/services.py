@@ -13,7 +13,7 @@ from etcdpilot.applying.waits import size_on_host, waits_for_answers
 from etcdpilot.etcd.cluster_connection import time_to_connect
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.concurrency import gather_all
-from etcdpilot.model.errors import ClusterFailed, StalePlanError
+from etcdpilot.model.errors import PLAN_AGAIN, ClusterFailed, StalePlanError
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.steps.adoption_steps import MoveIntoService
@@ -45,7 +45,7 @@ async def start(step: StartMembers, context: StepContext) -> None:
         if platform_of(context.wanted).ignores_start(host):
             raise StalePlanError(
                 f"{name} has started by itself, perhaps with its previous configuration.",
-                remedy="Run the same command again. It makes a new plan from the current state.",
+                remedy=PLAN_AGAIN,
             )
     await record_configured_releases(step.members, context)
     await start_and_wait(step.members, context, step.silent)

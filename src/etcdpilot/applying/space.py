@@ -103,11 +103,8 @@ async def settled(name: str, context: StepContext) -> MemberStatus:
 
 
 async def status_of(name: str, context: StepContext) -> MemberStatus:
-    return (
-        await context.connection.client()
-        .at(context.connection.endpoints[name])
-        .maintenance.status()
-    )
+    member = context.connection.client().at(context.connection.endpoints[name])
+    return await member.maintenance.status()
 
 
 async def caught_up(name: str, context: StepContext) -> None:
@@ -220,9 +217,8 @@ async def prove_write(step: ProveWrite, context: StepContext) -> None:
         waiting |= context.connection.endpoints.keys() - membership.names
     absent = context.wanted.former_names | waiting
     found = await prove(context.connection, nonce=secrets.token_hex(8), former=absent)
-    if failed := [
-        proof for proof in found.proofs if not proof.holds and proof.where not in waiting
-    ]:
+    failed = [proof for proof in found.proofs if not proof.holds and proof.where not in waiting]
+    if failed:
         await require_no_new_alarm(context)
         raise ClusterFailed(
             "The cluster is not healthy yet.",

@@ -1,12 +1,10 @@
 """Prepares upgrades and downgrades: checks the data of members, and starts a downgrade in etcd."""
 
-from __future__ import annotations
-
 import asyncio
 import posixpath
 from pathlib import Path
-from typing import TYPE_CHECKING
 
+from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.next_release import cluster_version_reached
 from etcdpilot.applying.v2_data import require_no_v2_data
 from etcdpilot.backups.keyring import Keyring
@@ -39,9 +37,6 @@ from etcdpilot.model.steps.steps import SaveSnapshot
 from etcdpilot.observing.clock import until
 from etcdpilot.observing.members.member_status import ask, ask_only
 from etcdpilot.state.last_backup import note_backup
-
-if TYPE_CHECKING:
-    from etcdpilot.applying.context import StepContext
 
 PATIENCE = 60.0
 SETTLED_SECONDS = 15.0  # etcd checks the releases of all members every five seconds
@@ -79,9 +74,8 @@ async def save_snapshot(step: SaveSnapshot, context: StepContext) -> None:
 
 async def require_no_alarm(context: StepContext) -> None:
     """Needed in addition to the plan, which cannot see alarms of a stopped cluster."""
-    if raised := sorted(
-        {alarm.type.value for alarm in await context.connection.client().maintenance.alarms()}
-    ):
+    alarms = await context.connection.client().maintenance.alarms()
+    if raised := sorted({alarm.type.value for alarm in alarms}):
         repair = Command("recover nospace") if "NOSPACE" in raised else Command("doctor --deep")
         raise ClusterFailed(
             "The members cannot be upgraded or downgraded while an alarm is raised.",
@@ -227,10 +221,7 @@ async def save_raft_snapshots(step: SaveRaftSnapshots, context: StepContext) -> 
     """
     await require_no_alarm(context)
     observed = await ask(context.connection)
-    newest = max(
-        (status.raft_index for status in observed.answers.values()),
-        default=0,
-    )
+    newest = max((status.raft_index for status in observed.answers.values()), default=0)
     counts = [
         dict(context.wanted.machine(name).options).get("snapshot-count", "")
         for name in step.members

@@ -41,10 +41,7 @@ LEASE = KubeKind("coordination.k8s.io/v1", "Lease", "leases")
 BUDGET = KubeKind("policy/v1", "PodDisruptionBudget", "poddisruptionbudgets")
 NETWORK_POLICY = KubeKind("networking.k8s.io/v1", "NetworkPolicy", "networkpolicies")
 ENDPOINT_SLICE = KubeKind("discovery.k8s.io/v1", "EndpointSlice", "endpointslices")
-STORAGE_CLASS = KubeKind("storage.k8s.io/v1", "StorageClass", "storageclasses", False)
 RBAC = "rbac.authorization.k8s.io/v1"
-CLUSTER_ROLE = KubeKind(RBAC, "ClusterRole", "clusterroles", False)
-CLUSTER_ROLE_BINDING = KubeKind(RBAC, "ClusterRoleBinding", "clusterrolebindings", False)
 DEFINITION = KubeKind(
     "apiextensions.k8s.io/v1", "CustomResourceDefinition", "customresourcedefinitions", False
 )

@@ -154,6 +154,9 @@ class StalePlanError(EtcdpilotError):
     exit_code = 4
 
 
+PLAN_AGAIN = "Run the same command again. It makes a new plan from the current state."
+
+
 class LockLost(EtcdpilotError):
     """Another command may have taken the lock, so this one must stop."""
 

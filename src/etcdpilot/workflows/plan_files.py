@@ -12,7 +12,6 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.files.user_files import digest_of, parse_json, read_text
@@ -27,18 +26,15 @@ from etcdpilot.model.plans.saved_plans import (
     plan_to_document,
 )
 from etcdpilot.model.spec.cluster import Archive, ClusterSpec, Directory
+from etcdpilot.model.spec.upkeep_policy import AutomaticChange
 from etcdpilot.releases.local_binaries import PROGRAMS
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.change.interface import Change, Origin
 from etcdpilot.workflows.change.outdated_copies import if_current
-from etcdpilot.workflows.change.plan_loop import plan_if_allowed
+from etcdpilot.workflows.change.plan_loop import outdated_plan, plan_if_allowed
 from etcdpilot.workflows.commands import changes
 from etcdpilot.workflows.context import cluster_context, cluster_file
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
-
-if TYPE_CHECKING:
-    pass
-    from etcdpilot.model.spec.upkeep_policy import AutomaticChange
 
 
 def digests_of_files(file: Path, wanted: ClusterSpec) -> dict[str, str]:
@@ -76,11 +72,7 @@ def require_same_files(then: Mapping[str, str], now: Mapping[str, str]) -> None:
     """StalePlanError if one of them has changed since the plan was made."""
     for title, before in then.items():
         if now.get(title) != before:
-            raise StalePlanError(
-                "The saved plan is out of date. Nothing was done.",
-                why=f"Since it was made, {title} has changed.",
-                remedy=Remedy("Create a new plan and check it:", Command("plan --out plan.json")),
-            )
+            raise outdated_plan(f"{title} has changed")
 
 
 async def make_plan(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import datetime
 from typing import TYPE_CHECKING
 
@@ -13,7 +14,7 @@ from etcdpilot.model.state.rotation import Rotation
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.certificates import CertificateFacts
-    from etcdpilot.model.state.restore_record import Former
+    from etcdpilot.model.state.restore_record import Former, Restore
     from etcdpilot.model.state.rollout import Rollout
 
 
@@ -114,4 +115,10 @@ class RecordedState:
             (*other, *signs)
             if self.rotation and self.rotation.phase.signs_new
             else (*signs, *other)
+        )
+
+    def restored_as(self, new: Restore) -> RecordedState:
+        """Take the identity of the restored cluster."""
+        return replace(
+            self, token=new.token, cluster_id=new.cluster_id, member_ids=new.member_ids, formed=True
         )

@@ -37,7 +37,6 @@ from etcdpilot.model.spec.files import Files
 from etcdpilot.model.spec.upgrade_first import UPGRADE_FIRST
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation, Observation
-from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.restore_record import (
     DEFAULT_QUOTA,
     V2_IS_MISSING,
@@ -86,18 +85,6 @@ class RestoreInput(PlanningInput):
         return self.recorded.token == self.restore.token
 
     @property
-    def with_new_identity(self) -> RecordedState:
-        """The recorded state with the new identity."""
-        new = self.restore
-        return replace(
-            self.recorded,
-            token=new.token,
-            cluster_id=new.cluster_id,
-            member_ids=new.member_ids,
-            formed=True,
-        )
-
-    @property
     def because(self) -> str:
         return f"the cluster is restored from {self.restore.source.name}"
 
@@ -141,12 +128,8 @@ def without_others(inputs: PlanningInput) -> Observation:
             and is_used_again(name, host.value, inputs.wanted, inputs.recorded)
         )
 
-    return replace(
-        inputs.observed,
-        hosts=tuple(
-            (name, host) for name, host in inputs.observed.hosts if not is_others(name, host)
-        ),
-    )
+    hosts = tuple(each for each in inputs.observed.hosts if not is_others(*each))
+    return replace(inputs.observed, hosts=hosts)
 
 
 def restore_steps(inputs: RestoreInput) -> Iterator[Step]:
@@ -235,13 +218,14 @@ def changed_files(unplaced: tuple[str, ...], inputs: RestoreInput) -> Files:
     peers = tuple(
         (member.name, member.advertise_peer_urls) for member in wanted.members if member in members
     )
+    recorded = inputs.recorded.restored_as(restore)
     initial = InitialCluster("existing", restore.token, peers)
     files = {
-        member.name: wanted_files(wanted, member, inputs.with_new_identity, initial=initial)
+        member.name: wanted_files(wanted, member, recorded, initial=initial)
         for member in members
         if member.name in unplaced or not answers(member.name, inputs.observed)
     }
-    return all_changes(replace(inputs, recorded=inputs.with_new_identity), files)
+    return all_changes(replace(inputs, recorded=recorded), files)
 
 
 # What must be clear before

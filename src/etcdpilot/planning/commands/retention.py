@@ -48,8 +48,9 @@ def kept(
         places = count + 1 if count and has_jumped else count
         for manifest in _newest_of_each(counted, period)[:places]:
             reasons[manifest.name].append(word)
-    if proved := _last_proved(past):
-        reasons[proved.name].append("last tested restore")
+    if proved := [(each.proved_at, each.name) for each in past if each.proved_at]:
+        _, last_proved = max(proved)
+        reasons[last_proved].append("last tested restore")
     collected = {each.member: each for each in reversed(past) if each.is_collected}
     for manifest in collected.values():
         reasons[manifest.name].append(f"last of {manifest.member}")
@@ -107,12 +108,3 @@ def _newest_of_each(newest_first: list[Manifest], period: Period) -> list[Manife
     for manifest in newest_first:
         first.setdefault(period(manifest.taken_at.astimezone(UTC)), manifest)
     return list(first.values())
-
-
-def _last_proved(manifests: list[Manifest]) -> Manifest | None:
-    proved = [
-        (manifest.proved_at, manifest.name, manifest)
-        for manifest in manifests
-        if manifest.proved_at
-    ]
-    return max(proved, key=lambda entry: entry[:2])[2] if proved else None

@@ -219,7 +219,11 @@ def rotation_plan(
     if rest.refusals:
         return rest
     if recorded.rotation is None and just_rotated(recorded, now) and not again:
-        return plan_of(inputs, warnings=[rotated_words(recorded)])
+        assert recorded.rotated is not None
+        done = (
+            f"The CAs were replaced at {time_text(recorded.rotated)}. To replace them again, run: "
+        )
+        return plan_of(inputs, warnings=[done + Command("pki rotate-ca --again")])
     if refusal := other_change_refusal(rest, wanted, recorded) or no_rotation_now(inputs):
         return plan_of(inputs, refusals=[refusal], warnings=rest.warnings)
     steps = tuple(each.step for each in rest.steps)
@@ -247,14 +251,6 @@ def signs_new(recorded: RecordedState) -> bool:
 
 def just_rotated(recorded: RecordedState, now: datetime) -> bool:
     return recorded.rotated is not None and now - recorded.rotated < ONE_ROTATION
-
-
-def rotated_words(recorded: RecordedState) -> Advice:
-    assert recorded.rotated is not None
-    return (
-        f"The CAs were replaced at {time_text(recorded.rotated)}. To replace them again, run: "
-        + Command("pki rotate-ca --again")
-    )
 
 
 def no_rotation_now(inputs: PlanningInput) -> Refusal | None:

@@ -101,7 +101,7 @@ def updates_due(inputs: PlanningInput) -> Iterator[UpdateConsumer]:
         access = access_for(consumer, observed, inputs)
         files = files_due(consumer, observed, access, inputs)
         settings = text_of_settings(consumer, observed)
-        changes = settings is not None and settings_differ(consumer, observed, access)
+        changes = settings_differ(consumer, observed, access)
         changes = changes or secret_differs(consumer, observed, access)
         waits = observed.file(consumer.waiting) is not None
         if not (files or changes or waits):

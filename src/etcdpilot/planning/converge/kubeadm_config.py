@@ -20,10 +20,8 @@ def kubeadm_updates(inputs: PlanningInput) -> Iterator[UpdateKubeadm]:
     for consumer, observed in reachable(inputs):
         if not isinstance(observed.kubeadm, Known) or observed.kubeadm.value.cluster in seen:
             continue
-        config, access = (
-            observed.kubeadm.value,
-            access_of(consumer, observed, wanted, inputs.recorded),
-        )
+        config = observed.kubeadm.value
+        access = access_of(consumer, observed, wanted, inputs.recorded)
         seen.add(config.cluster)
         paths: tuple[str, ...] = access.paths
         if wanted.encrypted and not wanted.issues_certificates:

@@ -349,16 +349,10 @@ def leftovers(inputs: PlanningInput) -> Iterator[Step]:
         host = inputs.observed.reachable.get(member.name)
         if host is None or host.data.member_id in members:
             continue
-        if member.name not in inputs.observed.membership.names and has_leftovers(member, inputs):
-            yield from clear(member.name, inputs)
-
-
-def has_leftovers(member: MemberSpec, inputs: PlanningInput) -> bool:
-    host = inputs.observed.reachable.get(member.name)
-    if host is None:
-        return False
-    started = is_started(inputs.wanted, host)
-    return started or host.data.has_member or is_left_behind(member, host, inputs)
+        if member.name not in inputs.observed.membership.names:
+            is_in_use = is_started(inputs.wanted, host) or host.data.has_member
+            if is_in_use or is_left_behind(member, host, inputs):
+                yield from clear(member.name, inputs)
 
 
 def leads(name: str, inputs: PlanningInput) -> bool:

@@ -1,6 +1,5 @@
 """Refuses changes of members that are not clear or not possible."""
 
-from collections import Counter
 from collections.abc import Iterator
 
 from etcdpilot.libs.identifiers import as_hex
@@ -118,14 +117,12 @@ def duplicate_name_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     """The cluster file gives a member the name of another one that is still in the cluster."""
     if not isinstance(inputs.observed.etcd.members, Known):
         return
-    roster = inputs.wanted.roster
-    called = Counter(roster.name_of(entry) for entry in inputs.observed.etcd.members.value)
-    for name in sorted(name for name, times in called.items() if times > 1):
-        ids = [
-            as_hex(entry.id)
-            for entry in inputs.observed.etcd.members.value
-            if roster.name_of(entry) == name
-        ]
+    called: dict[str, list[str]] = {}
+    for entry in inputs.observed.etcd.members.value:
+        called.setdefault(inputs.wanted.roster.name_of(entry), []).append(as_hex(entry.id))
+    for name, ids in sorted(called.items()):
+        if len(ids) == 1:
+            continue
         yield Refusal(
             f"Two members would be called {name}.",
             f"The members {' and '.join(ids)} are in the cluster. One has this name, and the cluster file "

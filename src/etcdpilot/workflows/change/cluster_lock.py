@@ -98,11 +98,7 @@ def lock_on_hosts(
     context: ClusterContext, doing: str, owner: str, without: frozenset[str], *, expires: bool
 ) -> AbstractAsyncContextManager[HeldLock]:
     identity = context.state.identity()
-    voters = (
-        frozenset(dict(identity.member_ids))
-        if identity is not None and identity.formed
-        else frozenset[str]()
-    )
+    voters = frozenset(dict(identity.member_ids) if identity and identity.formed else ())
     if not voters and doing in RECOVERIES:  # without records, the cluster file must do
         voters = context.wanted.names
     controller = context.state.read(CONTROLLER).line(context.identity.cluster_id)

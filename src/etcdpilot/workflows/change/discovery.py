@@ -24,11 +24,8 @@ async def settle_discovery(
     """The bootstrap and warnings. Refused if etcd would fail, or if there are too many members.
     `before`: the result of an interrupted run."""
     assert isinstance(wanted.bootstrap, Discovery)
-    noted = (
-        before
-        if before is not None and before.of == of_file(wanted)
-        else ResolvedBootstrap(of_file(wanted))
-    )
+    settings = of_file(wanted)
+    noted = before if before and before.of == settings else ResolvedBootstrap(settings)
     if wanted.bootstrap.endpoints:
         return await settle_v3(wanted, wanted.bootstrap, noted, keep)
     return await settle_v2(wanted, wanted.bootstrap, noted, keep)

@@ -8,7 +8,8 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import Refused, StalePlanError
+from etcdpilot.model.errors import PLAN_AGAIN, Refused, StalePlanError
+from etcdpilot.model.etcd.v2_api import REMOVED
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.observing.recorded_state import remember_identity
@@ -80,7 +81,6 @@ async def check_before_edit(context: ClusterContext, agreed: Plan, before: Clust
     """
     from etcdpilot.applying.next_release import require_safe_leases
     from etcdpilot.applying.v2_data import require_no_v2_data
-    from etcdpilot.model.etcd.v2_api import REMOVED
     from etcdpilot.model.steps.release_steps import CheckOldRelease, CheckStoredMembership
 
     if before.version is None or before.version.line >= REMOVED:
@@ -179,7 +179,7 @@ def stale_plan_error(event: PlanBecameStale) -> StalePlanError:
     return StalePlanError(
         f"The cluster changed before step {event.number}, so this step was not carried out.",
         why=f"The plan expected: {event.relied_on}. Now: {event.observed}.",
-        remedy="Run the same command again. It makes a new plan from the current state.",
+        remedy=PLAN_AGAIN,
     )
 
 

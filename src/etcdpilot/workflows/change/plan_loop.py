@@ -25,9 +25,8 @@ from etcdpilot.workflows.change.interface import Agreement, Change, Dialog, Goal
 from etcdpilot.workflows.change.lost_members import require_lost
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 
-# plans that are made when the cluster keeps changing, for example because members are starting
 FRESH = timedelta(seconds=3)
-ATTEMPTS = 5
+ATTEMPTS = 5  # plans, if the cluster keeps changing, for example because members are starting
 ATTEMPTS_PER_MEMBER = 2  # one with a fatal configuration ends and starts until it is corrected
 
 
@@ -165,11 +164,15 @@ def require_as_saved(plan: Plan, saved: Plan | None) -> None:
         return
     expected = first_release.with_present_guard(saved)
     if difference := first_difference(expected, plan):
-        raise StalePlanError(
-            "The saved plan is out of date. Nothing was done.",
-            why=f"Since it was made, {difference}.",
-            remedy=Remedy("Create a new plan and check it:", Command("plan --out plan.json")),
-        )
+        raise outdated_plan(difference)
+
+
+def outdated_plan(difference: str) -> StalePlanError:
+    return StalePlanError(
+        "The saved plan is out of date. Nothing was done.",
+        why=f"Since it was made, {difference}.",
+        remedy=Remedy("Create a new plan and check it:", Command("plan --out plan.json")),
+    )
 
 
 async def record_beginning(stage: Stage, generations: StageGenerations | None) -> None:

@@ -16,6 +16,7 @@ from etcdpilot.observing.recorded_state import open_connection, remember, rememb
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import IDENTITY, Identity
 from etcdpilot.state.schedules import apply_schedules_members
+from etcdpilot.state.users import require_password_files
 from etcdpilot.workflows.context.cluster_context import ClusterContext, new_identity
 
 if TYPE_CHECKING:
@@ -120,7 +121,6 @@ async def with_users_observed(context: ClusterContext, inputs: PlanningInput) ->
     if auth is None:
         return inputs
     from etcdpilot.observing.members.users import look_at_users
-    from etcdpilot.state.users import require_password_files
 
     require_password_files(context.state, auth)
     if not inputs.observed.membership.quorum.holds:

@@ -21,6 +21,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.backups import LastCopy, interval_of
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.recorded_state import RecordedState
+from etcdpilot.observing.members.membership import membership
 from etcdpilot.observing.members.signs import with_processes
 from etcdpilot.observing.members.status import look_at_status
 from etcdpilot.observing.recorded_state import remember_identity
@@ -96,7 +97,6 @@ def to_look_up(status: Status, context: ClusterContext) -> list[str]:
 
 async def with_hosts_of(names: list[str], status: Status, context: ClusterContext) -> Status:
     from etcdpilot.observing.members.cluster import look
-    from etcdpilot.observing.members.membership import membership
 
     async def host_of(name: str) -> Known[HostObservation] | Unknown:
         try:
@@ -220,8 +220,7 @@ async def manager_shown_at(status: Status, connection: ClusterConnection) -> Man
     from etcdpilot.observing.probes.pages import context_of, page, read_page
     from etcdpilot.rendering.process_options import command_line_options
 
-    answers = status.observed.statuses if status.observed else ()
-    for name in [name for name, each in answers if isinstance(each, Known)][:1]:
+    for name in list(status.observed.answers if status.observed else ())[:1]:
         way, context = connection.endpoints[name], context_of(connection)
         variables = await page(way, "/debug/vars", context, scaled(ANSWER_SECONDS))
         words = read_page(variables, read_arguments)

@@ -54,9 +54,7 @@ class ClusterContext:
     clock: Clock = field(default_factory=SystemClock)
     warnings: tuple[Problem, ...] = ()
     waived: frozenset[str] = frozenset()  # safety checks that the user has switched off by name
-    written: ClusterSpec | None = (
-        None  # as its file says it, before what was found out for its first start
-    )
+    written: ClusterSpec | None = None  # as in its file, without what a first start has resolved
     done: list[Step] = field(default_factory=list)  # steps that this run has completed
     waiting: Plan | None = None  # changes of the cluster file that `start` leaves to `apply`
     own_units: dict[str, list[FileToWrite]] = field(default_factory=dict)  # that a restore replaces
@@ -69,9 +67,7 @@ class ClusterContext:
     change_volumes: Callable[[ChangeVolumes], Awaitable[None]] | None = None  # set by `repair`
     volume_copies: tuple[DataCopy, ...] = ()  # of a chart, which only `repair` reads
     left_hosts_asked: bool = False  # whether they are back, which is asked once
-    installed: tuple[
-        InstalledMember, ...
-    ] = ()  # members of an external cluster, where they are seen
+    installed: tuple[InstalledMember, ...] = ()  # of an external cluster, where they are seen
 
     @property
     def identity(self) -> Identity:

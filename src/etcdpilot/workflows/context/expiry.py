@@ -30,11 +30,10 @@ async def report_of_endpoints(
 
 async def report_without_members(config: ClientConfig, name: str) -> CertificateReport:
     """For `pki status`, if no member answers."""
+    name = name or ",".join(config.endpoints)
     connection = ClusterConnection(config.urls, config.credentials)
     try:
-        report = await report_of_endpoints(
-            connection, config.installed, name or ",".join(config.endpoints)
-        )
+        report = await report_of_endpoints(connection, config.installed, name)
     finally:
         await connection.close()
     return replace(report, unseen=(*report.unseen, ("the other members", "no member lists them")))

@@ -57,9 +57,7 @@ async def as_it_is_now(wanted: ClusterSpec, state: StateFolder, hosts: ClusterHo
     entries = [] if begun(state) else listed_by(views)
     left = {str(each["host"]): each for each in state.read(LEFT)}
     members = [described(each, known) for each in entries]
-    if not entries or unfinished(
-        state
-    ):  # a restore is continued with the names of its lost members
+    if not entries or unfinished(state):  # a restore continues with the names of its lost members
         names = {each.name for each in members}
         members += (x for x in known.members if x.host not in left and x.name not in names)
     order = [each.name for each in known.members]
@@ -148,10 +146,9 @@ async def answers_of(
     connection = open_connection(known, state, hosts.tunnels)
     try:
         asked = (view_of(name, cluster_id, connection) for name in await connection.listening())
-        views = [each for each in await asyncio.gather(*asked) if each]
+        return [each for each in await asyncio.gather(*asked) if each]
     finally:
         await connection.close()
-    return views
 
 
 async def view_of(name: str, cluster_id: str, connection: ClusterConnection) -> KnownPeers | None:

@@ -278,11 +278,9 @@ class SshRoutes:
     def __init__(
         self, members: Sequence[InstalledMember], seen: Sequence[HostFindings], thread: SshThread
     ) -> None:
-        self._routes, self._first, self._thread = (
-            routes_to(members),
-            members[0].machine.name,
-            thread,
-        )
+        self._routes = routes_to(members)
+        self._first = members[0].machine.name
+        self._thread = thread
         self._forwarding = {each.machine.name: each.machine for each in seen if each.forwards}
         self._ports: dict[Route, int] = {}
         self._opening = threading.Lock()

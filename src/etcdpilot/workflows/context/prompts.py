@@ -7,6 +7,7 @@ import os
 import termios
 import threading
 from collections.abc import Callable
+from concurrent.futures import Future
 from contextlib import suppress
 from typing import TypeVar
 
@@ -18,29 +19,18 @@ async def ask_in_own_thread(ask: Callable[[], Answer]) -> Answer:
 
     It is a daemon thread, so that Ctrl-C ends the program without an answer.
     """
-    loop = asyncio.get_running_loop()
-    answer: asyncio.Future[Answer] = loop.create_future()
-
-    def settle(result: Answer | None, error: Exception | None) -> None:
-        if answer.cancelled():
-            return
-        if error is not None:
-            answer.set_exception(error)
-        else:
-            answer.set_result(result)  # type: ignore[arg-type]
+    answer: Future[Answer] = Future()
+    answer.set_running_or_notify_cancel()
 
     def wait() -> None:
-        result, error = None, None
         try:
-            result = ask()
-        except Exception as raised:
-            error = raised
-        with suppress(RuntimeError):  # the program ended meanwhile
-            loop.call_soon_threadsafe(settle, result, error)
+            answer.set_result(ask())
+        except Exception as error:
+            answer.set_exception(error)
 
     threading.Thread(target=wait, name="question", daemon=True).start()
     try:
-        return await answer
+        return await asyncio.wrap_future(answer)
     except asyncio.CancelledError:
         show_typing()
         raise

@@ -8,6 +8,7 @@ from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.abilities import LockPlace
 from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.given import IMPORTED
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.places import LAST_COPY_FILE
 from etcdpilot.state.records import CLIENT_CA, IDENTITY, OPERATOR
@@ -47,7 +48,6 @@ def require_never_shared(wanted: ClusterSpec, root: Path) -> None:
 def keep_in_secret(wanted: ClusterSpec, root: Path) -> None:
     from etcdpilot.hosts.cluster_hosts import kube_of
     from etcdpilot.kube.interface import LEASE, SECRET
-    from etcdpilot.model.spec.given import IMPORTED
     from etcdpilot.rendering.pods import labels_of, pods_of
     from etcdpilot.state.lease import ClusterLease
     from etcdpilot.state.named_object import NamedObject
