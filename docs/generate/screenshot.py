@@ -19,7 +19,7 @@ from tests.etcd_versions import all_versions
 from tests.local.changing import Cluster
 from tests.local.dashboard_server import Server
 
-WIDTH, HEIGHT = 1440, 920
+WIDTH, HEIGHT = 1440, 880
 BEFORE_SECONDS, AFTER_SECONDS = 110, 40
 
 
@@ -51,7 +51,7 @@ def photograph(chromium: str, login_link: str, picture: Path) -> None:
         window = driver.chromium.launch(executable_path=chromium, args=["--no-sandbox"])
         page = window.new_page(viewport={"width": WIDTH, "height": HEIGHT})
         page.goto(login_link)
-        page.locator(".verdict button").wait_for()
+        page.locator(".verdict .cause").wait_for(timeout=90_000)
         # WebP is much smaller than PNG, and only Chromium's own protocol offers it.
         session = page.context.new_cdp_session(page)
         taken = session.send("Page.captureScreenshot", {"format": "webp", "quality": 80})

@@ -40,6 +40,15 @@ def test_an_option_that_is_both_flag_and_variable_is_corrected_in_place(site):
 
 
 @only_long
+def test_a_restart_after_which_the_member_crashes_gets_no_tick(site):
+    host = site.hosts[1]
+    site.stop(host)
+    host.run(f"echo GOMEMLIMIT=much >>{SETTINGS}")
+    first = next(x for x in site.repair(code=1).splitlines() if "start etcd-2" in x and "] " in x)
+    assert first.startswith("✗") and first.endswith("etcd-2 did not come up")
+
+
+@only_long
 def test_root_on_the_host_of_a_stopped_member_needs_no_option(site):
     host = site.hosts[1]
     install_etcdpilot(host)
