@@ -28,7 +28,7 @@ async def find_connection_problem(endpoint: Endpoint, tls: Tls | None, within: f
     try:
         # Reading the authorities of this machine may take longer than the connection.
         context = _context(tls or Tls()) if endpoint.secure else None
-        async with asyncio.timeout(within + dialer.opening_seconds()):
+        async with asyncio.timeout(max(within, dialer.opening_seconds())):
             await _connect(endpoint, context, name if endpoint.secure else None)
     except TimeoutError:
         return hanging(endpoint, within)

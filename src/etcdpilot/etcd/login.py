@@ -13,11 +13,12 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict
 from collections.abc import Callable, Hashable
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from typing import Any, Protocol
 
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.etcd.errors import Denied, Rejected
+from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.etcd.errors import Denied, EtcdError, Rejected
 from etcdpilot.etcd.methods import AUTHENTICATE, RpcMethod
 
 # A function is called at each login, and returns all that may be right, the most likely first.
@@ -26,6 +27,8 @@ Password = str | Callable[[], tuple[str, ...]]
 
 class SendsCalls(Protocol):
     """The part of `Calls` that a login uses."""
+
+    endpoints: tuple[Endpoint, ...]
 
     async def unary(self, method: Any, request: Any, timeout: float | None = None) -> Any: ...
 
@@ -41,6 +44,8 @@ class TokenLogin:
         self._doubted: str | None = None
         self._lock = asyncio.Lock()
         # One for each member, so that one that hangs does not delay the calls to others.
+        self._asking = defaultdict[Hashable, asyncio.Lock](asyncio.Lock)
+        self._failures: dict[Hashable, EtcdError] = {}
         self._replacing = defaultdict[Hashable, asyncio.Lock](asyncio.Lock)
 
     async def metadata(
@@ -72,9 +77,28 @@ class TokenLogin:
                 self._token = await self._ask(calls, None)
 
     async def _log_in(self, calls: SendsCalls, refused: str | None, within: float | None) -> str:
-        async with self._lock:
+        """Log in once for all calls. Waiting for another call counts towards `within`.
+
+        A login at other endpoints gets only a head start, because its member may hang.
+        """
+        now, way = asyncio.get_running_loop().time, calls.endpoints
+        began, old_failure = now(), self._failures.get(way)
+        async with self._asking[way], AsyncExitStack() as stack:
+            failure = self._failures.get(way)
+            if within and failure and failure is not old_failure and now() > began + within / 2:
+                raise failure
+            if self._token is not None and self._token != refused:
+                return self._token
+            with suppress(TimeoutError):
+                async with asyncio.timeout_at(within and began + within / 3):
+                    await stack.enter_async_context(self._lock)
             if self._token is None or self._token == refused:
-                self._token = await self._ask(calls, within)
+                left = within and max(0.01, began + within - now())
+                try:
+                    self._token = await self._ask(calls, left)
+                except EtcdError as error:
+                    self._failures[way] = error
+                    raise
             return self._token
 
     async def _ask(self, calls: SendsCalls, within: float | None) -> str:
