@@ -35,6 +35,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.reports.log_events import LogEvent, RecentLog
     from etcdpilot.model.reports.peers import OpenConnections, PeerListener
     from etcdpilot.model.reports.pods import PodsEvidence
+    from etcdpilot.model.reports.sightings import Sightings
     from etcdpilot.model.reports.starts import StartEvidence
     from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.model.spec.managers import Manager
@@ -311,6 +312,7 @@ class ClusterEvidence:
     copies: tuple[DataCopy, ...] = ()  # only if their histories were compared
     stops: tuple[tuple[str, datetime], ...] = ()  # by `member stop`
     logs: tuple[RecentLog, ...] = ()
+    sightings: tuple[tuple[str, Sightings], ...] = ()  # by NAME=PEER-URL, of unread hosts
     elections: Elections | None = None  # only if logs were searched for them
     client_names: tuple[tuple[MemberUrl, Obstacle | None], ...] = ()
 

@@ -64,6 +64,7 @@ from etcdpilot.rendering.process_options import command_line_options
 # How members are reached, by the URLs that messages show: some are behind a tunnel.
 Ways = dict[str, Endpoint]
 Ask = Callable[[MemberEvidence, Endpoint, float], Awaitable[MemberEvidence]]
+NEAR_SECONDS = 0.05
 ACCEPT_SECONDS = 0.5
 CATCH_UP_SECONDS = 1.0
 # What a handshake without our certificate shows of a listener that may answer a patient client.
@@ -85,6 +86,8 @@ async def look_at_members(
     Without a roster, members are called as they call themselves. `effort`: for comparing data.
     """
     listening = await connection.listening()  # tells how far they are
+    if connection.distance > NEAR_SECONDS:  # or this process was busy with its imports
+        await connection.listening(only=tuple(listening))
     within = time_to_answer(connection, ANSWER_SECONDS)
     # While a cluster changes between http and https, a member may use either.
     changing = {x for x in connection.maybe_plain & listening if connection.endpoints[x].secure}
@@ -145,8 +148,34 @@ async def look_within(
 ) -> ClusterEvidence:
     """Ask the endpoints, then the other members that they list, then about the silent ones."""
     context = context_of(connection)
-    ask = partial(ask_member, connection, context)
     observed, given = await ask_endpoints(connection, context, within)
+    is_patience_spent = within > scaled(DECIDING_SECONDS - ANSWER_SECONDS)
+    mute = [each for each in given if is_patience_spent and has_said_nothing(each)]
+    knocked = await asyncio.gather(*(with_knock(x, connection.endpoints[x.name]) for x in mute))
+    with silent_members.without_waiting_again(knocked):
+        return await follow_up(connection, context, roster, observed, given, within, effort)
+
+
+def has_said_nothing(member: MemberEvidence) -> bool:
+    answers = (member.status, member.metrics)
+    return all(isinstance(each, Unknown) and each.kind is NoAnswer.HANGING for each in answers)
+
+
+async def with_knock(member: MemberEvidence, way: Endpoint) -> MemberEvidence:
+    port = {True: Port.HANGS, False: Port.REFUSES, None: Port.NO_CONNECTION}[await knock(way)]
+    return replace(member, signs=replace(member.signs, client_port=port))
+
+
+async def follow_up(
+    connection: ClusterConnection,
+    context: ssl.SSLContext | None,
+    roster: Roster | None,
+    observed: EtcdObservation,
+    given: Sequence[MemberEvidence],
+    within: float,
+    effort: Effort,
+) -> ClusterEvidence:
+    ask = partial(ask_member, connection, context)
     entries = observed.members
     alarms = observed.unread_alarms or Known(observed.alarms)
     entrances = await silent_members.entrances_among(given, entries, connection, roster)

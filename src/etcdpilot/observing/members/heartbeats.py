@@ -7,6 +7,7 @@ When a machine loses power or its network, nothing closes its connections. The m
 import asyncio
 from collections.abc import Collection, Mapping
 from contextlib import suppress
+from contextvars import ContextVar
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.endpoints import Endpoint
@@ -17,6 +18,8 @@ from etcdpilot.observing.members.member_status import ANSWER_SECONDS, read_a_key
 from etcdpilot.observing.probes.pages import metrics_at
 
 PAUSES = (0.0, 0.1, 0.3, 0.6)  # seconds; together etcd's default election timeout
+# The IDs that this observation has listened for in vain.
+UNHEARD: ContextVar[frozenset[str]] = ContextVar("unheard", default=frozenset())
 
 
 async def unheard(
@@ -29,6 +32,8 @@ async def unheard(
     for endpoint, page in pages.items():
         listed = frozenset(each for each in suspects if dict(page.connected).get(each))
         if page.is_leader and listed:
+            if listed <= UNHEARD.get():
+                return listed
             return await unheard_by(endpoint, page, listed, connection)
     return frozenset()
 

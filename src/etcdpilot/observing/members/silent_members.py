@@ -17,6 +17,7 @@ from etcdpilot.model.reports.evidence import MemberEvidence
 from etcdpilot.model.state.member_state import Port, Signs
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.members.entrances import metrics_behind, recognise
+from etcdpilot.observing.members.heartbeats import UNHEARD
 from etcdpilot.observing.members.signs import with_sighting
 
 if TYPE_CHECKING:
@@ -53,7 +54,7 @@ def without_waiting_again(members: Sequence[MemberEvidence]) -> Iterator[None]:
 
     This is for the rest of a diagnosis, and for trial plans. A real plan asks again.
     """
-    mute = {}
+    mute = dict(MUTE.get({}))
     for member in (each for each in members if not (each.answers or each.denied)):
         peers = member.entry.peer_urls[:1] if member.entry else ()
         ports = dict.fromkeys(peers, member.signs.peer_port) | {
@@ -64,11 +65,13 @@ def without_waiting_again(members: Sequence[MemberEvidence]) -> Iterator[None]:
                 with suppress(SpecError):
                     way = Endpoint.parse(url)
                     mute[way.host, way.port] = port.accepts
-    token = MUTE.set(mute)
+    unheard = (as_hex(x.entry.id) for x in members if x.entry and x.signs.is_connected is False)
+    tokens = MUTE.set(mute), UNHEARD.set(frozenset(unheard))
     try:
         yield
     finally:
-        MUTE.reset(token)
+        MUTE.reset(tokens[0])
+        UNHEARD.reset(tokens[1])
 
 
 def is_hanging(member: MemberEvidence) -> bool:

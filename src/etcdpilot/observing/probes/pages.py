@@ -10,6 +10,7 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.http_session import HttpResponse, HttpSession, context_for
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import MemberMetrics
+from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.probes.metrics import read_metrics
 
 Value = TypeVar("Value")
@@ -21,7 +22,7 @@ async def within_time(asking: Awaitable[Value], what: str, within: float) -> Kno
         async with asyncio.timeout(within):
             return Known(await asking)
     except TimeoutError:
-        return Unknown(f"{what} did not answer within {within:.1f} s")
+        return Unknown(f"{what} did not answer within {within:.1f} s", kind=NoAnswer.HANGING)
     except (OSError, ValueError) as error:
         return Unknown(str(error) or f"{what} did not answer")
 

@@ -43,6 +43,7 @@ from etcdpilot.observing.members.client_paths import try_names
 from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.observing.members.membership import first_inquiry, known_members, membership
 from etcdpilot.observing.members.signs import with_own_signs, with_reported_signs
+from etcdpilot.observing.members.silent_members import without_waiting_again
 from etcdpilot.state.records import IMPORTING
 from etcdpilot.state.stopped_members import recorded_stops
 from etcdpilot.workflows.change.failed_starts import with_managed_starts
@@ -60,7 +61,7 @@ if TYPE_CHECKING:
     from etcdpilot.observing.certificates.member_hosts import Hosts
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
-LOGIN_SECONDS = 6.0  # a report does not wait as long for a host as a change does
+LOGIN_SECONDS = 5.0  # a report does not wait as long for a host as a change does
 CERTIFICATES_EVERY = timedelta(minutes=5)
 # Lines in a member's log about others that called it. They are not the reason why it stopped.
 ABOUT_OTHERS = re.compile("rejected connection|request cluster ID mismatch")
@@ -196,7 +197,9 @@ async def diagnose_cluster(
     observed = observation_of(context.wanted.roster, evidence, hosts, recorded)
     observed = await with_doubtful_data(context, observed)
     inputs = PlanningInput(context.wanted, observed, recorded, evidence.now, files)
-    inputs = await with_users_observed(context, inputs)
+    with without_waiting_again(evidence.members):
+        inputs = await with_users_observed(context, inputs)
+        auth = await compare_auth(context, inputs)
     if context.wanted.backup and observed.membership.quorum.holds:  # a mount can hang
         from etcdpilot.workflows.context.backup_stores import missing_directories
 
@@ -217,7 +220,7 @@ async def diagnose_cluster(
         desired=replace(
             desired_state(context, inputs),
             backups=backups,
-            auth=await compare_auth(context, inputs),
+            auth=auth,
             outdated=outdated,
             stored_backups="" if inputs.has_formed else await stored_backups(context),
         ),

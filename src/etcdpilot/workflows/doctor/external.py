@@ -16,6 +16,7 @@ from etcdpilot.model.reports.evidence import (
     ClusterEvidence,
     MemberEvidence,
 )
+from etcdpilot.model.reports.sightings import Sightings
 from etcdpilot.model.spec.embedded_etcd import manager_shown_by
 from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.unreachable import NoAnswer
@@ -67,11 +68,13 @@ async def diagnose_external_cluster(
 
     known = known_before = with_recent_certificates(earlier)
     viewing = asyncio.gather(*map(with_host_view, config.installed))
+    sightings = asyncio.ensure_future(look_for_unread(config))
     has_failure: asyncio.Future[bool] = asyncio.Future()
     pods = asyncio.ensure_future(config.pods(has_failure)) if config.pods else None
     async with open_endpoints(config) as connection:
         effort = effort or effort_after(earlier)
         evidence = await ask_members(connection, effort=effort)
+        evidence = with_names_of_pods(evidence, config) if config.pods else evidence
         has_failure.set_result(not all(standing(x, evidence).works for x in evidence.members))
         if any(each.no_answer is NoAnswer.PERMISSION_DENIED for each in evidence.members):
             await require_permission(connection)
@@ -111,6 +114,7 @@ async def diagnose_external_cluster(
     )
     evidence = await with_names_and_elections(evidence, known_before, connection)
     evidence = await with_logs(evidence, with_installed_starts(evidence, earlier), None, deep=deep)
+    evidence = replace(evidence, sightings=await sightings)
     if crashed := {x.asked.host for x in failed_members(evidence) if x.log.crash and not x.works}:
         paired = (with_key_pairs(x) if x.files and x.host in crashed else x for x in installed)
         evidence = replace(evidence, installed=tuple(paired))
@@ -131,6 +135,30 @@ async def diagnose_external_cluster(
     found = diagnosis_of(evidence)
     unread = (f"the host {host}: {why}" for host, why in config.unread_hosts)
     return replace(found, unchecked=(*unread, *found.unchecked))
+
+
+def with_names_of_pods(evidence: ClusterEvidence, config: ClientConfig) -> ClusterEvidence:
+    """Without a member list, members would be called by their URLs."""
+    if isinstance(evidence.entries, Known):
+        return evidence
+    names = {url: pod.name for url, pod in zip(config.endpoints, config.installed, strict=False)}
+    members = (replace(each, name=names.get(each.url, each.name)) for each in evidence.members)
+    return replace(evidence, members=tuple(members))
+
+
+async def look_for_unread(config: ClientConfig) -> tuple[tuple[str, Sightings], ...]:
+    """Let the hosts probe the peers whose hosts were not read. That takes seconds if one is off."""
+    if not config.unread_hosts:
+        return ()
+    from etcdpilot.observing.probes.from_hosts import look_from
+
+    shells = {each.machine.name: each.machine.run for each in config.installed}
+    lists = (each.options.get("initial-cluster", "") for each in config.installed)
+    pairs = {pair: pair.partition("=") for each in lists for pair in each.split(",")}
+    read = {"", *(each.name for each in config.installed)}
+    unread = {pair: {name: [url]} for pair, (name, _, url) in pairs.items() if name not in read}
+    sightings = await asyncio.gather(*(look_from(shells, each) for each in unread.values()))
+    return tuple(zip(unread, sightings, strict=True))
 
 
 def members_here(evidence: ClusterEvidence) -> list[MemberEvidence]:

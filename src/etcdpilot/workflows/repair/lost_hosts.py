@@ -9,7 +9,7 @@ from etcdpilot.model.next_step import ManualTask, NextStep, Question, Topic
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.sightings import Sightings
 from etcdpilot.observing.probes.from_hosts import look_from
-from etcdpilot.workflows.change.lost_members import sightings_of, ways_forward
+from etcdpilot.workflows.change.lost_members import ways_forward
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.repair.rebuild import Rebuild
 
@@ -29,19 +29,20 @@ def unless_alive(question: Question, sightings: Sightings, ways: Remedy) -> Ques
     return Question(question.cause, question.topic, f"{refusal.what} {refusal.why}", (task,))
 
 
-async def probed(step: NextStep, gone: Collection[str], context: ClusterContext) -> NextStep:
+async def probed(step: NextStep, sightings: Sightings, context: ClusterContext) -> NextStep:
     if not isinstance(step, Question) or step.topic is not Topic.LOST_HOST:
         return step
-    sightings = await sightings_of(context, gone)
     ways = await ways_forward(context) if sightings.alive else Remedy()
     return unless_alive(step, sightings, ways)
 
 
 async def probed_external(question: Question, evidence: ClusterEvidence) -> Question:
-    members = (each for each in evidence.members if each.name == question.cause.where)
+    name = question.cause.where
+    members = (each for each in evidence.members if each.name == name)
     urls = {each.name: each.entry.peer_urls if each.entry else () for each in members}
     shells = {each.machine.name: each.machine.run for each in evidence.installed}
-    return unless_alive(question, await look_from(shells, urls), ALL_HOSTS)
+    earlier = dict(evidence.sightings).get(f"{name}={','.join(urls.get(name, ()))}")
+    return unless_alive(question, earlier or await look_from(shells, urls), ALL_HOSTS)
 
 
 async def require_left_out_lost(

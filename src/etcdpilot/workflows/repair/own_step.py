@@ -3,6 +3,7 @@
 The table needs a cluster that exists, a current state and a login. Each of these has one exit.
 """
 
+import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
@@ -31,6 +32,7 @@ from etcdpilot.platforms.registry import platform_of
 from etcdpilot.state.restores import unfinished
 from etcdpilot.state.shared_problems import not_shared_yet
 from etcdpilot.workflows.change.edited_file import replace_text
+from etcdpilot.workflows.change.lost_members import sightings_of
 from etcdpilot.workflows.change.open_operations import binding_operations
 from etcdpilot.workflows.change.planning_input import look
 from etcdpilot.workflows.context.cluster_context import ClusterContext
@@ -105,17 +107,19 @@ async def own_step(platform: OwnMembers, run: RepairRun | None = None) -> NextSt
         return None
     if step := obstacle_before_goal(context, diagnosis) or entry_step(platform):
         return step
-    step = await next_step(platform, run.attempts if run else Attempts())
+    gone = platform.picture.names(lambda each: each.host is HostState.SILENT)
+    sightings, step = await asyncio.gather(
+        sightings_of(context, gone), next_step(platform, run.attempts if run else Attempts())
+    )
     if step is None or isinstance(step, Repair):
         return step
-    gone = platform.picture.names(lambda each: each.host is HostState.SILENT)
     if (
         isinstance(step, Question)
         and not platform.picture.has_quorum
         and inputs.wanted.names <= set(gone)
     ):
         return await without_any_host(step, context, inputs)
-    step = await probed(step, gone, context)
+    step = await probed(step, sightings, context)
     if run is None or not run.backup:
         step = await with_best_backup(step, context, inputs)
     if not (stops := stops_of_returned(inputs)):
