@@ -3,8 +3,8 @@
 import asyncio
 from types import SimpleNamespace
 
-from etcdpilot.etcd.errors import EtcdError
-from etcdpilot.etcd.failures import Failure, error_of
+from etcdpilot.etcd.errors import EtcdError, Failure
+from etcdpilot.etcd.failures import error_of
 from etcdpilot.etcd.login import TokenLogin
 
 READ = SimpleNamespace(name="Range")
