@@ -7,11 +7,27 @@ from etcdpilot.diagnosing.cluster_state import quorum_of, standings_of_voters
 from etcdpilot.diagnosing.peers import APART
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.findings import Finding
+from etcdpilot.model.reports.certificate_rows import is_blocking, is_of_expiry
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.member_state import Standing
 
 NO_QUORUM, NO_LEADER, NEVER_STARTED = "CLU-003", "CLU-026", "CLU-006"
+OUTAGES = (NO_QUORUM, "CLU-022")
+
+
+def with_certificates(certificates: Sequence[Finding], others: Sequence[Finding]) -> list[Finding]:
+    """Causes come first. A certificate that is still valid, or that only a consumer uses, explains
+    no other finding."""
+    later = [each for each in certificates if is_of_expiry(each) and not each.stops]
+    if any(map(is_blocking, certificates)):
+        others = [after_renewal(each) if each.rule in OUTAGES else each for each in others]
+    return [*(each for each in certificates if each not in later), *others, *later]
+
+
+def after_renewal(finding: Finding) -> Finding:
+    first = "Renew the expired certificates first. If that does not help:"
+    return replace(finding, remedy=Remedy(first, finding.remedy))
 
 
 def with_causes_first(found: Sequence[Finding], evidence: ClusterEvidence) -> list[Finding]:

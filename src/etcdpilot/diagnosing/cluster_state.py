@@ -6,7 +6,6 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.diagnosing.managers import for_manager
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.answers import MemberStatus
 from etcdpilot.model.etcd.learners import without_learners
@@ -15,6 +14,7 @@ from etcdpilot.model.knowledge import Known, known_values
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence, MemberMetrics
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.spec.upgrade_first import UpgradeFirst, workable
 from etcdpilot.model.state.member_state import Port, Signs, Standing, standings
 from etcdpilot.model.state.membership import Quorum
@@ -23,6 +23,12 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.plans.plans import Refusal
 
 CLUSTER = "cluster"  # where a finding is that concerns no single member
+# Their remedy is another release of etcd, or another option.
+ABOUT_RELEASES = frozenset({"VER-001", "VER-002", "VER-005"})
+ABOUT_OPTIONS = frozenset(
+    {"AUTH-002", "CLU-014", "CLU-015", "CLU-016", "CLU-021", "CLU-029", "DATA-008", "DATA-009"}
+    | {"HOST-006"}
+)
 
 
 def standing(member: MemberEvidence, evidence: ClusterEvidence) -> Standing:
@@ -123,6 +129,19 @@ def upgrade_first(evidence: ClusterEvidence) -> UpgradeFirst | None:
         tuple(name for name, _ in evidence.desired.lost) if evidence.desired else (),
         needs_directory=evidence.desired is not None and evidence.desired.needs_directory,
     )
+
+
+def for_manager(findings: Iterable[Finding], manager: Manager) -> Iterator[Finding]:
+    """Fit findings to what manages the cluster. The rules themselves do not ask what that is."""
+    for finding in findings:
+        if finding.rule in manager.by_design:
+            continue
+        remedy = manager.corrected(finding.remedy)
+        if finding.rule in ABOUT_RELEASES and not manager.can_be_adopted:
+            remedy = manager.upgrade
+        elif finding.rule in ABOUT_OPTIONS and manager.options_place:
+            remedy = Remedy(remedy, manager.options_place)
+        yield replace(finding, remedy=remedy)
 
 
 def with_workable_advice(findings: Iterable[Finding], evidence: ClusterEvidence) -> list[Finding]:

@@ -5,7 +5,6 @@ from dataclasses import replace
 
 from etcdpilot.diagnosing import (
     access,
-    certificates,
     client_paths,
     clients,
     consumers,
@@ -22,7 +21,7 @@ from etcdpilot.diagnosing import (
     speed,
     versions,
 )
-from etcdpilot.diagnosing.causes import merged, with_causes_first
+from etcdpilot.diagnosing.causes import merged, with_causes_first, with_certificates
 from etcdpilot.diagnosing.cluster_state import CLUSTER, with_workable_advice
 from etcdpilot.diagnosing.histories import with_histories, without_choosing_starts
 from etcdpilot.diagnosing.pod_rules import with_pod_findings
@@ -89,7 +88,7 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
     elif evidence.desired and not evidence.desired.exists:
         found = found_by(desired.BEFORE_THE_FIRST_START, evidence)
     else:
-        found = certificates.among(evidence.findings, found_by(RULES, evidence))
+        found = with_certificates(evidence.findings, found_by(RULES, evidence))
         found = with_causes_first(found, evidence)
     if evidence.starts:
         from etcdpilot.diagnosing.embedded import with_embedded_outages

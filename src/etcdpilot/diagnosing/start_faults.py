@@ -169,6 +169,15 @@ def is_outsider(member: FailedMember, evidence: ClusterEvidence) -> bool:
     return bool(entries_of(evidence)) and member.entry is None and not member.seen.listeners
 
 
+def is_unfounded(evidence: ClusterEvidence) -> bool:
+    """Tell whether all founders were seen, and none has data or has logged a run."""
+    members = failed_members(evidence)
+    blank = (each for each in members if each.is_empty or each.data.never_had_leader)
+    unused = (x for x in blank if not (x.log.has_served or x.seen.unmounted))
+    urls = {url for each in unused for url in each.asked.peer_urls}
+    return all(each.first_peers and urls.issuperset(each.first_peers) for each in members)
+
+
 def entries_of(evidence: ClusterEvidence) -> tuple[MemberEntry, ...]:
     return evidence.entries.value if isinstance(evidence.entries, Known) else ()
 

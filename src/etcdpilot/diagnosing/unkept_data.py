@@ -4,8 +4,7 @@ import posixpath
 import re
 from dataclasses import replace
 
-from etcdpilot.diagnosing.cluster_state import standings_of_voters
-from etcdpilot.diagnosing.managers import ABOUT_RELEASES
+from etcdpilot.diagnosing.cluster_state import ABOUT_RELEASES, standings_of_voters
 from etcdpilot.diagnosing.option_edits import file_edits, recreation
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.lint.compose_service import ServiceKey

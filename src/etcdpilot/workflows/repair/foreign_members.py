@@ -11,7 +11,7 @@ from dataclasses import replace
 
 from etcdpilot.diagnosing.member_pictures import SeenMember, seen_members
 from etcdpilot.diagnosing.option_edits import target_of
-from etcdpilot.diagnosing.starts import service_edits
+from etcdpilot.diagnosing.unit_remedies import service_edits
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import (

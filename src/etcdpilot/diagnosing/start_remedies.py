@@ -1,0 +1,227 @@
+"""Advises on a member that does not start, if the cause is not in its data."""
+
+import re
+from dataclasses import replace
+
+from etcdpilot.diagnosing.data_remedies import (
+    LOOK_AT_ALL,
+    adding,
+    joining,
+    on_host,
+    reloading,
+    start,
+    stopping,
+)
+from etcdpilot.diagnosing.option_edits import change_options, installed_as, target_of
+from etcdpilot.diagnosing.options import is_on
+from etcdpilot.diagnosing.start_faults import FailedMember, denied_path, is_full, is_unfounded
+from etcdpilot.diagnosing.unit_edits import (
+    suspects,
+)
+from etcdpilot.diagnosing.unit_faults import files_at_fault
+from etcdpilot.diagnosing.unit_remedies import (
+    data_folders,
+    file_repair,
+    former_user,
+    new_binary,
+    service_edits,
+    unit_repair,
+)
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.edits import (
+    AccessEdit,
+    FileEdit,
+    SetAside,
+    member_edits,
+)
+from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.starts import Crash, StartFault
+from etcdpilot.model.sentences import listed
+
+OF_HOST = "Find what ends it, such as a watchdog. This finding ends when it has run for an hour."
+SAVE = "First save the keys that it has now: " + Command("backup save before-repair.db")
+ON_HOST = (StartFault.PERMISSION, StartFault.DISK_FULL, StartFault.DISK_FAILS)
+
+
+def start_commands(
+    member: FailedMember, evidence: ClusterEvidence, *, is_edited: bool = False
+) -> Remedy:
+    """systemd may have given up on the unit, or still have its old files."""
+    unit, name = member.seen.unit, member.asked.log.unit
+    has_given_up = unit.restarts > 1 or unit.properties.get("Result") == "start-limit-hit"
+    if member.asked.log.container and (
+        is_edited or is_on(member.asked.options, "force-new-cluster")
+    ):
+        return evidence.manager_of(member.asked.name).with_changes
+    command = start(member, evidence)
+    reload = Command.shell("systemctl daemon-reload") if unit.properties else reloading(member)
+    return Remedy(
+        reload if is_edited or unit.needs_reload else None,
+        Command.shell("systemctl reset-failed {}", name)
+        if has_given_up and not evidence.managed
+        else None,
+        command,
+    )
+
+
+def remedy_for(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice:
+    """For a fault that is not in its data."""
+    if member.seen.unmounted:
+        stop = (
+            Command("member stop {}", member.name)
+            if evidence.managed
+            else stopping(member, evidence)
+        )
+        return Remedy(
+            Remedy(SAVE, "Stop all members with this finding:", stop) if member.works else None,
+            f"{on_host(member)}, mount it. If the disk is gone for good, remove its line in "
+            "/etc/fstab or its mount unit instead.",
+            Command.shell("mount {}", member.seen.unmounted),
+            "Then run: " + Command("doctor"),
+        )
+    if crash == member.loop and not crash.line:
+        return Remedy(evidence.manager.stopped_by or OF_HOST, "Its log:", member.asked.log.command)
+    tokens = {each.options.get("initial-cluster-token") for each in evidence.installed}
+    if crash.fault is StartFault.OTHER_CLUSTER and len(tokens) == 1 and is_unfounded(evidence):
+        edit = SetAside(
+            target_of(member.asked), (f"{member.asked.data}/member", *data_folders(member)[1:])
+        )
+        intro = "No member has ever had a leader, so their data holds nothing but the wrong IDs."
+        return Remedy(intro, edit, *service_edits(member))
+    if crash.fault is StartFault.OTHER_CLUSTER:
+        return Remedy(
+            "Change nothing yet. See which member has the data of another cluster:", LOOK_AT_ALL
+        )
+    if crash.fault is StartFault.NOT_ADDED and not evidence.managed:
+        return joining(member, evidence, adding(member))
+    if crash.fault is StartFault.MEMBER_LIST and member.entry and not evidence.managed:
+        return joining(member, evidence, None)
+    if evidence.managed and crash.todo and crash.fault not in ON_HOST and not member.is_spoiled:
+        return crash.todo
+    repair = repair_of(crash, member, evidence)
+    if member.is_spoiled:
+        if not member.is_supported and member.is_empty:  # every edit implies a start
+            repair = Remedy(Remedy(repair).parts)
+        return Remedy(repair, "Do not start it yet: its data has a finding too.")
+    if member.seen.unit.needs_reload and not member.works and not member_edits(repair):
+        outdated = "systemd still uses an older version of its unit. First try the present one:"
+        retry = Remedy(outdated, start_commands(member, evidence), edits=service_edits(member))
+        return Remedy(retry, "If that fails too:", repair)
+    if (member.works and not member_edits(repair)) or crash.fault is StartFault.UNKNOWN:
+        return repair
+    is_edited = crash.fault in (StartFault.OPTION, StartFault.OTHER) or bool(crash.failure)
+    is_edited |= any(isinstance(each, FileEdit) for each in member_edits(repair))
+    is_edited |= bool(member.asked.log.container) and crash.fault is StartFault.RELEASE
+    return Remedy(repair, "Then start it:", start_commands(member, evidence, is_edited=is_edited))
+
+
+def repair_of(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice:
+    is_of_user = crash.fault is StartFault.PERMISSION or crash.failure in ("USER", "CHDIR")
+    if is_of_user and (change := former_user(member, evidence)):
+        return change
+    if files := files_at_fault(crash, member.seen):
+        return Remedy(*dict.fromkeys(file_repair(each, member, evidence) for each in files))
+    is_of_binary = crash.failure in ("EXEC", "core-dump") and not suspects(crash, member.seen)
+    if is_of_binary and (binary := new_binary(member, evidence)):
+        return binary
+    return (unit_repair if crash.failure else host_repair)(crash, member, evidence)
+
+
+def host_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice:
+    asked, there = member.asked, on_host(member)
+    match crash.fault:
+        case StartFault.PERMISSION:
+            return asked.way_to_permit or permitting(crash, member)
+        case StartFault.DISK_FULL if is_full(member.seen):
+            return Remedy(
+                f"{there}, free space on this disk, or enlarge it. Delete nothing in {asked.data}.",
+                Command.shell("df -h {}", asked.data),
+            )
+        case StartFault.DISK_FULL:
+            return "There is room again. If the disk has a quota, check that."
+        case StartFault.DISK_FAILS if member.seen.is_detached:
+            return Remedy("Do not restart it.", SAVE, "Then replace it, or restore that backup.")
+        case StartFault.DISK_FAILS:
+            return Remedy(
+                f"{there}, read the kernel's log. Copy {asked.data} to another disk before you repair the file system.",
+                Command.shell("dmesg --level err,crit"),
+                "If it shows no error, mount it read-write." if member.seen.is_read_only else "",
+            )
+        case StartFault.PORT:
+            return f"{there}, stop the program that has the port, or give it another one. It may be a second etcd."
+        case StartFault.LOCKED:
+            return Remedy(
+                f"{there}, stop the other process that uses this data:",
+                Command.shell("fuser -v {}", asked.database),
+            )
+        case StartFault.OPTION if crash.entry == "foreign-address" and crash.values:
+            change = readdressing(crash.values[0].rpartition(":")[0], member, evidence)
+            return Remedy(change, "With TLS, its certificates need the new address too.")
+        case StartFault.CERTIFICATE:
+            renewal = evidence.manager_of(asked.name).renewal
+            return Remedy(
+                f"{there}, put the file back from a copy, or issue the certificate and its key again with the same CA. "
+                f"If a path is wrong, correct it in {asked.where}.",
+                renewal if crash.values == () else "",
+            )
+        case StartFault.RELEASE:
+            needed = (
+                f"etcd {member.data.version}"
+                if member.data.version
+                else "the release of the other members"
+            )
+            return f"{there}, install {needed} again. Leave the data as it is: etcd changes one minor release at a time."
+        case StartFault.UNKNOWN:
+            sound = "No damage was found in its data. " if member.data.has_wal else ""
+            check = Remedy(
+                "Its database is too large to be checked here. This reads every page:",
+                Command("backup verify {}", asked.database, selects=False),
+            )
+            return Remedy(
+                f"{sound}Keep its data as it is. {there}, read the lines before this one:",
+                asked.log.command,
+                check if member.data.unchecked else "",
+            )
+        case _:
+            return crash.general_todo or f"{there}, correct what this line names in {asked.where}."
+
+
+def permitting(crash: Crash, member: FailedMember) -> Advice:
+    asked, there = member.asked, on_host(member)
+    target, user, path = target_of(asked), asked.user or "etcd", denied_path(crash)
+    if asked.log.container:  # its log has the paths inside
+        user, path = asked.user or "of its container", asked.data
+    if member.foreign_files:
+        mode = "u+rwX" if any(x.uid == member.seen.uid for x in member.foreign_files) else ""
+        # Other programs may have files in the data directory. The slash follows a symlink.
+        is_new = (
+            member.is_empty
+            and not member.log.has_served
+            and ("etcd" in asked.data or asked.log.container)
+        )
+        is_guess = not (member.data.has_wal or is_new)
+        owner = user if user.isdecimal() else f"{user}:"
+        edit = AccessEdit(target, f"{asked.data}/", owner, mode, is_guess=is_guess)
+        folders = (each.path for each in member.seen.files if each.path in asked.folders)
+        return Remedy(
+            edit if any(each.path == asked.data for each in member.foreign_files) else None,
+            *(replace(edit, path=f"{each}/", is_recursive=True) for each in folders),
+        )
+    is_of_data = asked.data in crash.line or (asked.log.container and "mkdir" in crash.line)
+    if asked.user and not member.seen.files and is_of_data:
+        return Remedy(AccessEdit(target, asked.data, user, "700", creates=True))
+    return Remedy(
+        f"{there}, let the user {user} use this path. If its owners and modes are right, SELinux or AppArmor denies it.",
+        Command.shell("namei -l {}", path or asked.data),
+    )
+
+
+def readdressing(old: str, member: FailedMember, evidence: ClusterEvidence) -> Advice:
+    """Replace an address that its machine lacks. The one at which it was reached is a guess."""
+    options, new = member.asked.options, member.asked.host
+    names = [name for name, urls in options.items() if f"//{old}:" in urls]
+    if names and re.fullmatch(r"[\d.]+", new) and new != old:
+        changes = {name: options[name].replace(f"//{old}:", f"//{new}:") for name in names}
+        return change_options(installed_as(member.asked, evidence), changes, is_guess=True)
+    places = listed(tuple(f"`{name}`" for name in names)) if names else "its options"
+    return f"{on_host(member)}, replace {old} with an address of the machine in {places}."
