@@ -182,7 +182,7 @@ def apisix(access: ConsumerAccess) -> tuple[str, ...]:
 def too_old_for(version: Version, kubernetes: str) -> str:
     """Why this etcd is too old for a release of Kubernetes, or empty."""
     match = RELEASE.fullmatch(kubernetes)
-    if match is None:
+    if match is None or int(match[1]) < 1:
         raise ValueError(f"{kubernetes} is not a version of Kubernetes; write for example 1.29")
     release = (int(match[1]), int(match[2]))
     _, older, newer = next(floors for floors in reversed(FLOORS) if release >= floors[0])

@@ -81,6 +81,7 @@ def test_an_etcd_release_that_is_too_old_for_kubernetes_gets_a_warning(
     assert bool(too_old_for(Version.parse(etcd), kubernetes)) is warned
 
 
-def test_an_invalid_kubernetes_release_is_refused():
+@pytest.mark.parametrize("kubernetes", ["newest", "0.9"])
+def test_an_invalid_kubernetes_release_is_refused(kubernetes):
     with pytest.raises(ValueError, match=r"write for example 1\.29"):
-        too_old_for(Version(3, 5, 30), "newest")
+        too_old_for(Version(3, 5, 30), kubernetes)

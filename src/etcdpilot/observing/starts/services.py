@@ -33,12 +33,25 @@ async def look_at_service(
     return await driver_of(hosts.wanted, member.name, hosts).inspect(texts, log=log)
 
 
-async def why_not_running(member: MemberSpec, hosts: ClusterHosts) -> FoundCause:
-    """From its log; empty if it runs, and the log contains no known reason."""
+def current_lines(host: HostObservation) -> tuple[str, ...]:
+    """Leave out the runs before the present process, unless it may crash as they did."""
+    tail = host.service.log_tail
+    if host.process is None or (host.service.restarts and log_report(tail).crash):
+        return tail
+    lines = last_run(tail)
+    return () if log_report(lines).crash else lines  # the new process has logged nothing yet
+
+
+async def why_not_running(
+    member: MemberSpec, hosts: ClusterHosts, *, has_crashed: bool = False
+) -> FoundCause:
+    """Find the cause in its log; empty if it runs, and has logged none.
+
+    `has_crashed`: explain that crash, even if its supervisor has restarted it since.
+    """
     answer = await look_at_service(member, hosts)
-    tail = answer.service.log_tail
-    if answer.process is not None and not answer.service.restarts:  # older runs are over
-        tail = last_run(tail)
+    is_past = has_crashed and answer.service.restarts
+    tail = answer.service.log_tail if is_past else current_lines(answer)
     lines = etcds_own(tail)
     if answer.pod is not None and answer.pod.obstacle:
         return FoundCause(answer.pod.obstacle, PLACING if answer.pod.is_unscheduled else "")
