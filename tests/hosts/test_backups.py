@@ -108,7 +108,7 @@ def test_scheduled_backups_are_collected_and_verified(site: Site, version: str) 
     site.write(
         site.file.read_text().replace(f"directory: {THERE}", f"directory: {THERE}, schedule: 6h")
     )
-    found = site.run("doctor", code=None).stdout
+    found = site.run("doctor", "-o", "json", code=None).stdout
     assert "journalctl -u etcd-backup.service" in found
     assert "would begin with this step: configure etcd-0" in found
     assert "start etcd-backup.timer on etcd-0\n" in site.run("apply", "--yes").stdout

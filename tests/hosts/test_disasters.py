@@ -54,7 +54,7 @@ def test_separate_clusters_become_the_chosen_one(three_hosts, tmp_path, ids):
         assert site.etcdctl(f"txn <<END\n\n{puts}\n\nEND", at=host)
     assert site.adopt()[0][:2] == RECOVER
     assert "recover quorum" in site.apply(code=3)
-    assert "recover quorum --member etcd-2" in site.run("doctor", code=1).stdout
+    assert "recover quorum --member etcd-2" in site.run("doctor", "-o", "json", code=1).stdout
     assert f"etcd-3: {KEYS + 1} certain keys" in site.run(*RECOVER, code=3).stderr
     site.follow([*RECOVER, "--member", "etcd-2"])
     assert site.is_repaired()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import shutil
 import subprocess
@@ -54,7 +55,8 @@ def test_one_restore_brings_back_all_writes_for_a_client_with_its_old_certificat
     bring_programs(three_hosts.hosts, ETCD)
     shutil.rmtree(lost)
     new = Site(three_hosts, tmp_path / "new").write(old.file.read_text())
-    advice = re.search("restore --at .*", new.run("doctor", code=1).stdout)[0]
+    step = json.loads(new.run("doctor", "-o", "json", code=1).stdout)["next_step"]
+    advice = re.search("restore --at .*", step["remedy"])[0]
     new.run(*advice.replace("FILE", str(key)).split(), "--yes-i-mean", "prod")
     assert etcdctl("get", "--prefix", "/app/") == written and written.count("value") == 10
     new.run("plan", "--exit-code", **unlocked)

@@ -127,8 +127,11 @@ def test_the_only_member_follows_its_machine_to_a_new_address(lab, tmp_path, has
     if has_restarted:
         host.run("systemctl restart --no-block etcd")
         until(lambda: "cannot assign" in host.journal("etcd"), 60)
-        assert "`listen-peer-urls`" in site.run("doctor", "--host", host.address, code=1).stdout
-        assert "member update etcd-0" in site.run("doctor", code=1).stdout
+        assert (
+            "`listen-peer-urls`"
+            in site.run("doctor", "-o", "json", "--host", host.address, code=1).stdout
+        )
+        assert "member update etcd-0" in site.run("doctor", "-o", "json", code=1).stdout
 
     site.run("member", "update", "etcd-0", host.address, "--yes")
 

@@ -25,6 +25,7 @@ from etcdpilot.console.repair import report
 from etcdpilot.console.repair import terminal as repair_terminal
 from etcdpilot.model import advice as advice_model
 from etcdpilot.model.advice import Remedy, remedy_fields
+from etcdpilot.model.next_step import next_action
 
 
 @dataclass
@@ -64,7 +65,8 @@ def finding_document(finding, **_):
 def worst_finding(shown):
     if not shown.worst or shown.undiagnosed:
         return None
-    remedy = (shown.next_step or shown.worst).remedy
+    step = shown.next_step
+    remedy = Remedy(next_action(step), edits=step.remedy.edits) if step else shown.worst.remedy
     return documents.finding_document(replace(shown.worst, remedy=remedy))
 
 
@@ -93,6 +95,11 @@ def command_document(command):
     return remedy_fields(Remedy(command), advice.selection())
 
 
+def recipe_document(recipe):
+    """Only JSON has these commands. Scripts run them, so the user does too."""
+    return advice_document(recipe, advice.selection())
+
+
 def advice_document(shown, selection, **_):
     return isinstance(shown, Remedy) and shown.commands and remedy_fields(shown, selection)
 
@@ -106,6 +113,7 @@ PRINTERS = (
     (report, "report_text", "results", moves_document),
     (diagnosis, "next_step_text", "steps", documents.next_step_document),
     (status, "findings_text", "problems", worst_finding),
+    (status, "notes_in", "advice", recipe_document),
     (plans.ProgressPrinter, "show", "events", event_document),
     (external_members, "start_text", "events", external_members.start_document),
     (backups, "saved_text", "results", backups.saved_document),

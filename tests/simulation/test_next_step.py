@@ -42,8 +42,9 @@ def test_doctor_and_status_agree_on_a_step_that_is_accepted(begin, faults, topic
     assert diagnosis["findings"][0]["commands"][0] == step["commands"][0]
     assert document_of(user, "status")["next_step"] == step
     for asking in ("status", "doctor"):
-        advice = user.type(asking).text.partition("Next step:")[2]
-        assert "etcdpilot repair" in advice and f"etcdpilot {command}" not in advice
+        said = user.type(asking).text
+        assert "etcdpilot repair" in said.partition("Next step:")[2]
+        assert f"etcdpilot {command}" not in said, said
     assert user.type(command).events("done") and user.world.leader
 
 

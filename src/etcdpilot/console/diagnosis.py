@@ -11,13 +11,12 @@ import click
 
 from etcdpilot.console.advice import selection, shown
 from etcdpilot.console.documents import fields_of, finding_document, line, next_step_document
-from etcdpilot.console.status import by_hand_text, next_step_text, quorum_text
+from etcdpilot.console.status import left_to_do, next_step_text, notes_text, quorum_text
 from etcdpilot.console.text import clean, mark, more_about, wrapped
 from etcdpilot.diagnosing.log_events import side_notes
 from etcdpilot.model.advice import Command, Remedy, rendered
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.next_step import is_repairable, names_repair
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import MemberEvidence
 from etcdpilot.model.reports.finding_groups import FindingGroup, folded, held_back
@@ -64,10 +63,7 @@ def diagnosis_text(diagnosis: Diagnosis) -> str:
     reminders = held_back(diagnosis.findings)
     step = diagnosis.next_step
     for group in folded([x for x in diagnosis.findings if x not in reminders]):
-        is_covered = (
-            step is not None and is_repairable(step) and group.alike[0].rule == step.cause.rule
-        )
-        parts.append(group_text(group, is_covered=is_covered))
+        parts.append(group_text(group, diagnosis))
     if reminders:
         codes = ", ".join(dict.fromkeys(each.rule for each in reminders))
         parts.append(f"Reminders that can wait until this is fixed: {codes}")
@@ -81,11 +77,7 @@ def diagnosis_text(diagnosis: Diagnosis) -> str:
             "\n".join(["Not checked:", *(f"  {clean(shown(e))}" for e in diagnosis.unchecked)])
         )
     if step:
-        if all(x.remedy != step.remedy for x in diagnosis.findings[:1]) and (
-            by_hand := by_hand_text(step)
-        ):
-            parts.append(by_hand)
-        parts.append(next_step_text(step))
+        parts += filter(None, (notes_text(step), next_step_text(step)))
     if diagnosis.findings:
         parts.append(more_about(tuple(dict.fromkeys(each.rule for each in diagnosis.findings))[:1]))
     if not diagnosis.is_bad:
@@ -115,20 +107,16 @@ def counted(diagnosis: Diagnosis) -> str:
     return ", ".join(found) or "nothing is wrong"
 
 
-def group_text(group: FindingGroup, *, is_covered: bool = False) -> str:
-    """`is_covered`: the next step is `repair`, which makes the group's own remedy needless."""
+def group_text(group: FindingGroup, diagnosis: Diagnosis) -> str:
     first, alike = group.alike[0], group.alike
     places = tuple(dict.fromkeys(each.where for each in alike))
     whats = list(dict.fromkeys(each.what for each in alike))
     if len(whats) > 1 and len(places) > 1:
         whats = [f"{each.where}: {each.what}" for each in alike]
-    remedy = Remedy(*dict.fromkeys(each.remedy for each in alike))
-    lead = "By hand" if is_covered and not names_repair(remedy) else "To do"
-    lines = [
-        finding_text(
-            replace(first, where=listed(places), what="\n".join(whats), remedy=remedy), lead=lead
-        )
-    ]
+    step, manager = diagnosis.next_step, diagnosis.evidence.manager
+    remedy = Remedy(*dict.fromkeys(left_to_do(each, step, manager) for each in alike))
+    merged = replace(first, where=listed(places), what="\n".join(whats), remedy=remedy)
+    lines = [finding_text(merged)]
     for each in group.consequences:
         lines.append(wrapped("  As a result: ", clean(f"{each.where}: {each.what} [{each.rule}]")))
         if each.rule == "CLU-003":  # its advice may warn of a restart
@@ -136,7 +124,7 @@ def group_text(group: FindingGroup, *, is_covered: bool = False) -> str:
     return "\n".join(dict.fromkeys(lines))
 
 
-def finding_text(finding: Finding, *, lead: str = "To do") -> str:
+def finding_text(finding: Finding) -> str:
     label = click.style(finding.severity.value.upper(), fg=COLOURS[finding.severity], bold=True)
     lines = [
         f"{label}  {clean(finding.subject)}  {finding.rule}",
@@ -145,7 +133,7 @@ def finding_text(finding: Finding, *, lead: str = "To do") -> str:
     if finding.why:
         lines.append(wrapped("  ", clean(finding.why)))
     if finding.remedy:
-        lines.append(wrapped(f"  {lead}: ", Remedy(finding.remedy)))
+        lines.append(wrapped("  To do: ", Remedy(finding.remedy)))
     return "\n".join(lines)
 
 

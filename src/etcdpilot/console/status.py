@@ -5,12 +5,21 @@ from etcdpilot.console.text import clean, columns, mark, marked, wrapped
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.next_step import REPAIR, NextStep, is_by_hand
+from etcdpilot.model.next_step import (
+    ManualTask,
+    NextStep,
+    Question,
+    covers,
+    is_by_hand,
+    next_action,
+    notes_in,
+)
 from etcdpilot.model.reports.backups import Backups
 from etcdpilot.model.reports.certificate_rows import is_of_expiry
 from etcdpilot.model.reports.health import Health
 from etcdpilot.model.reports.status import MemberRow, Status
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.units import briefly, size
 
@@ -90,27 +99,42 @@ def findings_text(status: Status) -> str:
     first, *others = status.findings
     urgent = [each for each in others if each.severity.is_bad or is_of_expiry(each)]
     step = status.next_step
-    is_external = status.diagnosis is not None and not status.diagnosis.evidence.managed
-    shows_own = first.remedy and (step is None or is_external)
+    evidence = status.diagnosis.evidence if status.diagnosis else None
+    own = first.remedy if step is None else ""
+    if step and evidence and not evidence.managed:
+        own = left_to_do(first, step, evidence.manager)
     lines = [
         headline(first),
         wrapped("  ", clean(first.why)) if first.why else "",
-        wrapped("  To do: ", Remedy(first.remedy)) if shows_own else "",
+        wrapped("  To do: ", Remedy(own)) if own else "",
         *map(headline, urgent[:MOST_FINDINGS]),
-        by_hand_text(step) if step else "",
+        notes_text(step) if step else "",
         next_step_text(step) if step else "",
     ]
     return "\n".join(filter(None, lines)) + (MORE if others else "")
 
 
+def left_to_do(finding: Finding, step: NextStep | None, manager: Manager) -> Remedy:
+    """Leave out the commands that `repair` makes needless. It runs none of kubeadm or k3s."""
+    if step is None or manager.owns_members or not covers(step, finding):
+        return Remedy(finding.remedy)
+    notes = notes_in(finding.remedy)
+    return Remedy(None if finding.remedy == step.remedy else notes, edits=notes.edits)
+
+
 def next_step_text(step: NextStep) -> str:
-    repair = Remedy("Repair the cluster. This shows its plan, and asks first:", REPAIR)
-    return wrapped("Next step: ", repair if is_by_hand(step) else step.remedy)
+    return wrapped("Next step: ", next_action(step))
 
 
-def by_hand_text(step: NextStep) -> str:
-    """Its cautions count either way, and scripts find its commands in JSON."""
-    return wrapped("  By hand: ", step.remedy) if is_by_hand(step) else ""
+def notes_text(step: NextStep) -> str:
+    """Show the cautions of a step, and the answers that only a person can carry out."""
+    if not is_by_hand(step):
+        return ""
+    lines = notes_in(step.remedy).lines()
+    if isinstance(step, Question):
+        tasks = (each.remedy for each in step.answers if isinstance(each, ManualTask))
+        lines = [*Remedy(step.text, *tasks).lines(), *lines]
+    return wrapped("Note: ", Remedy(*dict.fromkeys(lines))) if lines else ""
 
 
 def headline(finding: Finding) -> str:

@@ -183,3 +183,27 @@ def ending_with_repair(advice: Advice, step: NextStep | None) -> Advice:
     if step is None or not is_by_hand(step) or names_repair(advice):
         return advice
     return Remedy(advice, "Next step: Repair the cluster. This shows its plan first: " + REPAIR)
+
+
+def next_action(step: NextStep) -> Remedy:
+    """Advise `repair` in place of the commands that it would run."""
+    repair = Remedy("Repair the cluster. This shows its plan, and asks first:", REPAIR)
+    return repair if is_by_hand(step) else step.remedy
+
+
+def covers(step: NextStep | None, finding: Finding) -> bool:
+    """Tell whether this step of `repair` makes the commands of a finding needless."""
+    if step is None or not is_repairable(step) or names_repair(finding.remedy):
+        return False
+    if isinstance(step, Repair) and step.needs_settled_members:
+        return False  # such as an adoption, which changes more than the finding asks for
+    edits = set(Remedy(finding.remedy).edits)
+    return finding.rule == step.cause.rule or (bool(edits) and edits <= set(step.remedy.edits))
+
+
+def notes_in(advice: Advice) -> Remedy:
+    """Keep the sentences that stand alone, such as "Do not start it.", and drop the recipe."""
+    remedy = Remedy(advice)
+    of_edits = Remedy(*remedy.edits).lines()
+    prose = (x for x in remedy.lines() if x not in of_edits and not Remedy(x).commands)
+    return Remedy(*(x for x in prose if x and not str(x[-1]).endswith(":")), edits=remedy.edits)

@@ -55,7 +55,12 @@ def test_a_release_is_built_repaired_restored_and_upgraded(
     with cluster.client():
         namespace.empty_volume(cluster.claim_of("etcd-1"))
         namespace.kubectl("delete", "pod", "prod-etcd-1-0", "--grace-period=1")
-        until(lambda: "replace etcd-1" in cluster.laptop.run("doctor", code=None).stdout, 180)
+        until(
+            lambda: (
+                "replace etcd-1" in cluster.laptop.run("doctor", "-o", "json", code=None).stdout
+            ),
+            180,
+        )
         cluster.run("member", "replace", "etcd-1", "--yes")
         if following:
             cluster.run("upgrade", namespace.playground.release(following), "--yes")

@@ -175,7 +175,7 @@ def test_member_replace_stops_old_members_of_a_cluster_with_passwords(
         require_healthy(cluster)
         return
     boot(cluster, *back)
-    assert "etcdpilot apply" in cluster.run("status", code=1).out
+    assert "etcdpilot apply" in cluster.run("status", "-o", "json", code=1).out
     assert "etcdpilot apply" in finding(cluster)["remedy"]
     cluster.run("member", "replace", "etcd-1", "--yes")
     require_healthy(cluster)

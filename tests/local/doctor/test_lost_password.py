@@ -60,7 +60,7 @@ def stand_ins(cluster):
 async def test_root_gets_a_new_password_and_everything_else_stays(locked_out, release):
     cluster = locked_out(3, release)
     before, identity = cluster.members(), (cluster.state / "identity.json").read_text()
-    assert "etcdpilot recover password" in cluster.run("doctor", code=1).out
+    assert "etcdpilot recover password" in cluster.run("doctor", "-o", "json", code=1).out
 
     assert "passwords/root" in cluster.run("recover", "password", "--yes").out
 

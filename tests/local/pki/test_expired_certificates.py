@@ -198,7 +198,7 @@ def test_in_a_managed_cluster_the_first_remedy_renews_or_rescues(tmp_path):
         assert follow() == ["pki", "renew"]
         expire("peer.crt", "peer-ca")
         expire("server.crt", "client-ca")
-        said = cluster.run("status", code=1).out
+        said = cluster.run("status", "-o", "json", code=1).out
         assert "etcdpilot pki rescue" in said and "recover quorum" not in said, said
         assert follow() == ["pki", "rescue"]
         assert "from the beginning" in cluster.run("ctl", "--", "get", "kept").out

@@ -111,7 +111,7 @@ def test_a_member_that_lost_its_data_is_replaced_by_the_printed_steps(cluster: C
     text = cluster.file.read_text()
     refused = cluster.run("member", "replace", "etcd-2", "--yes", code=3).err
     assert (member_ids(url), cluster.file.read_text()) == (ids, text)
-    for command in (("apply", "--yes"), ("doctor",)):
+    for command in (("apply", "--yes"), ("doctor", "-o", "json")):
         ended = cluster.run(*command, code=None)
         assert "member remove etcd-2" in ended.out + ended.err
         assert "member replace" not in ended.out + ended.err

@@ -69,7 +69,7 @@ def test_a_recording_that_ends_before_the_newest_snapshot_is_not_advised(cluster
     cluster.run("kv", "put", "/a", "new")
     cluster.run("backup", "save")
     lose(cluster)
-    assert "restore latest" in cluster.run("doctor", code=1).out
+    assert "restore latest" in cluster.run("doctor", "-o", "json", code=1).out
 
 
 @only_long
