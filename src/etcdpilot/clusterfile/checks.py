@@ -244,7 +244,7 @@ def check_service(file: schema.ClusterFile, draft: ClusterDraft, report: Report)
             elif why := why_setting_is_owned(key):
                 report.error((*path, "settings", key), why)
             elif (key, value) == ("Restart", "always"):
-                loop = "a removed member ends with status 0 and would be restarted again and again; write on-failure"
+                loop = "a removed member exits with status 0 and would be restarted in a loop; write on-failure"
                 report.warn((*path, "settings", key), loop)
         if service.user == "root" and file.adopted is None:  # its data belongs to root
             report.warn(

@@ -106,7 +106,7 @@ def without_double_dot(pattern: re.Pattern[str], text: str, what: str, rule: str
 
 ssh_user = matching(SSH_USER, "a user name", "use letters, digits, dots, hyphens and underscores")
 system_user = matching(
-    SYSTEM_USER, "a system user", "use up to 31 small letters, digits, hyphens and underscores"
+    SYSTEM_USER, "a system user", "use up to 31 lowercase letters, digits, hyphens and underscores"
 )
 interface = matching(
     INTERFACE, "a network interface", "write it as `ip link` shows it, such as eth0"
@@ -128,7 +128,7 @@ any_address = matching(
 def name(text: str) -> str:
     """A member's or the cluster's name. etcd itself accepts `$(id)` and newlines, and fails later
     if a name contains `=` or `,`."""
-    rule = "use 1 to 63 small letters, digits, dots, hyphens or underscores, a letter or digit at both ends"
+    rule = "use 1 to 63 lowercase letters, digits, dots, hyphens or underscores, a letter or digit at both ends"
     return without_double_dot(NAME, text, "a name", rule)
 
 

@@ -128,7 +128,7 @@ def keys_of_hosts(file: schema.ClusterFile) -> Iterator[Path]:
 
 
 def name_problems(file: schema.ClusterFile) -> Iterator[tuple[Path, str]]:
-    rule = "is a part of names in Kubernetes; use only small letters, digits and hyphens"
+    rule = "is a part of names in Kubernetes; use only lowercase letters, digits and hyphens"
     if not DNS_LABEL.fullmatch(file.name) or not re.match("[a-z]", file.name):
         yield ("name",), f"{rule}, and begin with a letter"
     for place, member in enumerate(file.members):

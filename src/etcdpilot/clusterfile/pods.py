@@ -30,7 +30,7 @@ OUR_LABELS = (f"{pods.GROUP}/", "app.kubernetes.io/component")
 
 
 namespace_name = matching(
-    DNS_LABEL, "a namespace", "use up to 63 small letters, digits and hyphens"
+    DNS_LABEL, "a namespace", "use up to 63 lowercase letters, digits and hyphens"
 )
 context_name = matching(CONTEXT, "a context", "use letters, digits and . _ : / @ + = -")
 any_image = matching(IMAGE, "an image", "write it as REGISTRY/PATH")
@@ -38,7 +38,7 @@ quantity = matching(
     pods.QUANTITY, "a quantity", "write it as Kubernetes does, such as 2Gi, or 500m for CPU"
 )
 object_name = matching(
-    OBJECT_NAME, "a name in Kubernetes", "use small letters, digits, dots and hyphens"
+    OBJECT_NAME, "a name in Kubernetes", "use lowercase letters, digits, dots and hyphens"
 )
 
 

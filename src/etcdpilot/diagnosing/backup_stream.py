@@ -67,7 +67,7 @@ def not_copying(evidence: ClusterEvidence) -> Iterator[Finding]:
         yield Finding.warning(
             "BAK-005",
             CLUSTER,
-            f"One of the two stores has got no recorded changes since {time_text(since)}.",
+            f"One of the two stores has received no recorded changes since {time_text(since)}.",
             noted.copy_trouble,
             "Repair that store. The recorder then copies what is missing.",
         )

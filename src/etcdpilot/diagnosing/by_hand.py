@@ -145,7 +145,7 @@ def new_root_password(member: MemberEvidence, evidence: ClusterEvidence) -> Reme
     etcdctl = posixpath.join(posixpath.dirname(start.program), "etcdctl")
     return Remedy(
         f"On the host of {start.name}, as root, while all members work. No data is replaced, and only this "
-        "member is away for a moment:",
+        "member is down for a moment:",
         Command.shell("cd $(mktemp -d)"),
         Command.shell("openssl req -x509 -newkey rsa:2048 -nodes -days 1 -subj /CN=root").plus(
             "-addext subjectAltName=IP:127.0.0.1 -keyout root.key -out root.crt"

@@ -46,7 +46,7 @@ def with_causes_first(found: Sequence[Finding], evidence: ClusterEvidence) -> li
         at = min(map(rest.index, (consequence, *causes)))
         ordered = [
             *(as_severe_as(consequence, each) for each in causes),
-            consequence.because_of(causes[0], f"Correct the cause, which stands above: {codes}."),
+            consequence.because_of(causes[0], f"Correct the cause, shown above: {codes}."),
         ]
         rest[at:] = [*ordered, *(x for x in rest[at:] if x != consequence and x not in causes)]
     return rest

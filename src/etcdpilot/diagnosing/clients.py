@@ -45,7 +45,7 @@ def leaked_watchers(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def has_too_many_watchers(metrics: MemberMetrics) -> bool:
-    """A client with more watchers than there are keys watches the same keys again and again. Among
+    """A client with more watchers than there are keys watches the same keys repeatedly. Among
     many good clients it does not raise the average enough, so a very high total counts too."""
     watchers, keys = metrics.watchers or 0, metrics.keys
     if watchers < MANY_WATCHERS or keys is None:
@@ -86,7 +86,7 @@ def leaked_leases(evidence: ClusterEvidence) -> Iterator[Finding]:
         return
     what = f"At least {unused} leases have no key."
     count = Remedy(
-        "Count them, and see their TTL, which may tell the client:", Command("doctor --deep")
+        "Count them, and see their TTL, which may identify the client:", Command("doctor --deep")
     )
     if counted:
         what, count = (
@@ -103,7 +103,7 @@ def leaked_leases(evidence: ClusterEvidence) -> Iterator[Finding]:
             count,
             "Find the client. On the hosts of the members, look for a high `bytes_received`:",
             connections_of(members[0]),
-            "Restart that client, so that it stops renewing them. They end when their TTL is over. Then let it reuse "
+            "Restart that client, so that it stops renewing them. They expire after their TTL. Then let it reuse "
             "or revoke its leases.",
         ),
     )

@@ -225,7 +225,7 @@ def nearly_full(evidence: ClusterEvidence) -> Iterator[Finding]:
     may_be_free = has_much_free_space(name, status, evidence) or not status.db_size_in_use
     unused = f" {size(free)} of the file are unused." if status.db_size_in_use else ""
     if may_be_free:
-        remedy: Advice = "Return the free space: " + Command("defrag")
+        remedy: Advice = "Reclaim the free space: " + Command("defrag")
     elif evidence.contents == NOT_ASKED:
         look = "To see whether keys or their history fill it, and what frees enough:"
         remedy = Remedy(look, Command("doctor --deep"))
@@ -261,7 +261,7 @@ def fragmented(evidence: ClusterEvidence) -> Iterator[Finding]:
         listed(tuple(worth)),
         f"Much of the database is free space: {sizes}.",
         "It counts towards the quota, and makes backups and restarts slower.",
-        "Return it to the disks, one member at a time: " + Command("defrag"),
+        "Reclaim it, one member at a time: " + Command("defrag"),
     )
 
 

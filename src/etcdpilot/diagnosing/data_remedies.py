@@ -51,7 +51,7 @@ def data_remedy(
         return Remedy(first, f"Keep the data of {member.name}.", USE_REPAIR)
     if fault is StartFault.REMOVED:
         return Remedy(
-            "Do not start it with this data. Ask the remaining members how it can join again:",
+            "Do not start it with this data. Ask the remaining members how it can rejoin:",
             LOOK_AT_ALL,
         )
     if is_outsider(member, evidence):
@@ -151,12 +151,12 @@ def replacement(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
         return Remedy(
             f"{intro} But etcd accepts no new member while {listed(failing)} cannot be reached. Remove this one:",
             Command("member remove {}", name),
-            "Repair the others. Then this says how it joins again: " + LOOK_AGAIN,
+            "Repair the others. Then this says how it rejoins: " + LOOK_AGAIN,
         )
     if entry is None:
         return Remedy(
             intro if member.faults[-1].fault is StartFault.FOREIGN_DATA else "",
-            "If it was meant to leave, disable its service. Otherwise let it join again.",
+            "If it was meant to leave, disable its service. Otherwise let it rejoin.",
             joining(member, evidence, adding(member)),
         )
     return Remedy(
@@ -176,7 +176,7 @@ def what_the_others_have(member: FailedMember, evidence: ClusterEvidence) -> str
     if others_have_its_writes(member, evidence):
         return "The other members have a quorum, and its writes."
     return (
-        "First check that the other members have your keys. If they have begun again with empty data, "
+        "First check that the other members have your keys. If they have started over with empty data, "
         f"{member.asked.database} may be the only copy: then stop here, and restore from that. If they have them:"
     )
 
@@ -216,7 +216,7 @@ def joining(member: FailedMember, evidence: ClusterEvidence, change: Command | N
         "Start it:",
         reloading(member),
         manager.with_changes,
-        Remedy("When it runs, give it its vote:", Command("member promote")) if is_learner else "",
+        Remedy("When it runs, promote it:", Command("member promote")) if is_learner else "",
         edits=[Rejoin(target, is_guess), *(guessed_start if may_be_retired else ())],
     )
 
@@ -240,7 +240,7 @@ def rebuilding(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
         for path in member.data.in_the_way
     )
     return Remedy(
-        "Its WAL is intact and has every write, so etcd can build the database again. That loses nothing. "
+        "Its WAL is intact and has every write, so etcd can rebuild the database. That loses nothing. "
         f"{on_host(member)}, rename what is in the way:",
         *moves,
         "Then start it:",

@@ -63,7 +63,7 @@ def unfit_filesystem(evidence: ClusterEvidence) -> Iterator[Finding]:
             "DISK-003",
             severity,
             name,
-            f"The data directory is on a file system of the kind {host.machine.filesystem}.",
+            f"The data directory is on a file system of type {host.machine.filesystem}.",
             why,
             "Move the data to a local disk with ext4 or xfs.",
         )
@@ -91,7 +91,7 @@ def restarts(evidence: ClusterEvidence) -> Iterator[Finding]:
                 "HOST-003",
                 host.name,
                 f"etcd was restarted {service.restarts} times.{because}",
-                "It ends by itself again and again.",
+                "It is crash-looping.",
                 host.todo or ("Look at its log: " + host.log if host.log else "Look at its log."),
             )
 

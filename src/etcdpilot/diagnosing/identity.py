@@ -83,7 +83,7 @@ def no_quorum(evidence: ClusterEvidence) -> Iterator[Finding]:
         and len(voters) - gone >= quorum.needed
     ):
         return  # only this client may be at fault
-    counted = f": {quorum.counted}, {quorum.needed} are needed" if quorum.voters else ""
+    counted = f": {quorum.counted}, {quorum.needed} needed" if quorum.voters else ""
     if not quorum.is_listed or quorum.answering + quorum.leaderless >= quorum.needed:
         counted = f": {quorum.counted}" if quorum.is_listed else ""
     failed = {name: each for name, each in voters.items() if not each.works}

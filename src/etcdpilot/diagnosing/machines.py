@@ -22,9 +22,7 @@ from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 from etcdpilot.model.units import milliseconds, size
 
 VERY_SLOW_SYNC = 0.100  # from here on members miss heartbeats
-BY_CLOCKS = (
-    "Certificates that are valid elsewhere can be refused there, and leases end at the wrong time."
-)
+BY_CLOCKS = "Certificates that are valid elsewhere can be refused there, and leases expire at the wrong time."
 
 
 def host_findings(

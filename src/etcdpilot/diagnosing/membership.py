@@ -130,7 +130,7 @@ def why_down(member: MemberEvidence, evidence: ClusterEvidence) -> tuple[str, Ad
         return f": {host.cause}", host.todo
     boot = for_silent_machine(member, evidence)
     if host is not None and isinstance(host.observed, Unknown):
-        return f", and its host cannot be looked at: {host.observed.why.removesuffix('.')}", boot
+        return f", and its host is unreachable: {host.observed.why.removesuffix('.')}", boot
     start: Advice = "Start it, or see why it does not start: " + Command("apply")
     if evidence.has_process(member.name) is False:
         return ": etcd does not run on its host", start
@@ -376,7 +376,7 @@ def not_joined(evidence: ClusterEvidence) -> Iterator[Finding]:
     yield Finding.error(
         "TOOL-002",
         CLUSTER,
-        f"The cluster file has members that are no voters of the cluster: {listed(names)}.",
+        f"The cluster file has members that are not voters of the cluster: {listed(names)}.",
         "The cluster may survive fewer failures than its file lets you expect.",
         f"{first if off else ''}To let them join: " + Command("apply"),
     )

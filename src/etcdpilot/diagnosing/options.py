@@ -19,7 +19,7 @@ SHARED = ("heartbeat-", "election-", "quota-", "auto-compaction-", "max-", "snap
 
 def options_of(evidence: ClusterEvidence) -> dict[str, Mapping[str, str]]:
     """By member. What a configuration file says is not in it, and what the environment says only
-    where the host could be looked at."""
+    where the host could be inspected."""
     flags: dict[str, Mapping[str, str]] = {
         member.name: command_line_options(member.arguments.value)
         for member in evidence.members
@@ -70,7 +70,7 @@ def no_fsync(evidence: ClusterEvidence) -> Iterator[Finding]:
                 "DATA-009",
                 name,
                 "The member was started with `--unsafe-no-fsync`.",
-                "It confirms writes before they are on the disk. A power cut loses them, and can damage its data.",
+                "It acknowledges writes before they are on the disk. A power cut loses them, and can damage its data.",
                 restart_with({"unsafe-no-fsync": None}, evidence, name) or REMOVE,
             )
 
@@ -91,7 +91,7 @@ def would_start_alone(evidence: ClusterEvidence) -> Iterator[Finding]:
     """As kubeadm leaves it on the first machine: `new`, with itself as the only initial member.
     Members with a marker have a guard, which does not let them start without their data."""
     if evidence.managed and not evidence.hosts:
-        return  # the hosts, which have the markers, were not looked at
+        return  # the hosts, which have the markers, were not inspected
     members = [member.name for member in members_of(evidence)]
     guarded = [name for name, host in looked_at(evidence).items() if isinstance(host.marker, Known)]
     for name, options in options_of(evidence).items():

@@ -295,11 +295,11 @@ class PodAdviser:
             has_started = self.log.has_served or self.log.awaits_quorum
             if self.log.waiting or (pod.restarts < MANY_RESTARTS and (has_started or not end.code)):
                 return None
-        how = f"it ends with code {end.code}"
+        how = f"it exits with code {end.code}"
         if pod.liveness and pod.liveness.has_killed and not self.crash:
-            how = "the kubelet ends it, because its liveness probe fails"
+            how = "the kubelet kills it, because its liveness probe fails"
         sentence = (self.crash and self.crash.sentence) or how
-        state = "has ended again and again" if self.works else "is in a crash loop"
+        state = "keeps crashing" if self.works else "is in a crash loop"
         line = self.crash.line if self.crash else pod.last_line
         why = f"{restarts} Its log says: {line}" if line else restarts
         return self.finding("POD-004", f"The pod {pod.name} {state}: {sentence}.", self.repair, why)

@@ -59,7 +59,7 @@ def short_lived_data(evidence: ClusterEvidence, pods: PodsEvidence) -> Iterator[
             "POD-009",
             CLUSTER,
             f"The data of {names(affected)} is {'on no volume' if in_container else 'in an emptyDir'}.",
-            f"A member loses it with its {'container' if in_container else 'pod'}, and cannot join again by itself. "
+            f"A member loses it with its {'container' if in_container else 'pod'}, and cannot rejoin by itself. "
             "If that happens to most of them at once, the data is gone.",
             Remedy(
                 "Do not restart the pods. Save a backup:",
@@ -89,7 +89,7 @@ def liveness_probe(evidence: ClusterEvidence, pods: PodsEvidence) -> Iterator[Fi
     killed = [
         each for each in pods.pods if each.liveness and each.liveness.has_killed and each.restarts
     ]
-    why = "A restart repairs nothing, and a member that needs long to start never gets ready."
+    why = "A restart repairs nothing, and a member that starts slowly never becomes ready."
     if probes[0].needs_quorum:
         why = "It fails without a quorum, so the kubelet then also restarts the members that still run."
     severity = Severity.INFO if probes[0].needs_quorum is False else Severity.WARNING
@@ -150,5 +150,5 @@ def no_budget(evidence: ClusterEvidence, pods: PodsEvidence) -> Iterator[Finding
         CLUSTER,
         what,
         "Drains of nodes, as in an upgrade of Kubernetes, can stop so many members that the quorum is lost.",
-        Remedy("Let it keep the quorum:", remedy),
+        Remedy("Protect the quorum:", remedy),
     )

@@ -52,5 +52,5 @@ def going_back(pods: PodsEvidence, failing: Collection[str], versions: Collectio
         f"{condition}, with all data:",
         kubectl.plus("rollout undo {} --to-revision {}", pods.pods[0].workload, rollout.revision),
         kubectl.plus("delete pod {}", stuck),
-        "Then take the change back in Helm or Git too.",
+        "Then revert the change in Helm or Git too.",
     )

@@ -138,7 +138,7 @@ def slow_network(evidence: ClusterEvidence) -> Iterator[Finding]:
     yield Finding.warning(
         "CLU-019",
         CLUSTER,
-        f"Messages between members take long. 1 of 10 round trips takes longer than: {pairs}.",
+        f"Peer latency is high. Its p90 is above: {pairs}.",
         "Each write needs a round trip to a quorum. Delayed heartbeats cause elections.",
         with_places(
             "Put the members closer together. Otherwise set `heartbeat-interval` to the round trip time and "
@@ -206,7 +206,7 @@ def many_elections(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 def different_clocks(evidence: ClusterEvidence) -> Iterator[Finding]:
     clocks = known_values((member.name, member.clock) for member in evidence.members)
-    why = "New certificates are refused on a machine whose clock is behind, and leases end at the wrong time."
+    why = "New certificates are refused on a machine whose clock is behind, and leases expire at the wrong time."
     for name in clocks:
         yield from wrong_clock(name, clocks, why)
 

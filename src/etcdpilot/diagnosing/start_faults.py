@@ -51,7 +51,7 @@ class FailedMember:
     is_supported: bool
     works: bool
     faults: tuple[Crash, ...] = ()
-    loop: Crash | None = None  # how its runs end, if it is restarted again and again
+    loop: Crash | None = None  # how its runs end, if it is crash-looping
 
     @property
     def asked(self) -> StartQuestion:

@@ -38,7 +38,7 @@ from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import Crash, StartFault
 from etcdpilot.model.sentences import listed
 
-OF_HOST = "Find what ends it, such as a watchdog. This finding ends when it has run for an hour."
+OF_HOST = "Find what kills it, such as a watchdog. This finding clears after an hour of uptime."
 SAVE = "First save the keys that it has now: " + Command("backup save before-repair.db")
 ON_HOST = (StartFault.PERMISSION, StartFault.DISK_FULL, StartFault.DISK_FAILS)
 

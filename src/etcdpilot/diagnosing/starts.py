@@ -114,8 +114,8 @@ def finding(
     if member.works:
         state = "works alone" if crash.fault is StartFault.OTHER_CLUSTER else "runs with a fault"
     if member.failure and (member.loop or member.works) and not member.seen.unmounted:
-        state = "ends again and again"
-    sentence = crash.sentence or "it ends with a line that etcdpilot does not know"
+        state = "is crash-looping"
+    sentence = crash.sentence or "it exits with a line that etcdpilot does not know"
     if crash.fault.spoils_data:
         remedy: Advice = data_remedy(member, failed, evidence)
     else:
@@ -158,7 +158,7 @@ def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
     elif member.failure:
         how = "its last start failed, but the cause is gone"
     elif member.log.awaits_quorum and member.seen.unit.ending:
-        how = "it waited for a quorum until systemd ended it"
+        how = "it waited for a quorum until systemd stopped it"
     elif member.log.killed:
         how = member.log.killed.sentence
     elif is_unfounded(evidence):

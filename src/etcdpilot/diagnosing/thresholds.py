@@ -1,5 +1,5 @@
-"""From when on something is worth telling. Sources: etcd's documentation, its own alerts, and
-measurements."""
+"""The limits above which `doctor` reports something. Sources: etcd's documentation, its own alerts,
+and measurements."""
 
 from datetime import timedelta
 
@@ -51,6 +51,6 @@ UNFINISHED_UPGRADE = timedelta(hours=24)
 MANY_RESTARTS = 3
 JUST_STARTED = 120  # seconds, in which the log of a member that works is read for earlier crashes
 LAST_HOUR = 3600  # seconds, in which restarts that no command has caused are a fault
-STABLE = timedelta(days=1)  # a member that has run for so long does not end again and again
+STABLE = timedelta(days=1)  # a member that has run for so long is not crash-looping
 DISK_RESERVE = 256 * MIB  # the log is written in files of 64 MB that are allocated beforehand
 FILES_SHARE = 0.8  # of the files that a process may open

@@ -104,7 +104,7 @@ def error_of(
             call,
             f"It is unknown whether {call} was carried out.",
             *_latest_of_each_endpoint(unknown),
-            remedy="Before you repeat it, look in the cluster whether the change is there.",
+            remedy="Before you repeat it, check whether the change took effect.",
         )
     return _unavailable(call, failures)
 

@@ -175,7 +175,7 @@ def authority_lifetime(
         f"gives the CA {years:g} years, but it signs certificates for {longest / 8760:g} years"
         if given
         else f"is not set: cfssl then makes a CA for 5 years, which signs certificates for {longest / 8760:g} years",
-        "When the CA ends, all its certificates end.",
+        "When the CA expires, all its certificates become invalid.",
         f'Write "ca": {{"expiry": "{text}"}}, or sign certificates for a shorter time.',
         edits=(edit,),
         severity=Severity.WARNING,
@@ -194,7 +194,7 @@ def same_subject(authority: Request, leaves: list[Request]) -> Iterator[LintFind
                 place,
                 "CN",
                 f"is {leaf.subject[0]}, and the CA has the same subject as this certificate",
-                "etcd accepts such a certificate. OpenSSL, curl and Python take it for one that signed itself.",
+                "etcd accepts such a certificate. OpenSSL, curl and Python treat it as self-signed.",
                 f"Write another name, such as {name}.",
                 edits=(Edit(place, f'"{name}"'),),
             )

@@ -33,7 +33,7 @@ def liveness(fragment: Fragment, container: Node) -> Iterator[LintFinding]:
             place,
             "livenessProbe",
             "asks /health, which fails when the database is full or there is no leader",
-            "Kubernetes then restarts etcd again and again, so it cannot be repaired.",
+            "Kubernetes then restarts etcd in a loop, so it cannot be repaired.",
             f"Write {KEEPS_RUNNING}.",
             edits=(Edit(place, f'"{KEEPS_RUNNING}"'),),
             correction=Correction.LIVENESS_PATH,

@@ -71,7 +71,7 @@ def waiting_starts(command: ShellCommand) -> Iterator[LintFinding]:
         "systemctl start",
         "waits on the first host until a quorum of the members runs",
         "If you start the hosts of a new cluster one after the other, the command on the first host fails after 90 "
-        "seconds. With TimeoutStartSec=0 it never ends.",
+        "seconds. With TimeoutStartSec=0 it hangs.",
         "Start all members at the same time, or add --no-block.",
         edits=(Edit(end, " --no-block"),),
         severity=Severity.WARNING,

@@ -135,7 +135,7 @@ def endless_restarts(unit: Unit) -> Iterator[LintFinding]:
             restart.place,
             "Restart",
             "is always",
-            "A member that was removed from its cluster exits without an error. systemd would start it again and again.",
+            "A member that was removed from its cluster exits without an error. systemd would restart it in a loop.",
             "Write Restart=on-failure.",
             edits=(Edit(restart.value_place, "on-failure"),),
             severity=Severity.WARNING,

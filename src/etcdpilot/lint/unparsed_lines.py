@@ -63,7 +63,7 @@ def unchecked(
 
 
 def understood_lines(texts: Texts) -> defaultdict[Document, set[int]]:
-    """Those that the rules for etcd have looked at."""
+    """Those that the rules for etcd have checked."""
     lines: defaultdict[Document, set[int]] = defaultdict(set)
     for place in _understood(texts):
         last = place.behind.line

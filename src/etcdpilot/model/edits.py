@@ -219,7 +219,7 @@ class Rejoin:
 
     @property
     def wording(self) -> Remedy:
-        return Remedy(f"Set the data of {self.target.name} aside, and let it join anew.")
+        return Remedy(f"Set the data of {self.target.name} aside, and let it rejoin.")
 
     @property
     def document(self) -> dict[str, Any]:

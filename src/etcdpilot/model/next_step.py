@@ -16,7 +16,7 @@ DISCARDING = ("member replace", "member remove")
 # Code that knows only one fault advises this. Where the next step is known, it takes its place.
 REPAIR = Command("repair")
 ON_NEW_MEMBERS = f"Write new members into the cluster file, then use {mention('restore')}."
-USE_REPAIR = "Repair the cluster, least loss first: " + REPAIR
+USE_REPAIR = "Repair the cluster: " + REPAIR
 # The commands that repair.
 PURPOSES = {
     "recover password": "Set a new password for root",
@@ -113,7 +113,7 @@ class ManualTask:
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """Has a step for each answer, least loss first. The remedy of each is its label."""
+    """Has a step for each answer, the safest first. The remedy of each is its label."""
 
     cause: Finding
     topic: Topic

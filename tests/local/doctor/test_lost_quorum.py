@@ -51,7 +51,7 @@ async def test_the_survivor_has_no_leader_and_only_the_others_are_started(folder
     kill(folder, "etcd-1", "etcd-2")
     status = await with_states(folder, (), "no leader", "down", "down")
     assert status["members"][0]["version"] and status["members"][0]["raft_index"]
-    assert "1 of 3 voters runs" in (await run(folder, "status", code=1)).out
+    assert "1 of 3 voters up" in (await run(folder, "status", code=1)).out
     plan = (await run(folder, "plan", "-o", "json", code=None)).document
     assert [step["says"] for step in plan["steps"]] == ["start etcd-1 and etcd-2"], plan
     assert plan["now"]["members"]["etcd-0"] == "no leader"

@@ -376,7 +376,7 @@ async def test_a_write_that_may_have_been_done_is_not_done_again(
                 await writer.kv.put("once", "again", timeout=0.15)
                 done: tuple[int, ...] = (1,)  # there was another leader already
             except UnknownOutcome as error:
-                assert "look in the cluster" in error.remedy
+                assert "check whether the change took effect" in error.remedy
                 unknown, done = unknown + 1, (0, 1)
             except Unavailable:
                 done = (0,)  # there was no leader

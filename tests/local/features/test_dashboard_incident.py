@@ -112,7 +112,7 @@ def test_the_overview_is_right_at_each_moment_and_the_timeline_survives_a_restar
     cluster.kill(third)
     roles = dict.fromkeys((first, second, third), "down") | dict.fromkeys(survivors, "no leader")
     expect_overview(page, "dev cannot accept writes", "No quorum", roles)
-    expect(page.locator(".verdict")).to_contain_text("2 of 5 voters run")
+    expect(page.locator(".verdict")).to_contain_text("2 of 5 voters up")
     expect(page.locator(".verdict button")).to_have_text("Repair")
     assert shortcomings(server.ask("GET", "/")[2]) == []
 

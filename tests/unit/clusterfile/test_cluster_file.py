@@ -668,7 +668,7 @@ class TestWarnings:
             ("tls: {mode: off, key: rsa-2048}\n", "key has no effect while tls.mode is off"),
             ("tls: {mode: off}\n", "can read and write all data"),
             ("tls: {lifetime: {ca: 1y, leaf: 2y}}\n", "valid longer than their CA"),
-            ("hosts: {service: {settings: {Restart: always}}}\n", "restarted again and again"),
+            ("hosts: {service: {settings: {Restart: always}}}\n", "restarted in a loop"),
             ("hosts: {service: {user: root}}\n", "does not need root"),
             ("hosts: {paths: {data: /tmp/etcd}}\n", "emptied when the machine restarts"),
             ("tls: {profile: shared}\n", "to act as any member"),

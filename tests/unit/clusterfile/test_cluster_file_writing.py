@@ -211,7 +211,7 @@ class TestExamples:
         assert (member.extra_names, member.addresses) == (("master-100",), ("203.0.113.100",))
         assert dict(member.service.settings)["TimeoutStartSec"] == "0"
         assert (member.paths.env_file, loaded.spec.tls.client_file) == ("/etc/etcd.env", "client")
-        assert any("restarted again and again" in warning.what for warning in loaded.warnings)
+        assert any("restarted in a loop" in warning.what for warning in loaded.warnings)
 
     def test_the_example_with_an_environment_file_is_read_correctly(self) -> None:
         spec = example("env-file").spec

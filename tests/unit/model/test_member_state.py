@@ -113,7 +113,7 @@ def test_members_that_were_not_reached_are_not_said_to_lack_a_leader():
     cut_off = replace(DROPPED, is_connected=True)
     found = standings({"a": LEADERLESS, "b": cut_off, "c": cut_off})
     said = quorum_text(Quorum.of(found.values(), proven=False))
-    assert said == "no quorum is seen from here (1 of 3 voters runs without a leader, 2 needed)"
+    assert said == "no quorum is seen from here (1 of 3 voters up but leaderless, 2 needed)"
 
 
 def refusal_of(step, **unusable):

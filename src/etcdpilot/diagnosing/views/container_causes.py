@@ -224,7 +224,7 @@ class ContainerCauses:
             changes = {option: str(member.peer_url)}
             if cluster := member.agreed("initial-cluster"):
                 changes["initial-cluster"] = cluster
-            what = f"`{option}` is {member.value(option)}, which is no name of its container."
+            what = f"`{option}` is {member.value(option)}, which is not a name of its container."
             todo = self.editing(f"Set it to {member.peer_url}.", self.with_options(changes))
             yield Mistake(OF_CONTAINER, what, "", todo=todo)
 
@@ -254,7 +254,9 @@ class ContainerCauses:
             todo = Remedy("Put all members on one network.", create, self.editing("", files))
             yield Mistake(OF_CONTAINER, what, f"They cannot resolve {name}.", todo=todo)
         elif name not in engine.aliases:
-            what = f"The members call it {name}, which is no name of the container {engine.unit}."
+            what = (
+                f"The members call it {name}, which is not a name of the container {engine.unit}."
+            )
             todo = self.editing("Give it that `hostname`.", self.key("hostname").with_value(name))
             yield Mistake(OF_CONTAINER, what, "", todo=todo)
 

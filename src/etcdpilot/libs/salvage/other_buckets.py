@@ -63,7 +63,7 @@ def finished_tables(
             tables[LEASES][lease_key(each)] = lease_record(each, ASSUMED_TTL)
         notes.append(
             f"Leases of keys that were not found: {len(missing)}. "
-            f"They end {ASSUMED_TTL} s after the restore, unless they are renewed."
+            f"They expire {ASSUMED_TTL} s after the restore, unless they are renewed."
         )
     incomplete = [x.last_revision for x in state.gaps if x.first[0] <= state.revision]
     state.scheduled = max(state.scheduled, min(max(incomplete, default=0), state.revision - 1))

@@ -25,8 +25,7 @@ PROMISES: dict[str, Explanation] = {
         "The cluster keeps its quorum",
         "A change would leave fewer running voters than the quorum, or it needs a quorum that is not there now.",
         "Without quorum (2 of 3, 3 of 5) etcd accepts no writes and elects no leader.",
-        "Start the members that are down with `etcdpilot apply`. If most machines are gone for good, use "
-        "`etcdpilot recover quorum`.",
+        "Run `etcdpilot repair`. It starts the members that are down, or offers a recovery if most are lost.",
     ),
     "I3": Explanation(
         "Changes keep the fault tolerance where possible",
@@ -68,8 +67,7 @@ PROMISES: dict[str, Explanation] = {
         "No healthy member leaves while another is down",
         "A healthy member would leave although another one does not answer.",
         "One more failure would then stop the cluster.",
-        "Start the member that is down with `etcdpilot apply`. If its machine is gone for good: "
-        "`etcdpilot member replace NAME HOST`.",
+        "Bring back the member that is down, or replace it: `etcdpilot repair`.",
     ),
     "I9": Explanation(
         "The leader hands over first",
@@ -93,7 +91,7 @@ PROMISES: dict[str, Explanation] = {
     ),
     "I14": Explanation(
         "Unclear results are checked",
-        "When a call to etcd gets no answer, etcdpilot first looks whether it took effect.",
+        "When a call to etcd gets no answer, etcdpilot first checks whether it took effect.",
         "Adding a member twice, for example, can cost the quorum.",
         "",
     ),
@@ -107,7 +105,7 @@ PROMISES: dict[str, Explanation] = {
         "One command changes a cluster at a time",
         "A second command that would change the cluster stops and names the first.",
         "Each would plan with members that the other is just changing.",
-        "Wait until the first command has ended, and run yours again.",
+        "Wait until the first command has finished, and run yours again.",
     ),
     "I17": Explanation(
         "Files are replaced as a whole",
@@ -130,7 +128,7 @@ PROMISES: dict[str, Explanation] = {
         "releases. Otherwise the message names the next one.",
     ),
     "I20": Explanation(
-        "The ways to etcd 3.6 and 3.7 are checked",
+        "The upgrade paths to etcd 3.6 and 3.7 are checked",
         "A member is too old for a direct upgrade, still serves the v2 API, or disagrees with the others about "
         "the list of members.",
         "etcd 3.6 does not start on data of the v2 API. After an upgrade from an old 3.5, members that were removed can "
@@ -187,10 +185,10 @@ PROMISES: dict[str, Explanation] = {
         "`consumers`.",
     ),
     "I29": Explanation(
-        "A change that has failed reaches no working member",
-        "A member has ended after it got these settings, and the cluster file still has them.",
-        "The other members would end too, and the cluster would lose its quorum.",
-        "Take the change back, or correct it. To try it again, raise `etcd.watch-after-change`.",
+        "A failed change is not rolled out further",
+        "A member crashed after it got these settings, and the cluster file still has them.",
+        "The other members would crash too, and the cluster would lose its quorum.",
+        "Revert the change, or correct it. To try it again, raise `etcd.watch-after-change`.",
     ),
 }
 
@@ -207,7 +205,7 @@ FINDINGS: dict[str, Explanation] = {
     ),
     "TLS-002": Explanation(
         "The CA has expired or expires soon",
-        "The certificate of the CA ends in less than a year, or has ended.",
+        "The certificate of the CA expires in less than a year, or has expired.",
         "After that day, no certificate that it signed is accepted, even if the certificate itself is valid for longer.",
         "Replace it in time with `etcdpilot pki rotate-ca`. If it has expired: `etcdpilot pki rescue --new-ca`.",
     ),
@@ -258,7 +256,7 @@ FINDINGS: dict[str, Explanation] = {
         "`etcdpilot pki client NAME --out DIR`.",
     ),
     "TLS-011": Explanation(
-        "The member shows another certificate than the one on its disk",
+        "The member serves a different certificate from the one on its disk",
         "The member was started with other certificate paths than its configuration has now.",
         "It still reads the files at the old paths. A renewed certificate at the new paths has no effect until the "
         "member restarts.",
@@ -278,7 +276,7 @@ FINDINGS: dict[str, Explanation] = {
     ),
     "TLS-015": Explanation(
         "The certificate expires later than its CA",
-        "The CA that signed it ends first.",
+        "The CA that signed it expires first.",
         "From that day on the certificate is refused, although its own date is still ahead.",
         "Replace the CA before that day: `etcdpilot pki rotate-ca`.",
     ),

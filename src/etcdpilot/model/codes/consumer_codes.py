@@ -13,7 +13,7 @@ CONSUMER_CODES: dict[str, Explanation] = {
     "CONS-002": Explanation(
         "A liveness probe restarts etcd when the database is full",
         "The kubelet asks `/health`, which fails while the alarm NOSPACE is raised.",
-        "etcd is restarted again and again, which makes it harder to free space.",
+        "etcd is restarted in a loop, which makes it harder to free space.",
         "Set the path of the probe to `/health?exclude=NOSPACE&serializable=true`.",
     ),
     "CONS-003": Explanation(
@@ -54,7 +54,7 @@ CONSUMER_CODES: dict[str, Explanation] = {
     ),
     "CONS-008": Explanation(
         "Watchers do not keep up",
-        "In two looks, a second apart, at least 100 events or 100 watchers were waiting. A client does not read its events, "
+        "In two samples, a second apart, at least 100 events or 100 watchers were waiting. A client does not read its events, "
         "or there are more than the member can send.",
         "These clients work with old data. A watcher that falls behind a compaction is cancelled.",
         "Restart the client if it hangs. Otherwise let it watch fewer keys, or write less.",
@@ -65,7 +65,7 @@ CONSUMER_CODES: dict[str, Explanation] = {
         + Command("doctor --deep")
         + " counts all.",
         "Leases take memory and space, and many that expire together delay other writes.",
-        "Let the client reuse or revoke its leases. Without renewal, they end after their TTL. Revoke one yourself only "
+        "Let the client reuse or revoke its leases. Without renewal, they expire after their TTL. Revoke one yourself only "
         "when its client is stopped, because that deletes its keys: "
         + Command.shell("etcdctl lease revoke ID")
         + ".",
@@ -90,7 +90,7 @@ CONSUMER_CODES: dict[str, Explanation] = {
         "Look up the error from the client's log: `etcdpilot explain MESSAGE`.",
     ),
     "CONS-013": Explanation(
-        "A member's load is out of proportion",
+        "A member's resource usage is unusually high",
         "Its data and its clients do not explain its memory, goroutines, connections, WAL files or delays.",
         "The member gets slow, or runs out of memory or disk space.",
         "The finding names the option, or what to look for in the clients.",

@@ -33,17 +33,16 @@ DIAGNOSES: dict[str, Explanation] = {
     "CLU-003": Explanation(
         "The cluster has no quorum",
         "Only a minority of the voting members works. etcd needs a quorum: 2 of 3, or 3 of 5.",
-        "etcd accepts no writes, and no reads that have to be up to date.",
+        "etcd accepts no writes, and no linearizable reads.",
         "Start the members that are down. Do not restart the others. Without quorum, a restarted member cannot be "
-        "backed up. If most machines are gone for good, use `etcdpilot recover quorum`.",
+        "backed up. `etcdpilot repair` starts them, or offers a recovery if most are lost.",
     ),
     "CLU-004": Explanation(
         "A member is down or unreachable",
         "A member does not answer, and takes no part in the cluster. It is called down only if its host or its "
         "ports show that it does not run.",
         "The cluster survives fewer failures. With three members, one more failure stops all writes.",
-        "Start it with `etcdpilot apply`, which also names the cause if it does not start. If its machine is gone "
-        "for good: `etcdpilot member replace NAME HOST`.",
+        "Run `etcdpilot repair`. It starts the member, or asks whether its machine is gone for good.",
     ),
     "CLU-060": Explanation(
         "A member is stopped for maintenance",
@@ -52,7 +51,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "Start it: `etcdpilot member start NAME`",
     ),
     "CLU-005": Explanation(
-        "The number of voting members is not a good one",
+        "The cluster has one voter, or an even number",
         "The cluster has a single voting member, or an even number of them.",
         "A single member survives no failure. Four members survive one failure, like three, but have one more machine "
         "that can fail.",
@@ -131,7 +130,7 @@ DIAGNOSES: dict[str, Explanation] = {
     ),
     "CLU-019": Explanation(
         "The network between members is slow",
-        "One of ten round trips between two members takes longer than 50 ms.",
+        "Peer latency p90 is above 50 ms.",
         "Every write needs a round trip to a quorum. Heartbeats that arrive late cause elections.",
         "Put the members closer together, or raise `heartbeat-interval` and `election-timeout` on all of them.",
     ),
@@ -231,7 +230,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "before.",
         "A member that starts like this can help elect a leader that lacks acknowledged writes. These writes would be lost, "
         "without any alarm.",
-        "Do not start it. `etcdpilot member replace NAME` puts an empty member in its place.",
+        "Do not start it. `etcdpilot repair` lets it rejoin as a new member.",
     ),
     "DATA-002": Explanation(
         "Members hold different data",
@@ -253,20 +252,13 @@ DIAGNOSES: dict[str, Explanation] = {
         "etcd has raised the alarm CORRUPT",
         "etcd compared its members and found different data.",
         "The cluster refuses writes until the alarm is disarmed.",
-        Command("doctor --deep")
-        + " shows which member differs. Remove it with "
-        + Command("member remove NAME")
-        + ". Then run "
-        + Command.shell("etcdctl alarm disarm")
-        + ", and add the member again with "
-        + Command("member add NAME HOST")
-        + ".",
+        "`etcdpilot repair` compares the members, and disarms the alarm once they have the same data.",
     ),
     "DATA-005": Explanation(
         "The database is full",
         "A member has reached `quota-backend-bytes`, and etcd has raised the alarm NOSPACE.",
         "The cluster refuses writes; reads and deletions work. The alarm remains even if there is room again.",
-        "`etcdpilot recover nospace` frees space and disarms the alarm.",
+        "`etcdpilot repair` frees space and disarms the alarm.",
     ),
     "DATA-006": Explanation(
         "The database is nearly full",
@@ -291,7 +283,7 @@ DIAGNOSES: dict[str, Explanation] = {
     ),
     "DATA-009": Explanation(
         "A member runs with --unsafe-no-fsync",
-        "The member confirms writes before they are on its disk.",
+        "The member acknowledges writes before they are on its disk.",
         "A power cut loses acknowledged writes, and can damage the data.",
         "Remove the option, and restart the member.",
     ),
@@ -348,7 +340,7 @@ DIAGNOSES: dict[str, Explanation] = {
     "HOST-001": Explanation(
         "A clock is wrong",
         "The clock of this host differs from those of the other members.",
-        "New certificates are refused, and leases end too early or too late after an election.",
+        "New certificates are refused, and leases expire too early or too late after an election.",
         "Switch on time synchronisation: " + Command.shell("timedatectl set-ntp true") + ".",
     ),
     "HOST-002": Explanation(
@@ -358,9 +350,9 @@ DIAGNOSES: dict[str, Explanation] = {
         "Set `LimitNOFILE=65536` in its service. Look for a client that opens many connections.",
     ),
     "HOST-003": Explanation(
-        "etcd ends again and again",
+        "etcd is crash-looping",
         "systemd or the kubelet has restarted etcd several times.",
-        "Each time the member is missing until it has caught up.",
+        "After each restart, the member is unavailable until it has caught up.",
         "The message names the cause if the log contains it. Otherwise look at the log: "
         + Command.shell("journalctl -u etcd")
         + ".",
@@ -454,7 +446,7 @@ DIAGNOSES: dict[str, Explanation] = {
     "TOOL-005": Explanation(
         "The state or the cluster file of this machine is outdated",
         "The cluster was changed from another machine, or from another clone, after this copy was made.",
-        "A change from here could take that one back, so it is refused. Members may only seem to be down.",
+        "A change from here could revert that one, so it is refused. Members may only seem to be down.",
         "The message shows the edit that the cluster file needs, and the machine that has the newer state.",
     ),
     "TOOL-006": Explanation(
@@ -494,7 +486,7 @@ DIAGNOSES: dict[str, Explanation] = {
     ),
     "VER-005": Explanation(
         "The release is no longer maintained",
-        "etcd's maintainers do not fix errors in this minor release any more.",
+        "etcd's maintainers do not fix bugs in this minor release any more.",
         "Security holes remain open.",
         "Upgrade through every minor release up to a maintained one: `etcdpilot upgrade VERSION`.",
     ),

@@ -19,7 +19,7 @@ LINT_FINDINGS: dict[str, Explanation] = {
         "Write the value that the message names. Only the cluster file of etcdpilot accepts sizes such as `8GiB`.",
     ),
     "LINT-003": Explanation(
-        "The option is set where it does not count",
+        "The option is set where it has no effect",
         "The option is set twice, or in a place that is not read. With a configuration file, etcd ignores flags and "
         "variables. systemd reads a setting only in the right section.",
         "etcd does not start if a flag and a variable set the same option. In all other cases etcd starts, but one "
@@ -27,7 +27,7 @@ LINT_FINDINGS: dict[str, Explanation] = {
         "Set each option in one place only.",
     ),
     "LINT-004": Explanation(
-        "Two options do not fit each other",
+        "Two options conflict",
         "Each option is valid, but not with the others: a name that is not in the list of members, https without a "
         "certificate, or an election timeout that is too short.",
         "etcd does not start, or others cannot reach the member.",
@@ -56,7 +56,7 @@ LINT_FINDINGS: dict[str, Explanation] = {
         "Write the command that the message names.",
     ),
     "LINT-008": Explanation(
-        "A command has a typing error",
+        "A command has a typo",
         "A space or quotes are missing, or an argument is not what it was meant to be. A web page or an editor may have "
         "changed dashes, quotes or line ends.",
         "The command fails, or does something else.",
@@ -67,19 +67,19 @@ LINT_FINDINGS: dict[str, Explanation] = {
         "The service is ready only when a quorum of the members runs. "
         + Command.shell("systemctl start")
         + " waits for that.",
-        "If members are started one after the other, the first start never ends.",
+        "If members are started one after the other, the first start hangs.",
         "Start all members at the same time, or add `--no-block`.",
     ),
     "LINT-010": Explanation(
         "A release of etcd should not be used",
         "The file uses a release that is too old or has known defects, or its commands name different releases.",
-        "Some defects lose data. Old releases get no corrections any more.",
+        "Some defects lose data. Old releases get no more fixes.",
         "Use the release that the message names.",
     ),
     "LINT-011": Explanation(
         "A probe restarts a member although that repairs nothing",
         "The liveness probe fails when the database is full or the cluster has no leader.",
-        "Kubernetes then restarts etcd again and again, which repairs nothing.",
+        "Kubernetes then restarts etcd in a loop, which repairs nothing.",
         "Let the probe ask `/health?exclude=NOSPACE&serializable=true`.",
     ),
     "LINT-012": Explanation(

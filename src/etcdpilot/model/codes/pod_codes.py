@@ -24,13 +24,13 @@ POD_CODES: dict[str, Explanation] = {
     ),
     "POD-004": Explanation(
         "A pod is in a crash loop",
-        "etcd ends, and the kubelet starts it again after longer and longer pauses. The finding has its last words.",
+        "etcd exits, and the kubelet restarts it (CrashLoopBackOff). The finding has its last log line.",
         IS_DOWN,
         "Keep its volume: it may hold a separate history. Replace the member only if the others have your keys.",
     ),
     "POD-005": Explanation(
         "etcd was killed for lack of memory",
-        "Its container was ended as OOMKilled, within the last day.",
+        "Its container was OOMKilled within the last day.",
         "All members hold the same data, so the others are close to their limit too.",
         "Raise the memory limit. Look for clients that read large ranges.",
     ),
@@ -53,7 +53,7 @@ POD_CODES: dict[str, Explanation] = {
         "Create a budget whose `minAvailable` is the quorum.",
     ),
     "POD-009": Explanation(
-        "The data ends with the pod",
+        "The data is deleted with the pod",
         "The data directory is in an `emptyDir`, or on no volume at all.",
         "A drain or a change of the template takes a member's data. If most pods are replaced at once, all data is gone.",
         "Run `etcdpilot backup save FILE`, and move to a cluster with persistent volumes.",

@@ -17,7 +17,7 @@ REFUSALS: dict[str, Explanation] = {
         "To continue, run the same command again.",
     ),
     "REF-003": Explanation(
-        "A member would leave without being named",
+        "A member would be removed without confirmation",
         "The cluster file no longer lists a voter.",
         "Its line may be missing by mistake.",
         "Add the line again, or run `etcdpilot member remove NAME`.",
@@ -93,7 +93,7 @@ REFUSALS: dict[str, Explanation] = {
     "REF-015": Explanation(
         "A disk has too little free space",
         "A start or a defragmentation needs more space than is free.",
-        "etcd ends when it cannot write.",
+        "etcd crashes when it cannot write.",
         "Free space on that host.",
     ),
     "REF-016": Explanation(

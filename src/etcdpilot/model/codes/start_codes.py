@@ -1,16 +1,9 @@
 """The codes of `doctor` for members that do not start."""
 
-from etcdpilot.model.advice import Command
 from etcdpilot.model.codes.explanation import Explanation
 
 IS_DOWN = "The member stays down, so the cluster tolerates one failure less."
-BY_QUORUM = (
-    "If the other members have a quorum: "
-    + Command("member replace NAME")
-    + ". Otherwise bring them back first. If too few have sound data: "
-    + Command("recover data")
-    + ". The finding has the steps for your case. Never delete the data."
-)
+BY_QUORUM = "Keep its data. `etcdpilot repair` lets it rejoin a quorum, or else salvages the data."
 
 START_CODES: dict[str, Explanation] = {
     "CLU-070": Explanation(
@@ -20,10 +13,10 @@ START_CODES: dict[str, Explanation] = {
         "Make the edit that the finding shows, and restart the member.",
     ),
     "CLU-071": Explanation(
-        "The files of a member are not in force",
+        "A member has not loaded its changed configuration",
         "They were changed after its process had started.",
         "The change takes effect at the next start, also after a crash.",
-        "Restart the members one at a time, or take the change back.",
+        "Restart the members one at a time, or revert the change.",
     ),
     "CLU-072": Explanation(
         "A member has logged a fault in the last hour",
@@ -34,13 +27,13 @@ START_CODES: dict[str, Explanation] = {
     "CLU-031": Explanation(
         "A removed member starts with its old data",
         "The ID in its WAL is not in the member list any more. Adding the member again gives it a new ID.",
-        "The other members refuse the old ID for ever, and etcd ends.",
+        "The other members refuse the old ID permanently, and etcd exits.",
         "Rename its data, and let it join as a new member. If it was meant to leave, disable its service.",
     ),
     "CLU-032": Explanation(
         "A new member does not match the member list",
         "It was not added to the cluster, or its `initial-cluster` lists other members than the cluster has.",
-        "etcd ends before it joins.",
+        "etcd exits before it joins.",
         "Add it first: `etcdpilot member add NAME HOST`. Start it with the options that this prints.",
     ),
     "CLU-033": Explanation(
@@ -68,14 +61,14 @@ START_CODES: dict[str, Explanation] = {
         "Put the file back, or issue the certificate again with the same CA. Then start the member.",
     ),
     "CLU-037": Explanation(
-        "A member ends for another known reason",
-        "Its log has a line that the troubleshooting page lists, or systemd cannot run it, or ends it at a limit. "
-        "Or a probe, a watchdog, or a kubelet with another cgroup driver than containerd stops it again and again.",
+        "A member crashes, is killed, or its service fails",
+        "Its log has a line that the troubleshooting page lists, or systemd cannot run it, or kills it at a limit. "
+        "Or a probe, a watchdog, or a kubelet with another cgroup driver than containerd keeps stopping it.",
         IS_DOWN,
         "Correct what the finding names, then start the member.",
     ),
     "CLU-038": Explanation(
-        "A member ends with an unknown line",
+        "A member crashes with an unknown error",
         "Its log has a panic or a fatal line that etcdpilot does not know, and no damage was found in its files.",
         IS_DOWN,
         "Keep its data. Read the lines before this one, and search etcd's bug reports for it.",
@@ -89,7 +82,7 @@ START_CODES: dict[str, Explanation] = {
     "DATA-017": Explanation(
         "The WAL or a snapshot file of a member is damaged or missing",
         "A record has a wrong checksum, a file is gone or empty, or the WAL ends before the database does.",
-        "etcd ends or hangs at its start. With a WAL that is too short it may also start, and then skip new writes.",
+        "etcd crashes or hangs at startup. With a WAL that is too short it may also start, and then skip new writes.",
         BY_QUORUM,
     ),
     "DATA-018": Explanation(
@@ -105,20 +98,20 @@ START_CODES: dict[str, Explanation] = {
         "Install the release that it ran before. Leave the data as it is.",
     ),
     "DATA-020": Explanation(
-        "A member may not use one of its files",
+        "A member gets “permission denied” on one of its files",
         "Its data, a certificate or a key belongs to another user. That often follows a restore or a start as root.",
         IS_DOWN,
         "Give the files to the user of its service, then start the member.",
     ),
     "DATA-021": Explanation(
         "The disk of a member is full, read-only, failing or not mounted",
-        "etcd ends when it cannot write its WAL or its database. Without its disk, it may start on the empty "
+        "etcd crashes when it cannot write its WAL or its database. Without its disk, it may start on the empty "
         "directory below the mount point.",
         IS_DOWN,
         "Free space, or mount or repair the disk, then start the member. Delete nothing in its data directory.",
     ),
     "DATA-022": Explanation(
-        "The data of a container is on no lasting volume",
+        "The data of a container is not on a persistent volume",
         "Its data directory is in the container itself, on an anonymous volume, or in a tmpfs.",
         "A new container starts empty. With a tmpfs or `--rm`, a stop is enough to delete the data.",
         "Copy the data to the host and mount it, as the finding says, before any other change.",

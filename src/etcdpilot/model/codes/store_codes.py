@@ -38,7 +38,7 @@ STORE_CODES: dict[str, Explanation] = {
         "Add the line that the finding prints.",
     ),
     "BAK-015": Explanation(
-        "Nothing proves the copy of the state",
+        "The copy of the state cannot be verified",
         "No key in `backup.signed-by` has signed it, and no member is left that knows its CAs.",
         "Whoever has forged it could read and write all keys of the restored cluster.",
         "If only your team can write to the store, add --trust-state-copy. For new CAs, add --without-state.",
@@ -50,7 +50,7 @@ STORE_CODES: dict[str, Explanation] = {
         "Restore that backup. To go on without these writes, take a new one.",
     ),
     "BAK-017": Explanation(
-        "`latest` would pass over other data",
+        "`latest` would skip other data",
         "A snapshot, a recording or a store may go further, dates contradict revisions, or a restore has undone writes.",
         "Writes that the store has would be lost, or undone changes would return.",
         "Name the backup or the moment. The message shows the choices.",

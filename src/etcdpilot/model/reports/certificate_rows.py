@@ -58,7 +58,7 @@ class CertificateRow:
 
 @dataclass(frozen=True, slots=True)
 class CertificateReport:
-    """`unseen`: hosts, files and ports that could not be looked at."""
+    """`unseen`: hosts, files and ports that could not be checked."""
 
     cluster: str
     now: datetime

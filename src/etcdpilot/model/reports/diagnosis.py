@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Diagnosis:
-    """`findings` are the worst first; `unchecked` says what could not be looked at, and why."""
+    """`findings` are the worst first; `unchecked` says what could not be checked, and why."""
 
     evidence: ClusterEvidence = field(repr=False)  # asyncio.run formats its result twice
     quorum: Quorum

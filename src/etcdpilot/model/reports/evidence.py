@@ -102,7 +102,7 @@ class MemberMetrics:
     open_files: int | None = None
     most_files: int | None = None
     memory: int | None = None  # bytes in use
-    processor: float = 0.0  # seconds of processor time
+    processor: float = 0.0  # seconds of CPU time
     requests: tuple[tuple[str, int], ...] = ()  # by method of gRPC
     refused: tuple[tuple[tuple[str, str], int], ...] = ()  # by code and method of gRPC
     totals: tuple[tuple[str, float], ...] = ()  # by the name of the metric, over all its labels
@@ -296,7 +296,7 @@ class ClusterEvidence:
     consumers: tuple[Consumer, ...] = ()
     probes: tuple[LivenessProbe, ...] = ()
     findings: tuple[Finding, ...] = ()  # of those who judge something else: certificates, plans
-    certificates_at: datetime | None = None  # when certificates were last looked at
+    certificates_at: datetime | None = None  # when certificates were last checked
     unseen_certificates: tuple[str, ...] = ()  # which ones, and why
     returned: tuple[ReturnedMember, ...] = ()  # with a former ID of this cluster
     entrances: tuple[Entrance, ...] = ()

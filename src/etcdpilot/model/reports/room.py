@@ -60,7 +60,7 @@ def has_much_history(contents: Contents, in_use: int) -> bool:
 def room_remedy(
     contents: Known[Contents] | Unknown, in_use: int, quota: int, wanted: ClusterSpec | None
 ) -> Remedy:
-    """Say what it takes until the database is no longer nearly full, least loss first."""
+    """Say what it takes until the database is no longer nearly full, safest way first."""
     if isinstance(contents, Unknown):
         return Remedy(
             DELETE_HISTORY,

@@ -140,7 +140,7 @@ class K3s(Embedded):
             f"any other `server`, also from its unit and from {self.config_file}.d."
         )
 
-    def _joining_anew(self, server: str) -> Remedy:
+    def _rejoin_steps(self, server: str) -> Remedy:
         return Remedy(
             self.pointing_at(server),
             "Without that, it can start a second, empty cluster. Then rename its data, and start it:",
@@ -168,7 +168,7 @@ class K3s(Embedded):
             f"On a server that works, delete the node. {self.name} then removes its member, if that is left:",
             self.kubectl.plus("delete node {}", node),
             f"If {name_of(node)} stays away, disable its service. Only if it joins again, on that machine:",
-            self._joining_anew("a server that works"),
+            self._rejoin_steps("a server that works"),
         )
 
     @property
@@ -195,7 +195,7 @@ class K3s(Embedded):
         others = f"Add these with their values in the unit: {', '.join(self.other_flags)}."
         rejoin = Remedy(
             "Then on each other host, also the one that began the cluster, one at a time:",
-            self._joining_anew("the one that was reset"),
+            self._rejoin_steps("the one that was reset"),
         )
         return Remedy(
             f"On {host}, remove `server` from {self.config_file} and {self.config_file}.d: "

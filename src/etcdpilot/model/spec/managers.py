@@ -321,7 +321,7 @@ class Kubeadm(Manager):
             return Remedy(self.start)
         return Remedy(
             self.stop,
-            "Wait until the kubelet has ended etcd, which takes up to a minute. Then:",
+            "Wait until the kubelet has stopped etcd, which takes up to a minute. Then:",
             self.resume,
         )
 
@@ -392,7 +392,7 @@ class Kubeadm(Manager):
     def rejoining(self, nodes: tuple[str, ...]) -> Remedy:
         """For nodes that a restore has left out."""
         return Remedy(
-            "On a control plane node that works, delete the nodes that are no members any more:",
+            "On a control plane node that works, delete the nodes that are no longer members:",
             self.deletion(*nodes),
             "Before one of them joins again, run " + Command.shell("kubeadm reset") + " on it.",
             self.joining,

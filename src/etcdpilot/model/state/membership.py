@@ -85,8 +85,7 @@ class Quorum:
         """Such as `2 of 3 voters answer`."""
         running = self.answering + self.leaderless
         if self.leaderless and not self.holds:
-            verb = "runs" if running == 1 else "run"
-            return f"{running} of {self.voters} voters {verb} without a leader"
+            return f"{running} of {self.voters} voters up but leaderless"
         verb = "work" if self.hidden else "answer"
         least = "at least " if self.unseen and self.holds else ""
         return f"{least}{self.answering} of {self.voters} voters {verb}"

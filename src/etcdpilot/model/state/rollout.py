@@ -9,7 +9,7 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import ClusterSpec
 
 TAKE_BACK = (
-    "Take the change back in the cluster file, or correct it. If etcd has ended for another reason, "
+    "Take the change back in the cluster file, or correct it. If etcd crashed for another reason, "
     "raise etcd.watch-after-change to try the change again."
 )
 CORRECT_OR_RETRY = Remedy(f"{TAKE_BACK} Then run:", Command("apply"))

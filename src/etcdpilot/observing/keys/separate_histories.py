@@ -88,7 +88,7 @@ async def search_writes(member: CoreClient, data: DataReport) -> Relation:
         return Relation.UNKNOWN
     if have_diverged(pairs):
         return Relation.DIFFERS
-    # Clients write some values again and again, such as the name of their leader, and would write
+    # Clients write some values repeatedly, such as the name of their leader, and would write
     # them into any history. So only the same write at the same revision is a proof.
     is_found = bool(pairs) and pairs[0][1] == data.writes[0]
     is_last = is_found and data.ends_with_keys and data.writes[0].mod_revision == data.revision

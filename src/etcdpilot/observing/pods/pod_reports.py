@@ -211,7 +211,7 @@ def obstacle_of(status: KubeObject, *, is_etcd: bool) -> tuple[PodCondition, str
     if ended and is_etcd:
         return PodCondition.ENDED, ""
     if ended.get("exitCode"):
-        said = f"the init container {status['name']} ends with code {ended['exitCode']}"
+        said = f"the init container {status['name']} exits with code {ended['exitCode']}"
         return PodCondition.BLOCKED, f"{said}. {ended.get('message', '')}"
     return None
 

@@ -32,7 +32,7 @@ FATAL = re.compile(
     r'|^time="[^"]*" level=fatal |^flag provided but not defined|^flag needs an argument|^bad flag syntax'
     r'|^invalid (?:boolean )?value "|"msg":"failed to verify flags"|etcdmain: error verifying flags'
     r"|^etcdpilot (?:does not let|keeps) |^(?:exec |standard_init_linux).*exec format error"
-    # These are logged as warnings, and etcd ends with the exit code 0.
+    # These are logged as warnings, and etcd exits with code 0.
     r"|the member has been permanently removed from the cluster|removed self from cluster|I've been removed"
 )
 OF_SYSTEMD = re.compile(
@@ -53,7 +53,7 @@ OF_REQUEST = re.compile(r"took too long|trace\[\d+\]|request stats|failed to app
 TIME = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d")
 SHORT_RUN = timedelta(hours=1)
 STOPPED = Crash("", StartFault.KILLED, "something outside of etcd stops it with a signal")
-VANISHED = Crash("", StartFault.KILLED, "it ends without a line in its log, as after SIGKILL")
+VANISHED = Crash("", StartFault.KILLED, "it dies without a line in its log, as after SIGKILL")
 FRAMES = 30  # lines after a panic that belong to the goroutine that has raised it
 
 

@@ -63,7 +63,7 @@ async def why_not_running(
         todo = "To see which file or directive causes this: " + Command("doctor")
         return FoundCause(f"{crash.sentence} ({crash.line})", todo, fault=crash.fault)
     if crash is not None and crash.fault is StartFault.UNKNOWN:
-        sentence = crash.sentence or "etcd ended with a line that etcdpilot does not know"
+        sentence = crash.sentence or "etcd exited with a line that etcdpilot does not know"
         return FoundCause(f"{sentence}: {crash.line}", "To check its data: " + Command("doctor"))
     cause = explained(lines)
     if cause.fault is StartFault.PERMISSION:

@@ -177,7 +177,7 @@ def test_a_recorded_plan_counts_a_survivor_and_its_event_says_what_it_changes(cl
     record = RunRecord(StateFolder(cluster.root), "apply", lambda: NOW)
     record.begin(replace(PLAN, start=lost))
     (run,) = cluster.runs()
-    assert run.plans[0].outline.start.counted == "1 of 3 voters runs without a leader"
+    assert run.plans[0].outline.start.counted == "1 of 3 voters up but leaderless"
     assert run_happening(run, cluster).what == "Running: apply"
     record.end(None)
     upgrade = replace(cluster.runs()[0], command="upgrade 3.6.16")
