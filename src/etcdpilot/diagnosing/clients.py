@@ -89,10 +89,7 @@ def leaked_leases(evidence: ClusterEvidence) -> Iterator[Finding]:
         "Count them, and see their TTL, which may identify the client:", Command("doctor --deep")
     )
     if counted:
-        what, count = (
-            f"{unused} of {counted.total} leases have no key.{ttl_text(counted.ttls)}",
-            Remedy(),
-        )
+        what = f"{unused} of {counted.total} leases have no key.{ttl_text(counted.ttls)}"
     yield Finding.warning(
         "CONS-009",
         CLUSTER,
@@ -100,7 +97,7 @@ def leaked_leases(evidence: ClusterEvidence) -> Iterator[Finding]:
         "Probably a client grants a new lease for each write or retry, and never revokes it. Leases take memory and "
         "space, and many that expire together delay other writes.",
         Remedy(
-            count,
+            None if counted else count,
             "Find the client. On the hosts of the members, look for a high `bytes_received`:",
             connections_of(members[0]),
             "Restart that client, so that it stops renewing them. They expire after their TTL. Then let it reuse "

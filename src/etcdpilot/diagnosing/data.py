@@ -215,9 +215,7 @@ def nearly_full(evidence: ClusterEvidence) -> Iterator[Finding]:
     share = shares.get(name, 0.0)
     if share < thresholds.QUOTA_WARNING:
         return
-    severity = Severity.WARNING
-    if share >= thresholds.QUOTA_ERROR:
-        severity = Severity.ERROR
+    severity = Severity.ERROR if share >= thresholds.QUOTA_ERROR else Severity.WARNING
     if share >= thresholds.QUOTA_CRITICAL:
         severity = Severity.CRITICAL
     status = statuses_of(evidence)[name]

@@ -136,36 +136,21 @@ def backups(evidence: ClusterEvidence) -> Iterator[Finding]:
     found = evidence.desired.backups if evidence.desired else None
     if found is None:
         return
-    purpose = "Take one now"
-    if found.on_members:
-        purpose = "Fetch and verify the backups that the members took"
+    save = "Take one now: " + Command("backup save")
     if found.overdue and found.age is None:
-        yield Finding.warning(
-            "BAK-001",
-            CLUSTER,
-            "There is no verified backup yet.",
-            "If the data is lost now, it cannot be restored.",
-            "Take one now: " + Command("backup save"),
-        )
+        why = "If the data is lost now, it cannot be restored."
+        yield Finding.warning("BAK-001", CLUSTER, "There is no verified backup yet.", why, save)
     elif found.overdue and found.age is not None:
         hours = in_words(found.age)
         every = in_words(found.wanted_every or found.age).removeprefix("1 ")
-        yield Finding.error(
-            "BAK-001",
-            CLUSTER,
-            f"The newest verified backup is {hours} old. The cluster file asks for one every {every}.",
-            "What was written after it cannot be restored.",
-            f"{purpose}: "
-            + (Command("backup collect") if found.on_members else Command("backup save")),
-        )
+        what = f"The newest verified backup is {hours} old. The cluster file asks for one every {every}."
+        why = "What was written after it cannot be restored."
+        collect = "Fetch and verify the backups that the members took: " + Command("backup collect")
+        yield Finding.error("BAK-001", CLUSTER, what, why, collect if found.on_members else save)
     elif found.predates_restore:
-        yield Finding.warning(
-            "BAK-001",
-            CLUSTER,
-            "There is no backup since the cluster was restored.",
-            "The newest one may have changes that the restore has undone.",
-            "Take one now: " + Command("backup save"),
-        )
+        what = "There is no backup since the cluster was restored."
+        why = "The newest one may have changes that the restore has undone."
+        yield Finding.warning("BAK-001", CLUSTER, what, why, save)
     for missing in found.missing_schedules:
         remedy = "Install it: " + missing.command
         yield Finding.warning("BAK-003", CLUSTER, missing.what, "", remedy)

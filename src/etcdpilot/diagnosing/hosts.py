@@ -17,14 +17,8 @@ from etcdpilot.rendering.process_options import NOT_OPTIONS, PREFIX
 
 MEMORY = (Severity.CRITICAL, "It is in memory: after a restart of the machine the data is gone.")
 NETWORK = (Severity.WARNING, "Every write waits for the network, and locks may not work.")
-UNFIT = {
-    "tmpfs": MEMORY,
-    "ramfs": MEMORY,
-    "nfs": NETWORK,
-    "nfs4": NETWORK,
-    "cifs": NETWORK,
-    "smb2": NETWORK,
-}
+UNFIT = dict.fromkeys(("tmpfs", "ramfs"), MEMORY)
+UNFIT |= dict.fromkeys(("nfs", "nfs4", "cifs", "smb2"), NETWORK)
 
 
 def looked_at(evidence: ClusterEvidence) -> dict[str, HostObservation]:

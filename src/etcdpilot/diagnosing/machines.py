@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import refusal_finding
-from etcdpilot.diagnosing.speed import wrong_clock
+from etcdpilot.diagnosing.speed import FOR_LATENCY, wrong_clock
 from etcdpilot.diagnosing.thresholds import DISK_RESERVE, SLOW_ROUND_TRIP
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.findings import Finding, Severity
@@ -170,8 +170,7 @@ def slow_links(links: tuple[Link, ...]) -> Iterator[Finding]:
             "cluster",
             f"A round trip from {worst.source} to {worst.target} takes {took}.",
             "Each write needs a round trip to a quorum. Delayed heartbeats cause elections.",
-            "Put the members closer together. Otherwise set `heartbeat-interval` to the round trip time and "
-            "`election-timeout` to ten times that, the same on all members.",
+            FOR_LATENCY,
         )
     for link in links:
         if link.loss:

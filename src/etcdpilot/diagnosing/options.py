@@ -50,6 +50,10 @@ def is_on(options: Mapping[str, str], name: str) -> bool:
     return options.get(name, "false").lower() in ("true", "1", "t")
 
 
+def is_off(options: Mapping[str, str], name: str) -> bool:
+    return options.get(name, "").lower() in ("false", "0", "f")
+
+
 def force_new_cluster(evidence: ClusterEvidence) -> Iterator[Finding]:
     for name, options in with_files(evidence).items():
         if is_on(options, "force-new-cluster"):
@@ -77,7 +81,7 @@ def no_fsync(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 def no_strict_check(evidence: ClusterEvidence) -> Iterator[Finding]:
     for name, options in with_files(evidence).items():
-        if options.get("strict-reconfig-check", "true").lower() in ("false", "0", "f"):
+        if is_off(options, "strict-reconfig-check"):
             yield Finding.error(
                 "HOST-006",
                 name,
@@ -148,15 +152,11 @@ def never_compacted(evidence: ClusterEvidence) -> Iterator[Finding]:
 def no_pre_vote(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Since 3.5 it is on unless it is switched off."""
     for name, options in options_of(evidence).items():
-        if options.get("pre-vote", "").lower() not in ("false", "0", "f"):
-            continue
-        yield Finding.warning(
-            "CLU-015",
-            name,
-            "The member was started with `--pre-vote=false`.",
-            "When it returns after a network failure, it forces an election.",
-            restart_with({"pre-vote": "true"}, evidence, name) or REMOVE,
-        )
+        if is_off(options, "pre-vote"):
+            what = "The member was started with `--pre-vote=false`."
+            why = "When it returns after a network failure, it forces an election."
+            remedy = restart_with({"pre-vote": "true"}, evidence, name) or REMOVE
+            yield Finding.warning("CLU-015", name, what, why, remedy)
 
 
 def different_timers(evidence: ClusterEvidence) -> Iterator[Finding]:

@@ -14,7 +14,11 @@ from etcdpilot.model.reports.evidence import ClusterEvidence, Elections, Histogr
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.units import briefly, milliseconds, plural
 
-ONE_IN_A_HUNDRED = 0.99
+P99 = 0.99
+FOR_LATENCY = (
+    "Put the members closer together. Otherwise set `heartbeat-interval` to the round trip time and "
+    "`election-timeout` to ten times that, the same on all members."
+)
 WITHOUT_TIMES = "For the times, search the members' logs for “elected leader”."
 
 
@@ -103,7 +107,7 @@ def slow_leader(evidence: ClusterEvidence) -> Iterator[Finding]:
             "CLU-013",
             leader,
             f"The leader has a much slower disk than {best}: its WAL fsync p99 is above "
-            f"{milliseconds(syncs[leader])}, and on {best} at most {milliseconds(measured[best].at_most(ONE_IN_A_HUNDRED))}.",
+            f"{milliseconds(syncs[leader])}, and on {best} at most {milliseconds(measured[best].at_most(P99))}.",
             "The leader's disk decides how fast the cluster writes.",
             f"Let {best} lead: " + Command("member move-leader {}", best),
         )
@@ -113,7 +117,7 @@ def slowest(histogram: Histogram) -> float:
     """What at least one in a hundred took, in seconds; 0 if too little was measured."""
     if histogram.count < thresholds.ENOUGH_SAMPLES:
         return 0.0
-    return histogram.at_least(ONE_IN_A_HUNDRED)
+    return histogram.at_least(P99)
 
 
 def slow_network(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -141,8 +145,7 @@ def slow_network(evidence: ClusterEvidence) -> Iterator[Finding]:
         f"Peer latency is high. Its p90 is above: {pairs}.",
         "Each write needs a round trip to a quorum. Delayed heartbeats cause elections.",
         with_places(
-            "Put the members closer together. Otherwise set `heartbeat-interval` to the round trip time and "
-            "`election-timeout` to ten times that, the same on all members.",
+            FOR_LATENCY,
             {"heartbeat-interval": "MILLISECONDS", "election-timeout": "MILLISECONDS"},
             evidence,
         ),

@@ -97,11 +97,8 @@ def _tls_of(environment: Mapping[str, str]) -> Tls | None:
     try:
         return Tls.from_files(*paths)
     except OSError as error:
-        name = next(
-            name
-            for name, path in zip(names, paths, strict=True)
-            if path and str(Path(path)) == error.filename  # Path drops a leading ./
-        )
+        given = (name for name in names if environment.get(name))
+        name = next(each for each in given if Path(environment[each]) == Path(error.filename))
         raise SpecError(
             f"The file in {name} cannot be read: {error.strerror}.",
             why=str(error.filename),

@@ -212,7 +212,9 @@ def trusting(url: str, cacert: str | None) -> ssl.SSLContext | None:
     try:
         return ssl.create_default_context(cadata=authorities.decode() if authorities else None)
     except ssl.SSLError as error:
-        raise unreadable(str(cacert), str(error)) from error
+        what = f"{cacert} cannot be used for the discovery service."
+        remedy = "Correct cacert, cert or key of bootstrap.discovery."
+        raise SpecError(what, why=str(error), remedy=remedy) from error
 
 
 def credentials(
@@ -223,11 +225,3 @@ def credentials(
         return None
     ca, chain, private = read_client_files(cacert, cert, key)
     return Tls(ca or None, chain or None, private or None)
-
-
-def unreadable(path: str, why: str) -> SpecError:
-    return SpecError(
-        f"{path} cannot be used for the discovery service.",
-        why=why,
-        remedy="Correct cacert, cert or key of bootstrap.discovery.",
-    )

@@ -22,14 +22,10 @@ def identity_of_hosts(wanted: ClusterSpec, observed: Observation) -> Identity | 
     if len(identities) != 1:
         return None
     cluster_id, token_hash = identities.pop()
-    token = next(
-        (
-            each
-            for each in tokens(observed)
-            if hashlib.sha256(each.encode()).hexdigest() == token_hash
-        ),
-        None,
-    )
+    by_hash = {
+        hashlib.sha256(each.encode(errors="replace")).hexdigest(): each for each in tokens(observed)
+    }
+    token = by_hash.get(token_hash)
     if token is None or not cluster_id:
         return None
     newest = max(markers, key=lambda each: len(each.member_ids))

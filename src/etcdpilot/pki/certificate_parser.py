@@ -154,6 +154,14 @@ def chain(text: bytes, trusted: bytes) -> tuple[CertificateFacts, ...]:
     return tuple(facts(certificate) for certificate in path)
 
 
+def chain_or_nothing(text: bytes, trusted: bytes) -> tuple[CertificateFacts, ...]:
+    """Like `chain`, but a damaged file leads to no trusted certificate either."""
+    try:
+        return chain(text, trusted)
+    except SpecError:
+        return ()
+
+
 def climb(
     leaf: x509.Certificate,
     anchors: Sequence[x509.Certificate],

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any
 from etcdpilot.diagnosing.cluster_state import standing
 from etcdpilot.diagnosing.options import is_on
 from etcdpilot.diagnosing.start_faults import NOT_READ, FailedMember
-from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Advice
@@ -136,16 +135,12 @@ class MemberViews:
         names = {name for name, url in peers if url.host in self.seen.addresses}
         return names.pop() if len(names) == 1 else self.installed.name
 
-    @property
-    def stored_urls(self) -> tuple[MemberUrl, ...]:
-        own = (each for each in self.data.stored if as_hex(each.id) == self.data.member_id)
-        return urls_in(*(url for each in own for url in each.peer_urls))
-
     @cached_property
     def peer_url(self) -> MemberUrl:
         """The lists of the members are copies of each other, so together they have one vote."""
         peers = (pair for each in (self, *self.others) for pair in each.first_peers)
-        votes = [*dict.fromkeys(url for name, url in peers if name == self.name), *self.stored_urls]
+        votes = [*dict.fromkeys(url for name, url in peers if name == self.name)]
+        votes += urls_in(*self.failed.stored_urls) if self.failed else ()
         votes += urls_in(self.options.get("initial-advertise-peer-urls", ""))
         return self.elected(votes, self.urls("listen-peer-urls"))
 

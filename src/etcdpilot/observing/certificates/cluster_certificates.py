@@ -36,7 +36,6 @@ from etcdpilot.observing.certificates.consumer_certificates import (
 from etcdpilot.observing.certificates.host_certificates import (
     CertificateInput,
     Shown,
-    chain_of,
     collect_host,
 )
 from etcdpilot.observing.certificates.member_hosts import Hosts, look_at_hosts
@@ -50,7 +49,7 @@ from etcdpilot.observing.members.member_status import ask
 from etcdpilot.observing.members.membership import membership
 from etcdpilot.observing.probes.handshake import HandshakeTarget, shake_hands
 from etcdpilot.observing.probes.served_certificates import PORTS
-from etcdpilot.pki.certificate_parser import key_matches, read_certificate
+from etcdpilot.pki.certificate_parser import chain_or_nothing, key_matches, read_certificate
 from etcdpilot.pki.checks import CertificateContext
 from etcdpilot.pki.remedies import APPLY, RENEW, RESCUE, issue_again
 from etcdpilot.rendering.certificate_files import certificate_files, client_authority
@@ -223,7 +222,7 @@ def collect_operator(facts: CertificateFacts, inputs: CertificateInput) -> Colle
     pair = inputs.state.operator()
     given = None if inputs.wanted.tls.issuer.issues_here else inputs.state.read(CLIENT_CA)
     trusted = given or inputs.trusted(client_authority(inputs.wanted))
-    way_up = chain_of(pair.certificate, trusted) if pair else ()
+    way_up = chain_or_nothing(pair.certificate.encode(), trusted) if pair else ()
     use = CertificateContext(
         f"{CONTROLLER} client.crt", inputs.issuer, Purpose.CLIENT, chain=way_up
     )
@@ -271,18 +270,11 @@ def client_findings(
         and rotation.phase is RotationPhase.ISSUING
         and signer not in inputs.recorded.authorities
     ):
-        what, why = (
-            "was signed by the old CA",
-            "Members will reject it after the next phase of the rotation.",
-        )
-        yield Finding.warning("TLS-010", where, what, why, remedy)
+        why = "Members will reject it after the next phase of the rotation."
+        yield Finding.warning("TLS-010", where, "was signed by the old CA", why, remedy)
     elif left < 30:
-        what = (
-            f"expired on {ends:%Y-%m-%d}"
-            if left < 0
-            else f"expires in {left} days, on {ends:%Y-%m-%d}"
-        )
-        yield Finding.warning("TLS-001", where, what, "", remedy)
+        what = "expired" if left < 0 else f"expires in {left} days,"
+        yield Finding.warning("TLS-001", where, f"{what} on {ends:%Y-%m-%d}", "", remedy)
 
 
 async def look_at_listeners(

@@ -38,7 +38,7 @@ async def of_listed_consumer(consumer: ConsumerSpec) -> UsedCertificate | Unknow
             if path not in paths:
                 files = await host.look((path,), (path,))
     except (HostFailed, Refused) as error:
-        return Unknown(" ".join(part for part in (error.what, error.why) if part))
+        return Unknown(error.summary)
     return of_client(path, consumer.program.value, files)
 
 

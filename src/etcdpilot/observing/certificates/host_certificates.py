@@ -29,7 +29,7 @@ from etcdpilot.model.state.used_certificates import UsedCertificate
 from etcdpilot.observing.certificates.given_certificates import digests_of, read
 from etcdpilot.observing.certificates.used_certificates import collect_used
 from etcdpilot.observing.certificates.verdicts import Collected, CollectedCertificate
-from etcdpilot.pki.certificate_parser import chain, read_certificates
+from etcdpilot.pki.certificate_parser import chain_or_nothing, read_certificates
 from etcdpilot.pki.checks import CertificateContext
 from etcdpilot.pki.remedies import APPLY, RESCUE, IssuedBy, issue_again
 from etcdpilot.rendering.certificate_files import (
@@ -183,7 +183,7 @@ def collect_file(
         use,
         purpose=purpose,
         addresses=() if purpose is Purpose.CLIENT else tuple(dict.fromkeys(map(host_part, urls))),
-        chain=chain_of(there.text, trusted),
+        chain=chain_or_nothing(there.text.encode(), trusted),
         key="another" if matches is False else None,
         key_mode=key.mode if key else None,
     )
@@ -299,16 +299,7 @@ def user_of(member: MemberSpec, purpose: Purpose) -> str:
 
 
 def all_facts(there: FileObservation | None) -> tuple[CertificateFacts, ...]:
-    if there is None:
-        return ()
     try:
-        return read_certificates(there.text.encode())
-    except SpecError:
-        return ()
-
-
-def chain_of(text: str, trusted: bytes) -> tuple[CertificateFacts, ...]:
-    try:
-        return chain(text.encode(), trusted)
+        return read_certificates(there.text.encode()) if there else ()
     except SpecError:
         return ()

@@ -47,7 +47,7 @@ async def look_at_consumer(
             if consumer.is_static_pod:
                 observed = replace(observed, kubeadm=await look_at_kubeadm(host))
     except (HostFailed, Refused, SpecError) as error:
-        return Unknown(" ".join(part for part in (error.what, error.why) if part), error.advice)
+        return Unknown(error.summary, error.advice)
     except (OSError, ValueError) as error:
         return Unknown(f"{error}.")
     return Known(replace(observed, template=template, password=password))
@@ -72,7 +72,7 @@ async def look_at_kubeadm(host: ConsumerHost) -> Known[KubeadmConfig] | Absent |
             return Absent()
         return Known(KubeadmConfig(found.uid, external_etcd(found.text), found.api_servers))
     except HostFailed as error:
-        return Unknown(" ".join(part for part in (error.what, error.why) if part))
+        return Unknown(error.summary)
     except ValueError as error:
         return Unknown(f"{error}.")
 

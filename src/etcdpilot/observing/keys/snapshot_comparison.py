@@ -97,11 +97,8 @@ async def lease_differences(
     both = sorted(granted.keys() & alive)
     for start in range(0, len(both), LEASES_AT_ONCE):
         some = both[start : start + LEASES_AT_ONCE]
-        for lease, lease_seen in zip(
-            some,
-            await asyncio.gather(*(client.leases.time_to_live(each) for each in some)),
-            strict=True,
-        ):
+        times = await asyncio.gather(*map(client.leases.time_to_live, some))
+        for lease, lease_seen in zip(some, times, strict=True):
             if lease_seen.ttl < 0 and may_have_ended(lease):
                 continue
             if lease_seen.granted_ttl != granted[lease]:

@@ -114,10 +114,9 @@ def pem_in(data: bytes | None, *, is_key: bool = False) -> bytes:
 
 
 def pem_at(pod: PodSettings, path: str, *, is_key: bool = False) -> bytes:
-    try:
+    with suppress(OSError):
         return pem_in(pod.read(path), is_key=is_key)
-    except OSError:
-        return b""
+    return b""
 
 
 def is_issued_by(certificates: bytes, authorities: bytes) -> bool:

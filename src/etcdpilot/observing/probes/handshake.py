@@ -24,6 +24,14 @@ from etcdpilot.observing.probes.tls_session import Closed, TcpConnection, TlsSes
 
 ANSWER_BYTES = 4096
 SELF_SIGNED = 18  # X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT
+# By the numbers of OpenSSL's errors, which x509_vfy.h calls X509_V_ERR_…
+OF_VERIFY_CODE = {
+    9: HandshakeOutcome.NOT_YET_VALID,
+    10: HandshakeOutcome.EXPIRED,
+    26: HandshakeOutcome.WRONG_USAGE,
+    **dict.fromkeys((62, 64), HandshakeOutcome.NAME_MISMATCH),
+    **dict.fromkeys((2, 7, 18, 19, 20, 21, 24, 30, 79), HandshakeOutcome.WRONG_AUTHORITY),
+}
 ALERT_RECORD = b"\x15\x03"
 # A part of the answer of Go's HTTPS servers to plain HTTP.
 NOT_A_TLS_CLIENT = b"to an HTTPS server"
@@ -121,40 +129,18 @@ async def _speak_tls(target: HandshakeTarget, context: ssl.SSLContext) -> Handsh
             await session.settle()
             answer = await session.ask(target.request, ANSWER_BYTES)
         except ssl.SSLCertVerificationError as error:
-            outcome, chain = _judged(error), await served_chain(target)
-            if error.verify_code == SELF_SIGNED and _is_signed_by_trusted(chain, target):
-                outcome = HandshakeOutcome.SAME_SUBJECT
+            outcome = OF_VERIFY_CODE.get(error.verify_code, HandshakeOutcome.FAILED)
+            chain = await served_chain(target)
+            if chain and error.verify_code == SELF_SIGNED:
+                from etcdpilot.pki.certificate_parser import chain_or_nothing
+
+                if chain_or_nothing(b"".join(chain), target.trusted):
+                    outcome = HandshakeOutcome.SAME_SUBJECT
             return Handshake(target.url, outcome, error.verify_message, chain)
         except (ssl.SSLError, Closed, ConnectionResetError, BrokenPipeError) as error:
             return await _turned_away(target, session, error)
     outcome = HandshakeOutcome.ACCEPTED if answer else HandshakeOutcome.CLOSED
     return Handshake(target.url, outcome, "", session.chain, session.protocol)
-
-
-def _is_signed_by_trusted(served: tuple[bytes, ...], target: HandshakeTarget) -> bool:
-    from etcdpilot.pki.certificate_parser import chain
-
-    try:
-        return bool(served and chain(b"".join(served), target.trusted))
-    except SpecError:
-        return False
-
-
-def _judged(error: ssl.SSLCertVerificationError) -> HandshakeOutcome:
-    """From the number of OpenSSL's error, which x509_vfy.h calls X509_V_ERR_…"""
-    match error.verify_code:
-        case 9:
-            return HandshakeOutcome.NOT_YET_VALID
-        case 10:
-            return HandshakeOutcome.EXPIRED
-        case 26:
-            return HandshakeOutcome.WRONG_USAGE
-        case 62 | 64:
-            return HandshakeOutcome.NAME_MISMATCH
-        case 2 | 7 | 18 | 19 | 20 | 21 | 24 | 30 | 79:
-            return HandshakeOutcome.WRONG_AUTHORITY
-        case _:
-            return HandshakeOutcome.FAILED
 
 
 async def _turned_away(target: HandshakeTarget, session: TlsSession, error: Exception) -> Handshake:
@@ -228,24 +214,15 @@ async def served_chain(
 async def _speak_http(target: HandshakeTarget) -> Handshake:
     answer = await _plain_answer(target)
     if answer.startswith(ALERT_RECORD) or NOT_A_TLS_CLIENT in answer:
-        return Handshake(
-            target.url,
-            HandshakeOutcome.SPEAKS_TLS,
-            "it answers HTTP with TLS",
-            await served_chain(target),
-        )
+        why = "it answers HTTP with TLS"
+        return Handshake(target.url, HandshakeOutcome.SPEAKS_TLS, why, await served_chain(target))
     if answer.startswith(b"HTTP/"):
         return Handshake(target.url, HandshakeOutcome.ACCEPTED)
     if chain := await served_chain(target):
-        return Handshake(
-            target.url,
-            HandshakeOutcome.SPEAKS_TLS,
-            "it closes HTTP connections, but answers with TLS",
-            chain,
-        )
-    return Handshake(
-        target.url, HandshakeOutcome.CLOSED, "it closed the connection without answering"
-    )
+        why = "it closes HTTP connections, but answers with TLS"
+        return Handshake(target.url, HandshakeOutcome.SPEAKS_TLS, why, chain)
+    why = "it closed the connection without answering"
+    return Handshake(target.url, HandshakeOutcome.CLOSED, why)
 
 
 async def _answers_http(target: HandshakeTarget) -> bool:

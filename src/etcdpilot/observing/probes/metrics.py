@@ -10,7 +10,7 @@ from etcdpilot.model.etcd.metrics import METRICS
 from etcdpilot.model.etcd.versions import PATTERN as RELEASE
 from etcdpilot.model.reports.evidence import Histogram, MemberMetrics
 from etcdpilot.model.state.locks import printable
-from etcdpilot.observing.probes.listeners import MONTHS
+from etcdpilot.observing.probes.listeners import MONTHS, time_of
 
 HAS_LEADER = "etcd_server_has_leader"
 HANDLED = "grpc_server_handled_total"
@@ -25,8 +25,8 @@ def ahead_by(date: str, seen: datetime) -> float | None:
     words = date.split()
     if len(words) != 6 or words[2] not in MONTHS:
         return None
-    day, month, year, clock = words[1], MONTHS.index(words[2]) + 1, words[3], words[4]
-    logged = datetime.fromisoformat(f"{year}-{month:02}-{int(day):02}T{clock}+00:00")
+    _, day, month, year, clock, zone = words
+    logged = time_of(f"{month} {day} {clock} {year} {zone}")
     return (logged - seen).total_seconds() + 0.5
 
 

@@ -71,11 +71,7 @@ def wrong_with(
         return
     urls = member.advertise_peer_urls if purpose is Purpose.PEER else member.advertise_client_urls
     addresses = tuple(dict.fromkeys(map(host_part, urls)))
-    sources = (
-        tuple(address for address in addresses if is_address(address))
-        if purpose is Purpose.PEER
-        else ()
-    )
+    sources = tuple(filter(is_address, addresses)) if purpose is Purpose.PEER else ()
     try:
         use = CertificateContext(
             "",
