@@ -1,0 +1,32 @@
+"""A diagnosis has one next action, and manual steps only where `repair` cannot act."""
+
+from etcdpilot.console.status import left_to_do, next_step_text, notes_text
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.edits import EditTarget, ServiceEdit
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.next_step import REPAIR, ManualTask, Question, Repair, Topic
+from etcdpilot.model.spec.managers import Kubeadm, Manager
+
+START = ServiceEdit(EditTarget("a", "10.0.0.1", "etcd.service"), "etcd.service")
+RECIPE = Remedy("Keep its data.", "Stop it:", Command.shell("systemctl stop etcd"), START)
+DOWN = Finding.error("CLU-004", "a", "The member is down.", "", RECIPE)
+IN_PLACE = Repair(DOWN, Remedy("Correct it:", REPAIR, edits=[START]))
+
+
+def test_a_finding_that_repair_cures_keeps_only_its_caution():
+    assert left_to_do(DOWN, IN_PLACE, Manager()) == "Keep its data."
+
+
+def test_a_finding_keeps_its_steps_if_they_are_left_to_a_person():
+    assert left_to_do(DOWN, ManualTask(DOWN, RECIPE), Manager()) == RECIPE
+    assert left_to_do(DOWN, IN_PLACE, Kubeadm()) == RECIPE
+    clock = Finding.error("HOST-001", "b", "", "", "Run: " + Command.shell("timedatectl"))
+    assert left_to_do(clock, IN_PLACE, Manager()) == clock.remedy
+
+
+def test_a_question_shows_the_answer_that_only_a_person_can_carry_out():
+    boot = ManualTask(DOWN, Remedy("No: start it."))
+    answers = (boot, Repair.by(DOWN, Command("member remove a")))
+    question = Question(DOWN, Topic.LOST_HOST, "Is its host gone?", answers)
+    assert " ".join(notes_text(question).split()) == "Note: Is its host gone? No: start it."
+    assert next_step_text(question).endswith("etcdpilot repair")
