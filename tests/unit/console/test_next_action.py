@@ -2,7 +2,7 @@
 
 from etcdpilot.console.status import left_to_do, next_step_text, notes_text
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.edits import EditTarget, ServiceEdit
+from etcdpilot.model.edits import EditTarget, FileEdit, ServiceEdit
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import REPAIR, ManualTask, Question, Repair, Topic
 from etcdpilot.model.spec.managers import Kubeadm, Manager
@@ -15,6 +15,13 @@ IN_PLACE = Repair(DOWN, Remedy("Correct it:", REPAIR, edits=[START]))
 
 def test_a_finding_that_repair_cures_keeps_only_its_caution():
     assert left_to_do(DOWN, IN_PLACE, Manager()) == "Keep its data."
+
+
+def test_the_line_to_change_stays():
+    edit = FileEdit(START.target, "/etc/default/etcd", "ETCD_NAME=b\n", "ETCD_NAME=a\n")
+    wrong = Finding.error("CLU-070", "a", "", "", Remedy(edit, START))
+    step = Repair(DOWN, Remedy("Correct it:", REPAIR, edits=[edit, START]))
+    assert left_to_do(wrong, step, Manager()) == edit.wording
 
 
 def test_a_finding_keeps_its_steps_if_they_are_left_to_a_person():

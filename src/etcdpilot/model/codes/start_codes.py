@@ -10,7 +10,7 @@ START_CODES: dict[str, Explanation] = {
         "An option contradicts the member's host, its data or the other members",
         "It is missing, mistyped, or was copied from another member.",
         "The member does not start, is not found, or behaves unlike the others.",
-        "Make the edit that the finding shows, and restart the member.",
+        "Run `etcdpilot repair`, or make the edit that the finding shows and restart the member.",
     ),
     "CLU-071": Explanation(
         "A member has not loaded its changed configuration",
