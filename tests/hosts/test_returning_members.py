@@ -39,7 +39,8 @@ def test_apply_stops_an_old_majority_also_on_a_host_that_has_left_the_cluster_fi
         host.replug()
 
     def old_cluster_is_reported() -> bool:
-        said = " ".join(site.run("status", "-o", "json", code=1).stdout.split())
+        said = " ".join(site.run("status", code=1).stdout.split())
+        said += site.run("status", "-o", "json", code=1).stdout  # it has the manual steps
         return "The old cluster has a quorum" in said and "etcdpilot apply" in said
 
     until(old_cluster_is_reported, 60)

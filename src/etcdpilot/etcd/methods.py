@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from enum import Enum
 from typing import Generic, TypeVar
 
@@ -45,13 +46,11 @@ class RpcMethod(Generic[Request, Answer]):
 
 
 RANGE = RpcMethod("KV/Range", pb.RangeRequest, pb.RangeResponse, repeatable=True)
-RANGE_LOCAL = RpcMethod(
-    "KV/Range", pb.RangeRequest, pb.RangeResponse, repeatable=True, needs_leader=False
-)
+RANGE_LOCAL = replace(RANGE, needs_leader=False)
 PUT = RpcMethod("KV/Put", pb.PutRequest, pb.PutResponse)
 DELETE_RANGE = RpcMethod("KV/DeleteRange", pb.DeleteRangeRequest, pb.DeleteRangeResponse)
 TXN = RpcMethod("KV/Txn", pb.TxnRequest, pb.TxnResponse)
-TXN_OF_READS = RpcMethod("KV/Txn", pb.TxnRequest, pb.TxnResponse, repeatable=True)
+TXN_OF_READS = replace(TXN, repeatable=True)
 COMPACT = RpcMethod("KV/Compact", pb.CompactionRequest, pb.CompactionResponse)
 
 WATCH = RpcMethod(
@@ -77,13 +76,7 @@ LEASE_LEASES = RpcMethod(
 MEMBER_LIST = RpcMethod(
     "Cluster/MemberList", pb.MemberListRequest, pb.MemberListResponse, repeatable=True
 )
-MEMBER_LIST_LOCAL = RpcMethod(
-    "Cluster/MemberList",
-    pb.MemberListRequest,
-    pb.MemberListResponse,
-    repeatable=True,
-    needs_leader=False,
-)
+MEMBER_LIST_LOCAL = replace(MEMBER_LIST, needs_leader=False)
 MEMBER_ADD = RpcMethod("Cluster/MemberAdd", pb.MemberAddRequest, pb.MemberAddResponse)
 MEMBER_REMOVE = RpcMethod("Cluster/MemberRemove", pb.MemberRemoveRequest, pb.MemberRemoveResponse)
 MEMBER_UPDATE = RpcMethod("Cluster/MemberUpdate", pb.MemberUpdateRequest, pb.MemberUpdateResponse)
@@ -92,7 +85,7 @@ MEMBER_PROMOTE = RpcMethod(
 )
 
 ALARM = RpcMethod("Maintenance/Alarm", pb.AlarmRequest, pb.AlarmResponse)
-ALARM_LIST = RpcMethod("Maintenance/Alarm", pb.AlarmRequest, pb.AlarmResponse, repeatable=True)
+ALARM_LIST = replace(ALARM, repeatable=True)
 STATUS = RpcMethod(
     "Maintenance/Status", pb.StatusRequest, pb.StatusResponse, repeatable=True, needs_leader=False
 )
@@ -115,9 +108,7 @@ SNAPSHOT = RpcMethod(
 )
 MOVE_LEADER = RpcMethod("Maintenance/MoveLeader", pb.MoveLeaderRequest, pb.MoveLeaderResponse)
 DOWNGRADE = RpcMethod("Maintenance/Downgrade", pb.DowngradeRequest, pb.DowngradeResponse)
-DOWNGRADE_VALIDATE = RpcMethod(
-    "Maintenance/Downgrade", pb.DowngradeRequest, pb.DowngradeResponse, repeatable=True
-)
+DOWNGRADE_VALIDATE = replace(DOWNGRADE, repeatable=True)
 
 AUTH_ENABLE = RpcMethod("Auth/AuthEnable", pb.AuthEnableRequest, pb.AuthEnableResponse)
 AUTH_DISABLE = RpcMethod("Auth/AuthDisable", pb.AuthDisableRequest, pb.AuthDisableResponse)

@@ -9,6 +9,7 @@ from etcdpilot.etcd.keys import prefix_end
 from etcdpilot.model.sentences import printable
 
 MOST_NAMED = 5
+LOG_IN = "Log in as a user, or use a client certificate with the name of a user as its common name."
 
 # Calls that a role can allow for some keys. All others that are refused need the role root.
 KEY_PERMISSIONS = {
@@ -37,20 +38,14 @@ PURPOSES = {
 def explain_refusal(call: str, text: str, request: object = None) -> tuple[str, str]:
     """What happened and what to do. `text` is etcd's message."""
     if "user name is empty" in text:
-        return (
-            "This cluster has users, and no user was given.",
-            "Log in as a user, or use a client certificate with the name of a user as its common name.",
-        )
+        return "This cluster has users, and no user was given.", LOG_IN
     if "authentication failed" in text:
         return (
             "etcd does not accept the name of the user or the password.",
             "Check both. Names are case-sensitive.",
         )
     if "user name not found" in text:
-        return (
-            "This cluster has users, and none has the name in the client certificate.",
-            "Log in as a user, or use a client certificate with the name of a user as its common name.",
-        )
+        return "This cluster has users, and none has the name in the client certificate.", LOG_IN
     if access := KEY_PERMISSIONS.get(call):
         keys = list(dict.fromkeys(keys_in(request))) or ["these keys"]
         named = ", ".join(keys[:MOST_NAMED]) + ", …" * (len(keys) > MOST_NAMED)

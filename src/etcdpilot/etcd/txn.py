@@ -157,7 +157,7 @@ class Txn:
     def only_reads(self) -> bool:
         """Whether neither branch writes. Such a transaction may be repeated."""
         return all(
-            isinstance(operation, Get) or _only_reads(operation)
+            isinstance(operation, Get) or (isinstance(operation, Txn) and operation.only_reads)
             for operation in self.then + self.otherwise
         )
 
@@ -168,15 +168,11 @@ def all_of(
     return (operations,) if isinstance(operations, Get | Put | Delete | Txn) else tuple(operations)
 
 
-def _only_reads(operation: Get | Put | Delete | Txn) -> bool:
-    return isinstance(operation, Txn) and operation.only_reads
-
-
 def request_of(txn: Txn) -> pb.TxnRequest:
     return pb.TxnRequest(
         compare=[_compare(condition) for condition in txn.when],
-        success=_operations(txn.then),
-        failure=_operations(txn.otherwise),
+        success=[_operation(each) for each in txn.then],
+        failure=[_operation(each) for each in txn.otherwise],
     )
 
 
@@ -192,10 +188,6 @@ def _compare(condition: If) -> pb.Compare:
         operand if isinstance(operand, int) else as_bytes(operand, "operand"),
     )
     return message
-
-
-def _operations(operations: Iterable[Get | Put | Delete | Txn]) -> list[pb.RequestOp]:
-    return [_operation(operation) for operation in operations]
 
 
 def _operation(operation: Get | Put | Delete | Txn) -> pb.RequestOp:
