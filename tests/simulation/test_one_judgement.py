@@ -140,9 +140,11 @@ def test_all_give_the_same_verdict_and_the_same_first_remedy(begin, case):
     assert [status["worst"][each] for each in same] == [first[each] for each in same]
     said = user.type("status").text
     assert said.startswith("✗") and f"[{first['rule']}]" in said
-    suggested, of_doctor = map(advice.suggestions, (said, user.type("doctor").text))
-    assert suggested[:1] == of_doctor[:1] or not suggested, said
-    assert words(first["remedy"]) in words(said) or suggested[-1][0] == "repair", said
+    if "Next step: Repair the cluster." in said:  # in place of the commands that JSON has
+        assert diagnosis["next_step"]["kind"] != "task" and "etcdpilot repair" in said
+    else:
+        assert words(first["remedy"]) in words(said)
+        assert advice.suggestions(said)[:1] == advice.suggestions(first["remedy"])[:1], said
 
     kind, view = on_the_dashboard(user)
     assert kind == "bad" and re.findall(r"\b[A-Z]+-?\d+\b", view)[0] == first["rule"], view

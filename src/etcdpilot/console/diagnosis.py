@@ -119,8 +119,8 @@ def group_text(group: FindingGroup, diagnosis: Diagnosis) -> str:
     lines = [finding_text(merged)]
     for each in group.consequences:
         lines.append(wrapped("  As a result: ", clean(f"{each.where}: {each.what} [{each.rule}]")))
-        if each.rule == "CLU-003":  # its advice may warn of a restart
-            lines.append(wrapped("    ", Remedy(each.remedy)))
+        if each.rule == "CLU-003" and (advice := left_to_do(each, step, manager)):
+            lines.append(wrapped("    ", advice))  # it may warn of a restart
     return "\n".join(dict.fromkeys(lines))
 
 

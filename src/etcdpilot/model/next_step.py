@@ -197,6 +197,8 @@ def covers(step: NextStep | None, finding: Finding) -> bool:
         return False
     if isinstance(step, Repair) and step.needs_settled_members:
         return False  # such as an adoption, which changes more than the finding asks for
+    if first_repair(finding.remedy) and agrees(finding.remedy, step):
+        return True
     edits = set(Remedy(finding.remedy).edits)
     return finding.rule == step.cause.rule or (bool(edits) and edits <= set(step.remedy.edits))
 
