@@ -39,14 +39,15 @@ class Documents:
     advice: list = field(default_factory=list)
     has_trouble: bool = False
     steps: list = field(default_factory=list)  # the next step, if one is shown
+    recipes: list = field(default_factory=list)  # in whose place the text advises `repair`
 
     def add(self, kind, document):
-        is_trouble = kind == "problems" or document.get("healthy") is False
+        is_trouble = kind in ("problems", "recipes") or document.get("healthy") is False
         if is_trouble and not self.has_trouble:
             self.has_trouble = True
             self.advice.clear()
         getattr(self, kind).append(document)
-        if kind == "problems":
+        if kind in ("problems", "recipes"):
             self.advice.append(document)
         if kind == "steps":
             self.advice.insert(0, document)
@@ -113,7 +114,7 @@ PRINTERS = (
     (report, "report_text", "results", moves_document),
     (diagnosis, "next_step_text", "steps", documents.next_step_document),
     (status, "findings_text", "problems", worst_finding),
-    (status, "notes_in", "advice", recipe_document),
+    (status, "notes_in", "recipes", recipe_document),
     (plans.ProgressPrinter, "show", "events", event_document),
     (external_members, "start_text", "events", external_members.start_document),
     (backups, "saved_text", "results", backups.saved_document),

@@ -103,7 +103,7 @@ def test_doctor_names_the_member_that_must_be_replaced(begin):
     fault(user, "wipe", 1)
     for _ in range(12):
         user.world.pass_time(30)
-    said = user.type("doctor").text
+    said = user.site.run(("doctor", "-o", "json")).out
     assert "member replace etcd-1" in said and "NAME" not in said
 
 

@@ -134,7 +134,10 @@ def test_the_simulated_user_reads_the_documents_that_json_has(begin):
 
     removal = "member remove etcd-1"
     assert user.type(removal).error == printed(removal)["error"]
-    assert user.type("doctor").documents.problems == printed("doctor")["findings"]
+    shown = user.type("doctor").documents
+    assert [shown.problems[0] | shown.recipes[0], *shown.problems[1:]] == printed("doctor")[
+        "findings"
+    ]
 
 
 def test_the_former_option_for_events_prints_the_same(begin):
