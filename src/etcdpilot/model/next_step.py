@@ -6,7 +6,15 @@ from enum import Enum
 from typing import Self
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Advice, Command, Placeholder, Remedy, Word, mention
+from etcdpilot.model.advice import (
+    REPAIR_ON_HOSTS,
+    Advice,
+    Command,
+    Placeholder,
+    Remedy,
+    Word,
+    mention,
+)
 from etcdpilot.model.consent import NO_CONSENT, Consent
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.repair_picture import Cure, Move
@@ -197,6 +205,8 @@ def covers(step: NextStep | None, finding: Finding) -> bool:
         return False
     if isinstance(step, Repair) and step.needs_settled_members:
         return False  # such as an adoption, which changes more than the finding asks for
+    if REPAIR_ON_HOSTS in step.remedy.commands:
+        return False  # without the hosts, it can neither start nor replace a member
     if first_repair(finding.remedy) and agrees(finding.remedy, step):
         return True
     edits = set(Remedy(finding.remedy).edits)
