@@ -1,9 +1,10 @@
 """The codes of `doctor` for members that do not start."""
 
+from etcdpilot.model.advice import Command
 from etcdpilot.model.codes.explanation import Explanation
 
 IS_DOWN = "The member stays down, so the cluster tolerates one failure less."
-BY_QUORUM = "Keep its data. `etcdpilot repair` lets it rejoin a quorum, or else salvages the data."
+BY_QUORUM = "Keep its data. To let it rejoin a quorum, or to salvage it: " + Command("repair")
 
 START_CODES: dict[str, Explanation] = {
     "CLU-070": Explanation(
