@@ -72,7 +72,9 @@ async def record_endings(context: StepContext) -> None:
     for (name, member), host in zip(started.items(), hosts, strict=True):
         if host is None or not has_ended(member, host, platform):
             continue
-        ending = await why_not_running(context.wanted.machine(name), context.hosts, has_crashed=True)
+        ending = await why_not_running(
+            context.wanted.machine(name), context.hosts, has_crashed=True
+        )
         cause = ending.sentence.rstrip(".") or "it was started again"
         causes.append(f"{name} exited after the change: {cause}.")
         is_in_cluster_file = member.files or member.binaries or member.is_final
