@@ -249,7 +249,7 @@ def input_limits_page() -> str:
 def codes_page() -> str:
     parts = [
         "# Codes in messages",
-        "Some messages end with a code, such as `[I2]` or `TLS-003`. `etcdpilot explain CODE` prints "
+        "Some messages have a code, such as `[I2]` or `TLS-003`. `etcdpilot explain CODE` prints "
         "the same texts.",
         "## Members, data and hosts",
     ]

@@ -1,10 +1,26 @@
-"""Messages and help use the terms of the field, which people search for."""
+"""Messages, help and docs use the terms of the field, which people search for."""
 
 import ast
 import re
 
-from tests.unit.project.command_parser import modules
+import pytest
 
+from tests.paths import ROOT
+from tests.unit.project.command_parser import SOURCE, modules
+
+# What an operator would not say, and what to write. These are also refused in the docs.
+PHRASES = {
+    r"\b(end|(re)?start|crash|stop)\w* (\w+ ){0,2}again and again\b": "crash-looping",
+    r"\bend(s|ed)? with (the |an? )?(exit )?(code|status)\b": "exits with code",
+    r"\b(cannot|can|not) be looked at\b": "unreachable",
+    r"\banew\b": "rejoin, or again",
+    r"\bvoters (runs?|\{\}) without a leader\b": "No quorum: 1 of 3 voters up, 2 needed",
+    r"\b(1|one) (of|in) (10|ten) round trips\b": "peer latency p90",
+    r"\bworks, but \S+ needs attention\b": "is up, but has 1 error",
+    r"\b(an)?other known reason\b": "the reason itself",
+    r"\bleast loss\b": "Fix what doctor finds",
+    r"\bPlan: [^:.]+(\.\d+)* – ": "what has happened, such as Upgraded to 3.6.16",
+}
 # A paraphrase, and what to write.
 TERMS = {
     r"(?<![\w./`:-])(?<!unknown )authorit(y|ies)(?![\w/-]|: single)": "CA",
@@ -46,6 +62,20 @@ def is_command(decorator):
     )
 
 
+def sentences_in(module):
+    """Yield its messages, and each f-string with {} for its values: a phrase may span them."""
+    yield from (text for _, text in messages_in(module))
+    for each in ast.walk(module):
+        if isinstance(each, ast.JoinedStr):
+            yield "".join(x.value if isinstance(x, ast.Constant) else "{}" for x in each.values)
+
+
+def phrases_in(text):
+    words = " ".join(text.replace("\\\n", "").split())
+    matches = ((re.search(each, words, re.IGNORECASE), term) for each, term in PHRASES.items())
+    return [f"{match[0]!r}, write {term}" for match, term in matches if match]
+
+
 def paraphrases_in(module):
     return [
         f"{line}: {found[0]!r}, write {term}"
@@ -72,3 +102,32 @@ def run():
         "3: 'majority', write quorum",
         "6: 'authority', write CA",
     ]
+
+
+def test_messages_help_dashboard_and_docs_are_in_the_words_of_an_operator():
+    texts = {x: " | ".join(sentences_in(y)) for x, y in modules().items() if x not in NO_MESSAGES}
+    files = [path for kind in ("toml", "txt", "js") for path in SOURCE.rglob(f"*.{kind}")]
+    files += [*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("docs/images/*.svg")]
+    texts |= {str(path): path.read_text() for path in files}
+    assert {path: phrases for path, text in texts.items() if (phrases := phrases_in(text))} == {}
+
+
+@pytest.mark.parametrize(
+    "message",
+    [
+        "etcd ends again and again",
+        "It has ended by itself again and again.",
+        "it ends with code {code}",
+        "It ended with the exit code 2.",
+        "its host cannot be looked at",
+        "it joins anew",
+        "{up} of {voters} voters {verb} without a leader",
+        "1 of 10 round trips takes longer than",
+        "{name} works, but {where} needs attention",
+        "A member ends for another known reason",
+        "Repair it, least loss first.",
+        "Plan: upgrade 3.6.16 – save a snapshot",
+    ],
+)
+def test_a_phrase_is_found_across_the_values_of_a_message(message):
+    assert any(map(phrases_in, sentences_in(ast.parse(f"text = f{message!r}"))))
