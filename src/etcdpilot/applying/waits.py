@@ -9,13 +9,13 @@ from contextlib import AsyncExitStack
 from typing import TYPE_CHECKING
 
 from etcdpilot.hosts.concurrency import gather_all
+from etcdpilot.libs.countdown import waiting_up_to
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.etcd.deadlines import seconds_for
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.next_step import USE_REPAIR
-from etcdpilot.model.reports.progress import waiting_up_to
 from etcdpilot.model.state.membership import MemberState, Quorum
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.observing.members.member_status import ask, ask_only, require_login

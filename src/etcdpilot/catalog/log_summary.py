@@ -81,6 +81,9 @@ class LogSummary:
             ):
                 tally.is_probe = False
 
+    def count_of(self, *entry_ids: str) -> int:
+        return sum(each.count for each in self._tallies if each.entry.id in entry_ids)
+
     def ordered(self) -> list[MessageTally]:
         """Return what lasts, what is over, probes, and unknown lines. Causes come directly before
         their consequences."""

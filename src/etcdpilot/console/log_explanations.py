@@ -52,7 +52,8 @@ def is_worth_showing(tally: MessageTally, summary: LogSummary) -> bool:
     if tally.kind is not MessageKind.HARMLESS or tally.entry.is_step:
         return True
     if tally.entry.id == "elected":
-        return tally.count > 2 * len(tally.sources)  # a start logs up to two
+        starts = max(len(tally.sources), summary.count_of("begins"))
+        return tally.count > 2 * (starts + summary.count_of("stops"))  # each logs up to two
     return tally.entry.cure != "events" and 2 * tally.count > summary.lines
 
 

@@ -17,12 +17,13 @@ from etcdpilot.console.advice import as_called
 from etcdpilot.console.errors import wants_json
 from etcdpilot.console.status import quorum_text
 from etcdpilot.console.text import clean, indented, marked, more_about, terminal_width, wrapped
+from etcdpilot.libs.countdown import time_left
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.v2_api import ENABLE_V2
 from etcdpilot.model.next_step import ending_with_repair, first_repair
 from etcdpilot.model.plans import events
 from etcdpilot.model.plans.plans import FileChange, Plan, Refusal
-from etcdpilot.model.reports.progress import report, time_left
+from etcdpilot.model.reports.progress import report
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.member_state import described

@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable
 from datetime import UTC, datetime
 from typing import Protocol
 
+from etcdpilot.libs.countdown import waiting_up_to
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.reports.progress import waiting_up_to
 
 # On Linux CLOCK_MONOTONIC stops while the machine sleeps. On macOS it runs on, and is the only one.
 SLEEPING_TOO = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)

@@ -288,3 +288,9 @@ def test_unknown_lines_share_one_block_at_the_end():
     cause, rest = CliRunner().invoke(main, ["explain", "-"], "\n".join(lines)).output.split("\n\n")
     assert cause.startswith("failure: the member's port")
     assert rest.splitlines()[1:] == ["   Line 1 and 1 more: odd key /a/b", "   Line 3: other"]
+
+
+def test_elections_count_only_if_no_restart_explains_them():
+    start, elected = "starting an etcd server", "1a elected leader 2b at term 4"
+    assert explain(*[zap("info", elected)] * 3)[1]
+    assert explain(*[zap("info", start), zap("info", elected)] * 3) == (0, [])

@@ -12,7 +12,7 @@ import click
 from etcdpilot.console.dialog import Terminal
 from etcdpilot.console.progress import DISPLAY
 from etcdpilot.console.text import clean
-from etcdpilot.model.reports.progress import time_left
+from etcdpilot.libs.countdown import time_left
 
 SILENT_SECONDS = 3.5
 CHECKING = "checking the members and their data"

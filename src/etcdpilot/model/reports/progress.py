@@ -1,8 +1,6 @@
-"""Progress of long operations, such as downloads and waits, for the command line."""
+"""Progress of long operations, such as downloads, for the command line."""
 
-import time
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
 from contextvars import ContextVar
 
 from etcdpilot.libs.values import dataclass
@@ -40,21 +38,3 @@ def reported(pieces: Iterable[bytes], progress: DownloadProgress) -> Iterator[by
         yield piece
         done += len(piece)
     report(DownloadProgress(progress.what, done, progress.total, progress.part))
-
-
-DEADLINES: list[float] = []  # of the waits that are under way, by `time.monotonic`
-
-
-@contextmanager
-def waiting_up_to(seconds: float) -> Iterator[None]:
-    DEADLINES.append(deadline := time.monotonic() + seconds)
-    try:
-        yield
-    finally:
-        DEADLINES.remove(deadline)
-
-
-def time_left() -> str:
-    """Such as ` (timeout in 52 s)`, for the wait that has begun last."""
-    left = sum(DEADLINES[-1:]) - time.monotonic()
-    return f" (timeout in {left:.0f} s)" if left >= 1 else ""

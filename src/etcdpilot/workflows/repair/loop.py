@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from etcdpilot.libs.countdown import waiting_up_to
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.consent import Consent, ShownCopy
 from etcdpilot.model.edits import member_edits
@@ -35,7 +36,6 @@ from etcdpilot.model.next_step import (
 )
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.diagnosis import Diagnosis
-from etcdpilot.model.reports.progress import waiting_up_to
 from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
