@@ -228,7 +228,8 @@ def explained_fault(crash: Crash, member: FailedMember) -> Crash:
     seen, sentence = member.seen, crash.sentence
     if (named := with_culprits(crash, seen)) != crash:
         return named
-    minors = re.findall(r"\b3\.(\d+)", f"{member.data.version} {member.log.version}")
+    # A new cluster has the version 3.0 until its members have agreed on one.
+    minors = re.findall(r"\b3\.([1-9]\d*)", f"{member.data.version} {member.log.version}")
     if crash.fault is StartFault.UNKNOWN and minors and int(minors[-1]) > int(minors[0]) + 1:
         crash, sentence = replace(crash, fault=StartFault.RELEASE), "its binary is too new"
     if crash.fault is StartFault.PERMISSION:

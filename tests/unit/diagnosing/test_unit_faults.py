@@ -92,6 +92,7 @@ def test_an_unknown_panic_is_blamed_on_a_skipped_release():
     lines = ('{"msg":"starting an etcd server","etcd-version":"3.7.3"}', LINES["CLU-038"])
     assert first(*lines, data={"version": "3.4"}).rule == "DATA-019"
     assert first(*lines, data={"version": "3.6"}).rule == "CLU-038"
+    assert first(*lines, data={"version": "3.0"}).rule == "CLU-038"
 
 
 def test_a_member_without_options_is_not_told_to_change_permissions():
