@@ -11,11 +11,12 @@ def with_pod_findings(findings: list[Finding], evidence: ClusterEvidence) -> lis
     """Put the faults of pods before their consequences, and append the risks."""
     if evidence.pods is None:
         return findings
+    from etcdpilot.diagnosing.pod_claims import with_claims
     from etcdpilot.diagnosing.pod_faults import with_pod_faults
     from etcdpilot.diagnosing.pod_risks import pod_risks
 
     explained = with_pod_faults(findings, evidence, evidence.pods)
-    return [*explained, *pod_risks(evidence, evidence.pods)]
+    return with_claims([*explained, *pod_risks(evidence, evidence.pods)], evidence)
 
 
 def with_pod_gaps(host_gaps: Iterable[Advice], evidence: ClusterEvidence) -> Iterable[Advice]:

@@ -12,10 +12,10 @@ from functools import partial
 from etcdpilot.drivers.helper_pods import AGAIN, START_SECONDS, helper_failure, started
 from etcdpilot.drivers.pod_facts import is_ending, is_ready
 from etcdpilot.kube.client import KubeApi
-from etcdpilot.kube.interface import POD, STATEFUL_SET, KubeObject
-from etcdpilot.kube.objects import name_of, owner_of, selector_text
-from etcdpilot.model.advice import Remedy
-from etcdpilot.model.errors import HostFailed
+from etcdpilot.kube.interface import CLAIM, POD, STATEFUL_SET, KubeObject
+from etcdpilot.kube.objects import items, name_of, owner_of, part, selector_text
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.spec.pod_manager import UNDER_REPAIR, Kubectl
 from etcdpilot.model.spec.pods import CONTAINER
 
@@ -47,7 +47,18 @@ class ChartPods:
         address = (STATEFUL_SET, self.kubectl.namespace, name_of(self.stateful_set))
         self.stateful_set = await self.api.patch(*address, change)
 
+    async def require_lasting_claims(self) -> None:
+        """Refuse while a claim is Terminating: its volume would be deleted with its pod."""
+        volumes = (each for pod in await self.pods() for each in items(pod, "spec", "volumes"))
+        used = {part(each, "persistentVolumeClaim").get("claimName") for each in volumes} - {None}
+        for claim in await self.api.list(CLAIM, self.kubectl.namespace) if used else ():
+            if name_of(claim) in used and is_ending(claim):
+                what = f"The claim {name_of(claim)} was deleted, so its pod must not stop."
+                remedy = Remedy("See how to keep its volume:", Command("doctor"))
+                raise Refused(what, remedy=remedy, code="POD-011")
+
     async def stop(self, name: str) -> bool:
+        await self.require_lasting_claims()
         await self.mark(str(self.replicas), replicas=0)
         for pod in await self.pods():  # `OrderedReady` would wait for those that crash
             await self.delete(name_of(pod))

@@ -14,6 +14,7 @@ import pytest
 from lab.kubernetes.namespaces import Namespace
 from tests.extent import only_long
 from tests.helm import needs_helm
+from tests.hosts.host_option import lines_of
 from tests.kubernetes.pods import charts
 from tests.kubernetes.pods.chart_release import PATIENCE, ChartRelease, eventually
 
@@ -220,4 +221,30 @@ def test_a_plain_stateful_set_is_repaired_unless_it_has_an_owner(namespace: Name
     kill_repair(release, "drivers.chart_pods:ChartPods.renew", *tools)
     release.first_finding("unfinished repair")
     release.repair(*tools)
+    release.require_key()
+
+
+@only_long
+def test_a_deleted_claim_is_made_again_before_its_pod_stops(namespace: Namespace) -> None:
+    release = ChartRelease(namespace, 11)
+    release.install("replicaCount=1")
+    namespace.kubectl("delete", "pvc", "data-etcd-0", "--wait=false")
+    (line,) = lines_of(release.first_finding("Terminating"))
+    os.truncate(namespace.volume_of("data-etcd-0") / DATABASE, 8192)
+    release.crash(0)
+    assert "POD-009" in release.repair("--rebuild", code=1).stderr
+
+    namespace.shell(line)
+
+    release.first_finding("crash")
+    release.repair("--rebuild")
+    release.require_key()
+
+
+@only_long
+def test_pods_that_were_scaled_below_their_quorum_come_back(namespace: Namespace) -> None:
+    release = ChartRelease(namespace, 11)
+    release.install()
+    namespace.kubectl("scale", "statefulset/etcd", "--replicas=1")
+    namespace.shell(lines_of(release.first_finding("scaled to 1"))[0])
     release.require_key()

@@ -18,7 +18,7 @@ POD_CODES: dict[str, Explanation] = {
     ),
     "POD-003": Explanation(
         "A pod cannot be created or started",
-        "A quota or Pod Security refuses it, a volume or a Secret is missing, or an init container fails.",
+        "A quota or Pod Security refuses it, a replica, volume or Secret is missing, or an init container fails.",
         IS_DOWN,
         "Correct what the finding names. Kubernetes tries again by itself.",
     ),
@@ -54,7 +54,7 @@ POD_CODES: dict[str, Explanation] = {
     ),
     "POD-009": Explanation(
         "The data is deleted with the pod",
-        "The data directory is in an `emptyDir`, or on no volume at all.",
+        "The data directory is in an `emptyDir`, on no volume, or on a deleted claim.",
         "A drain or a change of the template takes a member's data. If most pods are replaced at once, all data is gone.",
         "Run `etcdpilot backup save FILE`, and move to a cluster with persistent volumes.",
     ),

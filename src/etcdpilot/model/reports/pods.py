@@ -82,6 +82,11 @@ class PodReport:
         is_overdue = self.started is not None and now - self.started > START_TIME
         return is_overdue or self.restarts >= (1 if self.data_volume else 2)
 
+    def is_stuck(self, now: datetime) -> bool:
+        """Tell whether it halts a rollout, if it does not work."""
+        is_leaving = self.condition is PodCondition.STOPPING
+        return not is_leaving and (bool(self.message) or self.has_had_its_chance(now))
+
     @property
     def last_error(self) -> str:
         crash = self.log.value.crash if isinstance(self.log, Known) else None

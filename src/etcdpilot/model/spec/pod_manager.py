@@ -9,6 +9,8 @@ from etcdpilot.model.spec.managers import BACKUP_FIRST, Manager, copy_first, nam
 from etcdpilot.model.spec.pods import GROUP
 
 RETAIN = '{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}'
+RELEASE = '{"metadata":{"finalizers":null}}'
+BINDING = 'go-template={"spec":{"claimRef":{"uid":"{{.metadata.uid}}"}}}'
 UNDER_REPAIR = f"{GROUP}/repair"  # its value: the replicas to come back to, or REJOINING
 REJOINING = "rejoining"
 REPAIR = Command("repair")
@@ -44,6 +46,7 @@ class MemberVolume:
     pod: str
     claim: str
     is_older: bool = False  # a quorum may have formed without it
+    doomed: str = ""  # its PersistentVolume, if the claim was deleted and only the pod holds it
 
 
 @dataclass(frozen=True, slots=True)
@@ -168,6 +171,18 @@ class InPods(Manager):
         release = keep.plus("&& {} delete pvc {} --wait=false", kubectl.words, claim)
         when = "If its volume is gone for good with its node, delete that node. Then:"
         return Remedy(when, release, kubectl.plus("delete pod {}", pod), self.refusal or REPAIR)
+
+    def claiming_again(self, volume: MemberVolume) -> Command:
+        """A deletion cannot be undone. So it is finished, and an equal claim gets the volume."""
+        kubectl = self.kubectl.command
+        binding = kubectl.plus("get pvc {} -o {}", volume.claim, BINDING)
+        return (
+            kubectl.plus("patch pv {} -p {}", volume.doomed, RETAIN)
+            .plus("&& {} patch pvc {} -p {} -o json", kubectl.words, volume.claim, RELEASE)
+            .plus("| {} create -f -", kubectl.words)
+            .plus("&& {} patch pv {}", kubectl.words, volume.doomed)
+            .plus("-p {}", ShellSyntax(f'"$({binding.line()})"'))
+        )
 
     @property
     def restoring(self) -> Remedy:

@@ -24,11 +24,14 @@ def member_volumes(
     """Describe each claim with data. `claims`: those of the namespace, if they can be read."""
     created = {name_of(x): time_in(x["metadata"].get("creationTimestamp")) for x in claims}
     times = [time for pod in pods if (time := created.get(claim_of(pod)))]
+    deleted = (each for each in claims if "deletionTimestamp" in each["metadata"])
+    doomed = {name_of(each): part(each, "spec").get("volumeName", "") for each in deleted}
     for pod in filter(claim_of, pods):
         own = created.get(claim_of(pod))
         newer = [time for time in times if own and time - own > TOGETHER]
         is_older = len(newer) > len(pods) // 2
-        yield MemberVolume(pod.options.get("name", pod.name), pod.name, claim_of(pod), is_older)
+        member, claim = pod.options.get("name", pod.name), claim_of(pod)
+        yield MemberVolume(member, pod.name, claim, is_older, doomed.get(claim, ""))
 
 
 def data_volume(pod: PodSettings) -> KubeObject:

@@ -24,6 +24,17 @@ def awaiting_update(group: PodGroup) -> list[str]:
     return [name_of(each) for each in pods if revision_of(each) not in ("", newest)]
 
 
+def is_rolling(group: PodGroup) -> bool:
+    """Tell whether Kubernetes has pods left to replace, or waits for the last new one."""
+    strategy = part(group.stateful_set, "spec", "updateStrategy")
+    status = part(group.stateful_set, "status")
+    is_staged = strategy.get("type") == "OnDelete" or part(strategy, "rollingUpdate").get(
+        "partition"
+    )
+    is_unfinished = status.get("currentRevision") != status.get("updateRevision")
+    return bool(awaiting_update(group)) or (is_unfinished and not is_staged)
+
+
 async def rollout_of(api: KubeApi, namespace: str, group: PodGroup) -> PodRollout | None:
     """`currentRevision` changes only when all pods are updated and ready."""
     status = part(group.stateful_set, "status")

@@ -134,7 +134,7 @@ async def require_forwarding(api: KubeApi, pod: PodSettings, port: int) -> None:
 
 
 def readable_claims(api: KubeApi, namespace: str) -> Sequence[KubeObject]:
-    """Their age is only a hint: the advice keeps every volume without it too."""
+    """A diagnosis can do without them. A repair reads them again before it deletes a pod."""
     try:
         return api.blocking(api.list(CLAIM, namespace))
     except KubeFailed:
@@ -144,6 +144,7 @@ def readable_claims(api: KubeApi, namespace: str) -> Sequence[KubeObject]:
 def installed_member(
     pod: PodSettings, kubectl: Kubectl, volumes: tuple[MemberVolume, ...], group: PodGroup
 ) -> InstalledMember:
+    deleted = "a claim was deleted" if any(each.doomed for each in volumes) else ""
     manager = InPods(
         pod.name,
         kubectl,
@@ -151,7 +152,7 @@ def installed_member(
         joins_itself=pod.is_bitnami,
         cluster_state=pod.options.get("initial-cluster-state", ""),
         volumes=volumes,
-        obstacle=obstacle_to_repair(group.stateful_set, pod),
+        obstacle=obstacle_to_repair(group.stateful_set, pod) or deleted,
         has_claims=bool(volumes),
     )
     of_etcdctl = ("ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY")

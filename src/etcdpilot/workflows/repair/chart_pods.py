@@ -39,7 +39,8 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.histories import contested
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.model.sentences import listed
-from etcdpilot.observing.pods.rollouts import awaiting_update
+from etcdpilot.observing.pods.pod_groups import workload_of
+from etcdpilot.observing.pods.rollouts import awaiting_update, is_rolling
 from etcdpilot.state.directory import LockedState
 from etcdpilot.workflows.context.over_pods import FoundPods
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
@@ -47,6 +48,8 @@ from etcdpilot.workflows.repair.pod_rejoin import ChartRejoin, EmptyDirRejoin
 from etcdpilot.workflows.repair.pods import ChartRepair
 from etcdpilot.workflows.repair.symptoms import INTERRUPTED, NO_LOGIN, picture_with
 from etcdpilot.workflows.repair.volume_members import VolumeMembers
+
+ROLLOUT = Finding.warning("POD-004", "cluster", "The rollout of its pods has not finished.")
 
 
 async def chart_of(
@@ -56,6 +59,8 @@ async def chart_of(
     if not diagnosis.evidence.pods:
         return None
     chart = ChartMembers(cluster, diagnosis, attempts)
+    if cluster.pods and attempts.made:
+        chart.note_rollout(cluster.pods)
     if chart.needs_reading and run and cluster.pods and not run.dry_run:
         await chart.complete_picture(cluster.pods, run)
     return chart
@@ -71,12 +76,23 @@ class ChartMembers(VolumeMembers):
     volumes: ChartRepair | None = None  # once they were read
     reports: Mapping[str, DataReport] = {}  # of the volumes that were read
     unusable: Collection[str] = ()
+    rollout: Finding | None = None  # that goes on after a repair
 
     @property
     def needs_reading(self) -> bool:
         return self.volumes is None and (
             is_under_repair(self.diagnosis.evidence) or self.can_read()
         )
+
+    def note_rollout(self, found: FoundPods) -> None:
+        """A repair is not over while Kubernetes replaces pods: the next one may fail too."""
+        evidence = self.diagnosis.evidence
+        failing = (each.pod for each in advisers_of(evidence) if not each.works)
+        if is_rolling(found.group) and not any(each.is_stuck(evidence.now) for each in failing):
+            watch = found.kubectl.command.plus("rollout status {}", workload_of(found.pods[0].pod))
+            self.rollout = replace(ROLLOUT, remedy=Remedy("Watch it:", watch))
+            self.faults.append(self.rollout)
+            self.picture = replace(self.picture, has_other_faults=True)
 
     def can_read(self) -> bool:
         has_login = all(each.rule != NO_LOGIN for each in self.faults)
@@ -166,6 +182,8 @@ class ChartMembers(VolumeMembers):
             yield Repair.by(INTERRUPTED, Command("member promote"), "Finish it")
         elif move.cure is Cure.MEND and INTERRUPTED in self.faults:
             yield Repair.by(INTERRUPTED, REPAIR, "Finish it")
+        elif move.cure is Cure.CALL_PERSON and self.rollout:
+            yield Repair.by(self.rollout, REPAIR, "Wait for it")
         yield from super().ways(move, picture)
 
     def task(self, fault: Finding) -> ManualTask:
@@ -179,12 +197,12 @@ class ChartMembers(VolumeMembers):
             for x, data in reports.items()
             if x not in self.unusable and data.has_wal and not data.damage
         )
-        if not sound:
-            return ManualTask(fault, Remedy(super().task(fault).remedy, back))
-        if fault.where in sound and REPAIR in Remedy(fault.remedy).commands:
+        if fault.where in reports and REPAIR in Remedy(fault.remedy).commands:
             pod = self.rebuild.members[fault.where].place.host
             log = evidence.pods.kubectl.command.plus("logs {} --tail 50", pod)
             fault = replace(fault, remedy=Remedy("Unless it is still starting, see its log:", log))
+        if not sound:
+            return ManualTask(fault, Remedy(*self.hindrances(), super().task(fault).remedy, back))
         anyway = Remedy("To let it rejoin anyway:", Command("member replace {}", sound[0]))
         remedy = Remedy(
             f"No damage was found on the volume of {listed(sound)}.",
@@ -192,6 +210,14 @@ class ChartMembers(VolumeMembers):
             anyway if self.picture.has_quorum else None,
         )
         return ManualTask(fault, remedy)
+
+    def hindrances(self) -> Iterator[str]:
+        for name, data in self.reports.items():
+            if data.unchecked:
+                yield f"The volume of {name} was not checked: {data.unchecked}."
+        others = self.picture.names(lambda x: not x.works and x.name not in self.unusable)
+        if self.unusable and others:
+            yield f"Bring back {listed(others)} before {listed(tuple(self.unusable))} can rejoin."
 
     def ways_to_rejoin(self, repair: Repair, member: MemberPicture) -> Iterator[NextStep]:
         if member.name in self.unusable:
@@ -206,11 +232,15 @@ class ChartMembers(VolumeMembers):
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
         if self.needs_reading:  # in a dry run
             return run.user.tell("Temporary pods will read the volumes. The plan depends on them.")
+        if repair.cause == self.rollout and self.cluster.pods:
+            working = [x.pod.name for x in advisers_of(self.diagnosis.evidence) if x.works]
+            return await ChartRepair(self.cluster.pods, "").follow_rollout(run.user.tell, working)
         await super().carry_out(repair, run)
 
     async def change_volumes(self, repair: Repair, run: RepairRun, state: LockedState) -> None:
         volumes, cure = self.volumes, repair.move.cure
         assert volumes is not None
+        await volumes.chart.require_lasting_claims()
         if not volumes.has_claims:
             volumes.require_safe_rollout()
         async with volumes.helping():
@@ -226,6 +256,6 @@ class ChartMembers(VolumeMembers):
                         await super().change_volumes(repair, run, state)
         await volumes.chart.mark(None)
         if cure is not Cure.REMOVE:
-            await volumes.follow_rollout(run.user.tell)
+            await volumes.follow_rollout(run.user.tell, ())
         if repair.cause == INTERRUPTED:
             run.report.changes.append("finish the interrupted repair")

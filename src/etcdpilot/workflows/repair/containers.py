@@ -58,11 +58,11 @@ class ContainerRejoin(VolumeRejoin):
     process: str = ""
     misses: int = 0  # looks that have found no process, or a new one
 
-    async def keeps_crashing(self) -> bool:
+    async def obstacle(self) -> str:
         member = ForeignMember(self.supervisor.members[self.member.place.name])
         before, self.process = self.process, await member.process()
         self.misses += not self.process or self.process != before
-        return self.misses > MOST_MISSES
+        return "it keeps exiting, also without its old data" if self.misses > MOST_MISSES else ""
 
 
 def rebuild_of(installed: Sequence[InstalledMember]) -> Rebuild | None:

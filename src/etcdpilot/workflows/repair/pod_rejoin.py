@@ -5,9 +5,14 @@ from contextlib import suppress
 from dataclasses import dataclass
 
 from etcdpilot.drivers.chart_pods import ChartPods, ready_names
+from etcdpilot.model.reports.pods import PodCondition
 from etcdpilot.model.spec.pod_manager import REJOINING
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
+from etcdpilot.observing.pods.pod_groups import with_etcd
+from etcdpilot.observing.pods.pod_reports import report_of
 from etcdpilot.workflows.repair.rejoin import ATTEMPTS, TRANSIENT, VolumeRejoin, patiently
+
+MOST_FAILED_PULLS = 30  # looks, one each second: a registry may fail only once
 
 
 @dataclass
@@ -17,6 +22,7 @@ class ChartRejoin(VolumeRejoin):
 
     supervisor: ChartPods
     is_since_11: bool = False
+    failed_pulls: int = 0
 
     async def vacate(self) -> None:
         await self.supervisor.mark(REJOINING)
@@ -31,6 +37,12 @@ class ChartRejoin(VolumeRejoin):
         await self.supervisor.remove_helpers()
         if self.is_since_11:
             await self.supervisor.renew(self.member.place.host)
+
+    async def obstacle(self) -> str:
+        pods = (report_of(each, "", ()) for each in with_etcd(await self.supervisor.pods()))
+        own = (each for each in pods if each.name == self.member.place.host)
+        self.failed_pulls += any(each.condition is PodCondition.NO_IMAGE for each in own)
+        return "its image cannot be pulled" if self.failed_pulls > MOST_FAILED_PULLS else ""
 
     async def is_ready(self) -> bool:
         return self.member.place.host in ready_names(await self.supervisor.pods())

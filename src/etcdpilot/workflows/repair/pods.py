@@ -1,14 +1,13 @@
 """Repairs the members of somebody else's StatefulSet on their volumes."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Collection
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 
 from etcdpilot.drivers.chart_pods import ChartPods, ready_names
-from etcdpilot.drivers.pod_facts import is_ending
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.kube.errors import KubeFailed
@@ -26,7 +25,7 @@ from etcdpilot.observing.pods.old_charts import has_upgrade_hook
 from etcdpilot.observing.pods.pod_groups import etcd_container, find_group
 from etcdpilot.observing.pods.pod_reports import report_of
 from etcdpilot.observing.pods.pod_volumes import claim_of, helper_spec, mount_point
-from etcdpilot.observing.pods.rollouts import awaiting_update
+from etcdpilot.observing.pods.rollouts import awaiting_update, is_rolling
 from etcdpilot.observing.starts.data_files import entries_at
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.workflows.change.failed_starts import question_about
@@ -105,23 +104,28 @@ class ChartRepair:
                 code="POD-011",
             )
 
-    async def follow_rollout(self, tell: Callable[[str, str], None]) -> None:
+    async def follow_rollout(
+        self, tell: Callable[[str, str], None], working: Collection[str]
+    ) -> None:
         """A pod that is ready again lets a halted rollout go on. Wait until that is complete, or
-        until the next pod fails: the next round then repairs that one."""
+        until the next pod fails: the next round then repairs that one. The `working` pods may
+        be unready until their next probe."""
         api, name = self.chart.api, name_of(self.chart.stateful_set)
-        if not (waiting := awaiting_update(self.found.group)):
+        if not is_rolling(self.found.group):
             return
-        tell(f"the rollout goes on with {listed(tuple(reversed(waiting)))}", "… ")
+        waiting = tuple(reversed(awaiting_update(self.found.group)))
+        tell(f"the rollout goes on with {listed(waiting or ('its last pod',))}", "… ")
+        sound = {x["metadata"].get("uid") for x in self.found.group.pods if name_of(x) in working}
         volume = "" if self.has_claims else "emptyDir"
-        for _ in range(ROLLOUT_LOOKS * len(waiting)):
+        for _ in range(ROLLOUT_LOOKS * max(len(waiting), 1)):
             group = await find_group(api, self.chart.kubectl, name)
             unready = [x for x in group.pods if name_of(x) not in ready_names(group.pods)]
             pods = [
                 replace(report_of(x, "", ()), data_volume=volume)
                 for x in unready
-                if not is_ending(x)
+                if x["metadata"].get("uid") not in sound
             ]
-            is_halted = any(x.message or x.has_had_its_chance(datetime.now(UTC)) for x in pods)
+            is_halted = any(x.is_stuck(datetime.now(UTC)) for x in pods)
             if is_halted or not (unready or awaiting_update(group)):
                 return
             await asyncio.sleep(2)

@@ -122,8 +122,8 @@ class VolumeRejoin:
                     is_learner = False
                 elif entry.name and await self.is_ready():
                     return True
-            if await self.keeps_crashing():
-                raise self.failure("started: it keeps exiting, also without its old data")
+            if obstacle := await self.obstacle():
+                raise self.failure(f"started: {obstacle}")
             await asyncio.sleep(1)
         raise self.failure("started")
 
@@ -133,8 +133,9 @@ class VolumeRejoin:
 
     # A platform may have its own ways for these.
 
-    async def keeps_crashing(self) -> bool:
-        return False
+    async def obstacle(self) -> str:
+        """Say why waiting for its start is in vain."""
+        return ""
 
     async def vacate(self) -> None:
         await self.supervisor.stop(self.member.place.name)

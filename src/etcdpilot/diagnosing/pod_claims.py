@@ -1,0 +1,60 @@
+"""Reports pods that are losing their claims, and members that have lost their pods."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from etcdpilot.diagnosing.cluster_state import CLUSTER, quorum_of
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.managers import BACKUP_FIRST
+from etcdpilot.model.spec.pod_manager import InPods
+
+FIRST_KEEP = "First follow the finding POD-009."
+
+
+def with_claims(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
+    """While a claim is Terminating, all other advice waits: most of it replaces pods."""
+    manager = evidence.manager
+    if not isinstance(manager, InPods):
+        return found
+    if doomed := [each for each in manager.volumes if each.doomed]:
+        what = (
+            f"The claim of {listed(tuple(x.pod for x in doomed))} was deleted, and is Terminating."
+        )
+        why = "As soon as such a pod is deleted or evicted, it loses its volume."
+        task = "Delete no pod. To keep the data, bind each volume to a new claim. The pods keep running:"
+        remedy = Remedy(task, *map(manager.claiming_again, doomed))
+        cause = Finding("POD-009", Severity.CRITICAL, CLUSTER, what, why, remedy)
+        return [cause, *(replace(each, remedy=FIRST_KEEP) for each in found)]
+    return [*scaled_down(manager, evidence), *found]
+
+
+def scaled_down(manager: InPods, evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Without their claims, the pods would start empty, and might form a second cluster."""
+    if not (manager.volumes and manager.workload.startswith("statefulset/")):
+        return
+    last, replicas = manager.volumes[-1], len(manager.volumes)
+    stem, _, ordinal = last.pod.rpartition("-")
+    members = {each.name for each in evidence.members if each.entry}
+    absent = tuple(f"{stem}-{int(ordinal) + 1 + at}" for at in range(len(members) - replicas))
+    if not absent or not members.issuperset(absent) or quorum_of(evidence).holds:
+        return
+    kubectl = manager.kubectl.command
+    scale = kubectl.plus("get pvc {}", [last.claim.removesuffix(last.pod) + x for x in absent])
+    scale = scale.plus("&& {} scale {} --replicas {}", kubectl.words, manager.owner, len(members))
+    yield Finding(
+        "POD-003",
+        Severity.CRITICAL,
+        CLUSTER,
+        f"{manager.workload} is scaled to {replicas}, but the cluster has {len(members)} members.",
+        f"There is no pod for {listed(absent)}. Scaling down does not remove members.",
+        Remedy(
+            "Scale it up again, also in the values of its chart:",
+            scale,
+            "Only if their claims are gone:",
+            BACKUP_FIRST,
+            manager.restoring,
+        ),
+    )

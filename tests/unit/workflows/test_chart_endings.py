@@ -1,0 +1,76 @@
+"""`repair --pods` ends neither too early nor too late, and stops no pod whose claim is deleted."""
+
+from dataclasses import replace
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from etcdpilot.diagnosing.cluster_state import quorum_of
+from etcdpilot.diagnosing.pod_faults import with_pod_faults
+from etcdpilot.drivers.chart_pods import ChartPods
+from etcdpilot.etcd.cluster_connection import ClientConfig
+from etcdpilot.model.errors import HostFailed, Refused
+from etcdpilot.model.next_step import REPAIR, ManualTask, Repair
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.starts import DataReport
+from etcdpilot.observing.pods.pod_groups import PodGroup
+from etcdpilot.workflows.repair.chart_pods import ChartMembers
+from etcdpilot.workflows.repair.external import foreign_step
+from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster
+from etcdpilot.workflows.repair.pod_rejoin import ChartRejoin
+from tests.unit.pod_evidence import CRASHED, KUBECTL, NO_IMAGE, failing, in_pods, pod, waiting
+
+CLUSTER = ForeignCluster(ClientConfig(()))
+
+
+def diagnosis_of(evidence):
+    findings = tuple(with_pod_faults([], evidence, evidence.pods))
+    return Diagnosis(evidence, quorum_of(evidence), findings)
+
+
+@pytest.mark.parametrize(
+    ("evidence", "strategy", "revision", "kind"),
+    [
+        (in_pods(), "RollingUpdate", "old", Repair),
+        (in_pods(), "RollingUpdate", "new", type(None)),
+        (in_pods(), "OnDelete", "old", type(None)),
+        (failing(NO_IMAGE), "RollingUpdate", "old", ManualTask),
+    ],
+)
+async def test_a_repair_waits_only_for_a_rollout_that_goes_on(evidence, strategy, revision, kind):
+    status = {"currentRevision": revision, "updateRevision": "new"}
+    group = PodGroup("", (), {"spec": {"updateStrategy": {"type": strategy}}, "status": status})
+    cluster = replace(CLUSTER, pods=Mock(group=group, kubectl=KUBECTL, pods=[Mock(pod=pod(1))]))
+    attempts = Attempts([(None, frozenset(), Mock())])
+    _, step = await foreign_step(cluster, diagnosis_of(evidence), attempts)
+    assert isinstance(step, kind)
+
+
+def test_a_repair_that_has_failed_to_read_a_volume_does_not_advise_itself():
+    chart = ChartMembers(CLUSTER, diagnosis_of(failing(CRASHED)), Attempts())
+    chart.reports = {"m2": DataReport(unchecked="reading took too long")}
+    chart.rebuild = Mock(members={"m2": Mock(**{"place.host": "m2"})})
+    assert REPAIR in chart.faults[0].remedy.commands
+    task = chart.task(chart.faults[0])
+    assert REPAIR not in task.cause.remedy.commands
+    assert "took too long" in str(task.remedy)
+
+
+async def test_a_rejoin_stops_waiting_for_an_image_that_cannot_be_pulled(monkeypatch):
+    added = Mock(id=7, is_learner=True)
+    added.name = ""
+    monkeypatch.setattr("asyncio.sleep", AsyncMock())
+    monkeypatch.setattr(ChartRejoin, "entry", AsyncMock(return_value=added))
+    chart = Mock(pods=AsyncMock(return_value=[pod(2, waiting("ImagePullBackOff"))]))
+    with pytest.raises(HostFailed, match="cannot be pulled"):
+        await ChartRejoin(Mock(**{"place.host": "m2"}), Mock(), chart).see_through(added)
+
+
+async def test_no_pod_stops_if_its_claim_was_deleted_after_the_diagnosis(monkeypatch):
+    user = {"spec": {"volumes": [{"persistentVolumeClaim": {"claimName": "data"}}]}}
+    monkeypatch.setattr(ChartPods, "pods", AsyncMock(return_value=[user]))
+    api = AsyncMock()
+    api.list.return_value = [{"metadata": {"name": "data", "deletionTimestamp": "now"}}]
+    with pytest.raises(Refused):
+        await ChartPods(api, KUBECTL, {}, 1).stop("m1")
+    assert [name for name, *_ in api.method_calls] == ["list"]
