@@ -236,3 +236,34 @@ def test_a_container_whose_database_is_deleted_is_not_recreated(site):
     site.run("rm etcd/member/snap/db")
     first = site.first_finding()
     assert "was deleted" in first["what"] and "docker" not in str(lines_of(first)), first
+
+
+@pytest.mark.parametrize("link", ["current", "etcd.yml"])
+def test_a_container_whose_next_start_would_use_other_data_is_not_recreated(site, link):
+    urls = "listen-client-urls: http://0.0.0.0:2379\nadvertise-client-urls: http://etcd:2379"
+    site.run(f"mkdir current.1; printf 'data-dir: /etcd/one\n{urls}' >etcd.yml.1")
+    site.run("ln -s current.1 current; ln -s etcd.yml.1 etcd.yml")
+    keys = ("container_name: etcd", f"image: {IMAGE}", "command: etcd --config-file /etcd.yml")
+    keys += ("volumes: ['./current:/etcd', './etcd.yml:/etcd.yml']",)
+    site.compose("\n    ".join(("services:\n  etcd:", *keys)) + "\n", "etcd")
+    site.run("cp -a current.1 current.2; sed s/one/two/ etcd.yml.1 >etcd.yml.2")
+    site.run(f"ln -sfn {link}.2 {link}")
+
+    findings = json.loads(site.pilot("doctor -o json", code=1).stdout)["findings"]
+
+    assert "next start" in findings[0]["what"], findings
+    assert not any("docker" in line for each in findings for line in lines_of(each))
+    assert "current.1" in site.run(" && ".join(lines_of(findings[0]))).stdout
+    site.pilot("repair --yes", code=1)
+    site.run(f"ln -sfn {link}.1 {link}")
+    site.pilot("doctor")
+    site.down_and_up("etcd")
+
+
+def test_each_paused_container_is_resumed_by_one_printed_command(site):
+    site.compose(CLUSTER, *THREE)
+    site.run("docker pause etcd2 etcd3")
+    printed = site.pilot("doctor", code=1).stdout
+    assert "(member" not in printed
+    site.run(" && ".join(line for line in printed.splitlines() if "docker unpause" in line))
+    site.wait_for_keys(*THREE)

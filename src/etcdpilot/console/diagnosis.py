@@ -109,14 +109,14 @@ def counted(diagnosis: Diagnosis) -> str:
 
 def group_text(group: FindingGroup, diagnosis: Diagnosis) -> str:
     first, alike = group.alike[0], group.alike
-    places = tuple(dict.fromkeys(each.where for each in alike))
+    places = tuple(dict.fromkeys(each.subject for each in alike))
     whats = list(dict.fromkeys(each.what for each in alike))
     if len(whats) > 1 and len(places) > 1:
         whats = [f"{each.where}: {each.what}" for each in alike]
     step, manager = diagnosis.next_step, diagnosis.evidence.manager
     remedy = Remedy(*dict.fromkeys(left_to_do(each, step, manager) for each in alike))
     merged = replace(first, where=listed(places), what="\n".join(whats), remedy=remedy)
-    lines = [finding_text(merged)]
+    lines = [finding_text(replace(merged, container=""))]
     for each in group.consequences:
         lines.append(wrapped("  As a result: ", clean(f"{each.where}: {each.what} [{each.rule}]")))
         if each.rule == "CLU-003" and (advice := left_to_do(each, step, manager)):

@@ -293,6 +293,11 @@ def unlogged_fault(member: FailedMember) -> Crash | None:
 def fault_while_running(member: FailedMember) -> Crash | None:
     """Owners count only under systemd, which shows the files of a dynamic user as nobody's."""
     seen = member.seen
+    if seen.displaced:
+        sentence = (
+            f"its next start would use {member.asked.data}, which is not the data it has open"
+        )
+        return Crash("", StartFault.DISK_FAILS, sentence)
     if seen.is_detached:
         return Crash("", StartFault.DISK_FAILS, "its database was deleted, or is hidden by a mount")
     if seen.is_read_only and seen.files:

@@ -127,6 +127,17 @@ def repair_of(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> 
     return (unit_repair if crash.failure else host_repair)(crash, member, evidence)
 
 
+def reattaching(member: FailedMember) -> Advice:
+    if not member.seen.displaced:
+        return "Then replace it, or restore that backup."
+    pid, database = member.seen.displaced
+    return Remedy(
+        "Then undo what has changed since its start: `data-dir`, a link, or the name of a directory.",
+        f"In its container it has {database} open. {on_host(member)}, see where that is mounted from:",
+        Command.shell("findmnt --task {} --list -o TARGET,SOURCE", pid),
+    )
+
+
 def host_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice:
     asked, there = member.asked, on_host(member)
     match crash.fault:
@@ -140,7 +151,7 @@ def host_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
         case StartFault.DISK_FULL:
             return "There is room again. If the disk has a quota, check that."
         case StartFault.DISK_FAILS if member.seen.is_detached:
-            return Remedy("Do not restart it.", SAVE, "Then replace it, or restore that backup.")
+            return Remedy("Do not restart it.", SAVE, reattaching(member))
         case StartFault.DISK_FAILS:
             return Remedy(
                 f"{there}, read the kernel's log. Copy {asked.data} to another disk before you repair the file system.",

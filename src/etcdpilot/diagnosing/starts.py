@@ -193,8 +193,10 @@ def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
 
 def suspended(member: FailedMember, evidence: ClusterEvidence) -> Finding:
     resume = Command.shell("{}", member.seen.resume)
-    remedy = Remedy(f"{on_host(member)}, resume it:", resume, edits=service_edits(member))
-    what, why = "The member hangs: its process is suspended.", "It neither votes nor answers."
+    task = f"{on_host(member)}, resume it, unless its data is being copied:"
+    remedy = Remedy(task, resume, edits=service_edits(member))
+    how = "container is paused" if "unpause" in resume.words else "process is suspended"
+    what, why = f"The member hangs: its {how}.", "It neither votes nor answers."
     return Finding(DOWN, severity_of(member, evidence), member.name, what, why, remedy)
 
 

@@ -15,6 +15,8 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.containers import NO_VOLUME, UNUSED_DATA, Engine, Storage
 from etcdpilot.model.state.installed import InstalledMember
 
+DETACHED = "DATA-021"
+
 
 def with_unkept_data(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
     """That comes first, so it is as severe as the worst finding. A move stops a member, so those
@@ -28,10 +30,11 @@ def with_unkept_data(found: list[Finding], evidence: ClusterEvidence) -> list[Fi
     }
     urgent, waiting = [], []
     for member in evidence.installed:
+        others = {each.name for each in evidence.installed} - {member.name}
         if any(x.is_detached and x.asked.name == member.name for x in evidence.starts):
+            found = [x if x.where in others else without_restart(x) for x in found]
             continue  # only its process has its data, so there is nothing to move or to mount
         if engine := member.engine or member.seen.container:
-            others = {each.name for each in evidence.installed} - {member.name}
             found = [x if x.where in others else without_loss(x, engine) for x in found]
         if not (engine and engine.unkept) or member.name in misplaced:
             continue
@@ -54,14 +57,25 @@ def with_unkept_data(found: list[Finding], evidence: ClusterEvidence) -> list[Fi
     return [*urgent, *found, *waiting]
 
 
+def restarts(remedy: Remedy) -> bool:
+    """Tell whether this advice ends a container. Every edit implies that."""
+    verbs = {"stop", "restart", "start", "up"}
+    return bool(remedy.edits) or any(verbs & set(each.words) for each in remedy.commands)
+
+
+def without_restart(finding: Finding) -> Finding:
+    is_harmful = finding.rule in ABOUT_RELEASES or restarts(Remedy(finding.remedy))
+    if is_harmful and finding.rule != DETACHED:
+        return replace(finding, remedy=f"First follow the finding {DETACHED}.")
+    return finding
+
+
 def without_loss(finding: Finding, engine: Engine) -> Finding:
-    """Every edit implies a restart."""
     remedy = Remedy(finding.remedy)
-    acts = any({"stop", "restart", "start"} & set(each.words) for each in remedy.commands)
     is_inside = engine.unkept and any("/proc/" in str(each) for each in remedy.commands)
     if finding.rule == UNUSED_DATA:  # it has no keys to lose
         return finding
-    if is_inside or (engine.stop_deletes_data and (acts or remedy.edits)):
+    if is_inside or (engine.stop_deletes_data and restarts(remedy)):
         return replace(finding, remedy=f"First follow the finding {NO_VOLUME}.")
     if finding.rule in ABOUT_RELEASES and (engine.is_lasting or engine.unkept):
         return replace(finding, remedy=Remedy(remedy, engine.with_changes))

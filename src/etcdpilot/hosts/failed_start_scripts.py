@@ -43,13 +43,17 @@ done 2>/dev/null
 {
     findmnt -n -o OPTIONS -T "$place" | tail -n 1 | grep -qE '^ro(,|$)' && say mounted ro
     database=$(readlink -m -- "$data/member/snap/db")
+    state=${engine:+$("$engine" inspect -f '{{.State.Pid}} {{.RestartCount}}' "$container")}
     for pid in $(pidof etcd); do
         open=$(find "/proc/$pid/fd" -lname "$database" -o -lname "$database (deleted)")
         for each in $open; do [ "$each" -ef "/proc/$pid/root$database" ] && open=''; done
-        # In a container, the file has another path.
-        if [ -n "$engine" ] && find "/proc/$pid/fd" -lname '*/member/snap/db (deleted)' | grep -q .; then
-            main=$("$engine" inspect -f '{{.State.Pid}}' "$container")
-            [ "/proc/$pid/ns/mnt" -ef "/proc/$main/ns/mnt" ] && open=yes
+        # In a container, the file has another path. Its next start resolves the mounts again.
+        if [ -n "$state" ] && [ "/proc/$pid/ns/mnt" -ef "/proc/${state% *}/ns/mnt" ]; then
+            open=$open$(find "/proc/$pid/fd" -lname '*/member/snap/db (deleted)')
+            for each in $(find "/proc/$pid/fd" -lname '*/member/snap/db'); do
+                [ "$(id -u)" != 0 ] || [ "$each" -ef "$data/member/snap/db" ] || [ ! -e "$each" ] ||
+                    say displaced "$pid $(readlink "$each")"
+            done
         fi
         [ -z "$open" ] || say detached yes
     done
@@ -64,7 +68,7 @@ done 2>/dev/null
         [ "$((began - 30))" -gt "$(printf '%s\n' $since | sort -n | tail -n 1)" ] &&
             count=$(ls -1 -- "${ended%/*}" | sed -n 's/\.log$//p' | sort -n | tail -n 1)
     elif [ -n "$engine" ] && [ -z "$unit" ]; then
-        count=$("$engine" inspect -f '{{.RestartCount}}' "$container")
+        count=${state#* }
     elif [ -n "$unit" ]; then
         count=$(systemctl show -p NRestarts -- "$unit" | cut -d = -f 2)
     fi

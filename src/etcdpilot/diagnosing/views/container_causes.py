@@ -29,7 +29,6 @@ class ContainerCauses:
         self.crash = member.failed.faults[0] if member.failed and member.failed.faults else None
 
     def before_options(self) -> Iterator[Mistake]:
-        yield from self.paused()
         yield from self.missing_program()
         yield from self.shared_data()
         yield from self.variables_with_colons()
@@ -57,14 +56,6 @@ class ContainerCauses:
     def editing(self, task: str, files: Files, *, is_guess: bool = False) -> Remedy:
         edits = file_edits(self.installed, files, is_guess=is_guess)
         return Remedy(task, *edits, "Then, one member at a time:", self.engine.with_changes)
-
-    def paused(self) -> Iterator[Mistake]:
-        if self.engine.is_paused:
-            todo = Remedy(
-                "Unless its data is being copied:",
-                Command.shell("{} unpause {}", self.engine.program, self.engine.unit),
-            )
-            yield Mistake(OF_CONTAINER, "Its container is paused.", "", todo=todo)
 
     def missing_program(self) -> Iterator[Mistake]:
         if self.engine.lacks_program:

@@ -35,6 +35,8 @@ def with_mistakes(found: list[Finding], evidence: ClusterEvidence) -> list[Findi
     for member in members:
         if member.failed and member.failed.seen.is_detached:
             continue  # every edit implies a restart, and only its process has its data
+        if member.failed and member.failed.seen.resume:
+            continue  # that explains why it does not work
         mistakes = [*surroundings.unset_variables(member), *mistakes_of(member)]
         if of_container := container_mistake(member, mistakes):
             mistakes = [of_container]

@@ -125,7 +125,7 @@ START_CODES: dict[str, Explanation] = {
     ),
     "CLU-080": Explanation(
         "A setting of its container keeps a member from working",
-        "The finding names it: a mount, port, network, user or variable. Or the container is paused.",
+        "The finding names it: a mount, port, network, user or variable.",
         "The member is down or unreachable.",
         "Make the printed change.",
     ),

@@ -60,7 +60,6 @@ class Engine(Manager):
     port_targets: tuple[int, ...] = ()  # where its published ports lead
     networks: frozenset[str] = frozenset()
     aliases: frozenset[str] = frozenset()  # its names in them
-    is_paused: bool = False
     has_run: bool = True
     lacks_program: bool = False  # its command begins with an option
     has_failed: bool = False  # it does not run, or was restarted

@@ -262,7 +262,6 @@ def engine_of(container: Inspected, program: str) -> Engine:
         is_up=is_up(container),
         has_run=not container["State"].get("StartedAt", "").startswith("0001"),
         lacks_program=container["Path"].startswith("-") and "etcd" in config.get("Image", ""),
-        is_paused=status == "paused",
         has_failed=status != "running" or bool(container.get("RestartCount")),
     )
 

@@ -81,6 +81,7 @@ def evidence_in(said: dict[str, list[str]], asked: StartQuestion) -> StartEviden
     unit = unit_report(said)
     has_process = unit.properties.get("MainPID", "0") != "0"
     bad = (said[word] for word in ("role", "bad", "state", "barrier"))
+    displaced = "" if asked.is_data_guessed else min(said["displaced"], default="")
     return StartEvidence(
         asked,
         log_in(said, asked),
@@ -97,7 +98,8 @@ def evidence_in(said: dict[str, list[str]], asked: StartQuestion) -> StartEviden
         is_read_only=bool(said["mounted"]),
         unmounted=min(said["unmounted"], default=""),
         resume=tuple(min(said["suspended"], default="").split()),
-        is_detached=bool(said["detached"]),
+        is_detached=bool(said["detached"] or displaced),
+        displaced=tuple(displaced.split(maxsplit=1)),
         restarts=int((said["restarts"] or ["0"])[0]),
     )
 
