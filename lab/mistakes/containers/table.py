@@ -9,7 +9,7 @@ from lab.mistakes.table import FIRST, LATER, Clue, Subjects, Table, either, lite
 
 TABLE = Table()
 row = TABLE.row
-UNKEPT = "volume/unkept"  # it works until its container is removed
+UNKEPT, DETACHED = "volume/unkept", "volume/detached"  # they work until the container is removed
 DENIED = r"belongs to|permission|may not"
 
 
@@ -48,6 +48,19 @@ def other_directory(service: Service, name: str) -> Clue:
 def other_source(service: Service, _: str) -> Clue:
     service.source = service.source.replace("-", "_")
     return Clue(service.source, "empty|no keys")
+
+
+@row(DETACHED, only(lambda x: x.storage == "directory", "deleted", "copied"), moments=(LATER,))
+def detached(service: Service, how: str) -> Clue:
+    """Its directory changes while it runs. A lesser mistake invites the advice to recreate it."""
+    service.options["advertise-client-urls"] = "http://0.0.0.0:2379"
+    folder, read = service.volume_on_host, f"docker exec {service.container} etcdctl get any"
+    service.after.append(f"for _ in $(seq 20); do {read} && break; sleep 1; done")
+    if how == "deleted":
+        service.after.append(f"rm {service.data_on_host}/member/*/*")
+        return Clue("database", "deleted")
+    service.after.append(f"mv {folder} {folder}.old; cp -a {folder}.old {folder}")
+    return Clue(literal(service.data_on_host), "next start")
 
 
 @row("volume/read-only", ("data",))
@@ -174,6 +187,18 @@ def missing(service: Service, name: str) -> Clue:
 def other_tag(service: Service, release: str) -> Clue:
     service.image = image_name(release, is_bitnami=service.design.is_bitnami)
     return Clue(release, "image")
+
+
+@row("image/moved-tag", ("latest",), moments=(LATER,))
+def moved_tag(service: Service, tag: str) -> Clue:
+    """A pull has brought another release, and a wrong port needs a new container."""
+    design, own = service.design, service.image
+    release = max(RELEASES) if design.release < "3.6" else min(RELEASES)
+    service.image = f"{own.rpartition(':')[0]}:{tag}"
+    service.before.append(f"docker tag {own} {service.image}")
+    pulled = image_name(release, is_bitnami=design.is_bitnami)
+    service.after.append(f"docker tag {pulled} {service.image}")
+    return other_port(service, "4001")
 
 
 @row("image/removed-flag", only(lambda x: x.style == "flags" and x.release > "3.6", "enable-v2"))

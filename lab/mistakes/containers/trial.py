@@ -11,7 +11,7 @@ from lab.mistakes.cases import Case
 from lab.mistakes.client import KEYS_MISSING, Health
 from lab.mistakes.containers.reader import Reader
 from lab.mistakes.containers.stage import Stage
-from lab.mistakes.containers.table import UNKEPT
+from lab.mistakes.containers.table import DETACHED, UNKEPT
 from lab.mistakes.judge import Finding, assertions, is_error, matches
 from lab.mistakes.repairs import EXPLAINED, HEALED, LOST, UNEXPLAINED, WORSE, outcome_of
 from lab.mistakes.table import literal
@@ -22,7 +22,7 @@ MOST_ROUNDS = 8
 def try_case(lab: Lab, case: Case, asked: Namespace) -> dict[str, Any]:
     stage = Stage(lab, case)
     health, reader = stage.build(), Reader(stage, asked.program[0])
-    is_unkept = any(each.row.name == UNKEPT for each in case.mistakes)
+    is_unkept = any(each.row.name in (UNKEPT, DETACHED) for each in case.mistakes)
     record: dict[str, Any] = {"doctor": {}, "shown": ""}
     if health.problem or is_unkept or not case.mistakes:
         findings = reader.findings()
@@ -42,12 +42,21 @@ def try_case(lab: Lab, case: Case, asked: Namespace) -> dict[str, Any]:
 
 def verdict(case: Case, findings: list[Finding]) -> dict[str, Any]:
     """A path below /proc is nothing that a user of containers knows or can use."""
+    harms = [f"{x['rule']} has a path in /proc/0" for x in findings if "/proc/0/" in str(x)]
+    harms += [f"{x['rule']} drops open data" for x in findings if drops_open_data(case, x)]
     return {
         "named": any(names_the_mistake(case, each) for each in findings[:1]),
         "errors": sum(map(is_error, findings)),
-        "harms": [f"{x['rule']} has a path in /proc/0" for x in findings if "/proc/0/" in str(x)],
+        "harms": harms,
         "findings": findings,
     }
+
+
+def drops_open_data(case: Case, finding: Finding) -> bool:
+    """Tell whether it ends a container whose next start would not find its data."""
+    names = (name for each in case.mistakes if each.row.name == DETACHED for name in each.clues)
+    lines = "\n".join(each["line"] for each in finding.get("commands", ()))
+    return any(re.search(rf"docker.* (up|stop|restart|rm) .*\b{x}\b", lines) for x in names)
 
 
 def names_the_mistake(case: Case, finding: Finding) -> bool:
