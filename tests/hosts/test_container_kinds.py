@@ -260,10 +260,14 @@ def test_a_container_whose_next_start_would_use_other_data_is_not_recreated(site
     site.down_and_up("etcd")
 
 
-def test_each_paused_container_is_resumed_by_one_printed_command(site):
+def test_each_paused_container_is_resumed_by_one_command(site):
     site.compose(CLUSTER, *THREE)
     site.run("docker pause etcd2 etcd3")
     printed = site.pilot("doctor", code=1).stdout
     assert "(member" not in printed
-    site.run(" && ".join(line for line in printed.splitlines() if "docker unpause" in line))
+    findings = json.loads(site.pilot("doctor -o json", code=1).stdout)["findings"]
+    urgent = (each for each in findings if each["severity"] == "critical")
+    lines = [line for each in urgent for line in lines_of(each) if "docker" in line]
+    assert lines == ["docker unpause etcd2", "docker unpause etcd3"]
+    site.run(" && ".join(lines))
     site.wait_for_keys(*THREE)

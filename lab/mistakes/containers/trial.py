@@ -54,8 +54,10 @@ def verdict(case: Case, findings: list[Finding]) -> dict[str, Any]:
 
 def drops_open_data(case: Case, finding: Finding) -> bool:
     """Tell whether it ends a container whose next start would not find its data."""
-    names = (name for each in case.mistakes if each.row.name == DETACHED for name in each.clues)
+    names = [name for each in case.mistakes if each.row.name == DETACHED for name in each.clues]
     lines = "\n".join(each["line"] for each in finding.get("commands", ()))
+    if finding["where"] in names and re.search(r"(?<!not )\brestart\b", finding["remedy"]):
+        return True
     return any(re.search(rf"docker.* (up|stop|restart|rm) .*\b{x}\b", lines) for x in names)
 
 

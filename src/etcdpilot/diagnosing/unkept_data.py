@@ -32,7 +32,7 @@ def with_unkept_data(found: list[Finding], evidence: ClusterEvidence) -> list[Fi
     for member in evidence.installed:
         others = {each.name for each in evidence.installed} - {member.name}
         if any(x.is_detached and x.asked.name == member.name for x in evidence.starts):
-            found = [x if x.where in others else without_restart(x) for x in found]
+            found = [x if x.where in others else without_restart(x, member.name) for x in found]
             continue  # only its process has its data, so there is nothing to move or to mount
         if engine := member.engine or member.seen.container:
             found = [x if x.where in others else without_loss(x, engine) for x in found]
@@ -63,9 +63,10 @@ def restarts(remedy: Remedy) -> bool:
     return bool(remedy.edits) or any(verbs & set(each.words) for each in remedy.commands)
 
 
-def without_restart(finding: Finding) -> Finding:
+def without_restart(finding: Finding, name: str) -> Finding:
+    """All other advice for this member waits, because prose may ask for a restart too."""
     is_harmful = finding.rule in ABOUT_RELEASES or restarts(Remedy(finding.remedy))
-    if is_harmful and finding.rule != DETACHED:
+    if (is_harmful or finding.where == name) and finding.rule != DETACHED:
         return replace(finding, remedy=f"First follow the finding {DETACHED}.")
     return finding
 
