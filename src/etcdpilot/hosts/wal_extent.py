@@ -19,4 +19,5 @@ def log_end(directory: Path) -> LogEnd:
         is_certain &= any(later) or ends_properly(content, log.end)
         if log.last_entry or any(later):
             break
+        del content  # before the next file is read
     return LogEnd(*position, is_certain=is_certain and any(position))

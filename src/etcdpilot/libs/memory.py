@@ -1,4 +1,4 @@
-"""For processes that run for months, and handle large pieces of data now and then."""
+"""For processes that handle large pieces of data now and then."""
 
 import ctypes
 import sys

@@ -6,6 +6,7 @@ import runpy
 import sys
 from contextlib import suppress
 from dataclasses import replace
+from itertools import pairwise
 
 import pytest
 
@@ -166,3 +167,17 @@ async def test_members_have_the_same_hash_both_ways(etcd, snapshots, monkeypatch
     monkeypatch.delattr(digests, "PageByPage")
     assert await digests.digests_of(members, Effort.COMPLETE) == by_pages
     assert len(snapshots) == 2
+
+
+async def test_a_comparison_reads_large_values_after_small_ones_in_small_pages(etcd, monkeypatch):
+    await etcd.kv.delete("", prefix=True)
+    await etcd.kv.txn(then=[Put(f"/a/{number}", "small") for number in range(70)])
+    for number in range(70):
+        await etcd.kv.put(f"/b/{number}", bytes(50_000))
+    sizes = []
+    monkeypatch.setattr(digests, "PAGE_BYTES", 200_000)
+    monkeypatch.setattr(digests, "report", lambda now: sizes.extend([now.done] if now else []))
+    members = dict.fromkeys("ab", digests.AnsweringMember(etcd, await etcd.maintenance.status()))
+    await digests.PageByPage(members, 60).digests(math.inf)
+    assert sizes[-1] > 70 * 50_000
+    assert max(after - before for before, after in pairwise(sizes)) < 500_000

@@ -19,7 +19,7 @@ from google_crc32c import extend
 from etcdpilot.etcd.errors import Compacted, Unsupported
 from etcdpilot.etcd.keys import key_range
 from etcdpilot.etcd.probe_deadlines import scaled
-from etcdpilot.etcd.range_pages import FIRST_PAGE, Pager
+from etcdpilot.etcd.range_pages import FIRST_PAGE, PAGE_BYTES, Pager
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.answers import MemberStatus, RangeResult
@@ -188,6 +188,8 @@ class PageByPage:
         self._failed: Digests = {}
         self._within = within
         self._pager = Pager(*key_range(b"", True, b""), KEYS_OF_A_PAGE)
+        self._pager.limit = 1  # until the number of keys is known
+        self._in_use = max(each.status.most_in_use for each in members.values())
         self._keys = self._bytes = 0
 
     async def digests(self, seconds: float) -> Digests:
@@ -225,6 +227,10 @@ class PageByPage:
         if first := next(iter(pages.values()), None):
             self._pager.turn(first)
             self._report(first)
+            # The next values may be far larger than these, so the mean of all counts too.
+            keys = self._keys + self._pager.keys_left
+            fitting = PAGE_BYTES * keys // max(1, self._in_use)
+            self._pager.limit = max(1, min(self._pager.limit, fitting))
 
     async def _read_page(self) -> dict[str, RangeResult]:
         pages: dict[str, RangeResult] = {}

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from etcdpilot.libs.countdown import waiting_up_to
+from etcdpilot.libs.memory import return_large_blocks
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.consent import Consent, ShownCopy
 from etcdpilot.model.edits import member_edits
@@ -75,6 +76,7 @@ class RepairLoop:
 
     def repair(self) -> None:
         """Return when nothing needs a repair. Otherwise raise what is left to do."""
+        return_large_blocks()
         report = self.run.report
         try:
             for _ in range(MOST_ROUNDS):
