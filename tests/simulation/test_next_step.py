@@ -63,6 +63,11 @@ def test_refusals_and_upkeep_name_repair_where_it_does_the_job(begin, command):
     assert document_of(user, "doctor")["next_step"] is None
 
 
+def test_the_dry_run_of_a_rebuild_says_why_it_shows_no_plan(begin):
+    said = broken(begin(), "wipe wipe").type("repair --rebuild --dry-run").text
+    assert "are lost. A dry run cannot list the steps" in " ".join(said.split())
+
+
 def test_a_healthy_cluster_tries_no_plan(begin, monkeypatch):
     user = begin()
     monkeypatch.delattr(OwnMembers, "trial")

@@ -134,7 +134,7 @@ def local_cluster(
     etcd_text = "" if file.exists() else begin_local(file, requested.to_options(called))
     wanted, warnings = cluster_selection.read(file)
     cluster_selection.select_file(file, None)
-    return SelectedCluster(file, wanted, folder, warnings), etcd_text
+    return cluster_selection.remembered(SelectedCluster(file, wanted, folder, warnings)), etcd_text
 
 
 def name_of(name: str | None, directory: str | None) -> str:

@@ -469,7 +469,7 @@ def pruned_text(pruned: Pruned, *, done: bool) -> str:
     if not pruned.has_gone and not (pruned.copy and pruned.copy.has_gone):
         lines.append("No old backups to delete.")
     elif not done:
-        lines.append("Nothing was deleted. To delete them, add --yes.")
+        lines.append("Nothing was deleted. To delete them, use --yes without --dry-run.")
     return "\n".join(lines)
 
 

@@ -142,7 +142,7 @@ def confirm_steps(*, yes: bool, first: Callable[[], str] = str) -> Question:
     def ask(context: ClusterContext, plan: Plan) -> None:
         if yes:
             return
-        steps = "this 1 step" if len(plan.steps) == 1 else f"these {len(plan.steps)} steps"
+        steps = "this step" if len(plan.steps) == 1 else f"these {len(plan.steps)} steps"
         what = (
             f"Carry out {steps} on {context.wanted.name}{whereabouts(context)}?"
             if plan.steps

@@ -139,15 +139,14 @@ def test_files_that_are_not_etcds_in_a_data_directory_are_left_alone(folder: Fol
     assert photos.is_dir()
 
 
-def test_a_member_that_lost_its_data_is_not_started_and_the_message_names_member_replace(
-    folder: Folder,
-):
+def test_a_member_that_lost_its_data_is_not_started_and_the_next_step_is_repair(folder: Folder):
     folder.run("up")
     os.kill(folder.members()["etcd-2"], signal.SIGKILL)
     shutil.rmtree(folder.path / ".etcdpilot" / "dev" / "members" / "etcd-2" / "data")
     told = folder.run("up", code=1).out
     assert "The data of etcd-2" in told and "is missing" in told
     assert "etcdpilot member replace etcd-2" in told
+    assert told.split()[-2:] == ["etcdpilot", "repair"]
     assert "etcd-2" not in folder.members()
 
 

@@ -45,6 +45,11 @@ def test_the_advice_after_permission_denied_allows_all_keys_that_the_command_rea
     assert str(ended.exception).endswith(f"grant-permission ROLE read {place}")
 
 
+def test_a_host_that_is_taken_for_a_key_gets_the_advice_to_use_commas() -> None:
+    ended = CliRunner().invoke(main, ["kv", "get", "--host", "127.0.0.1", "127.0.0.2", "/app"])
+    assert "--host HOST,HOST" in str(ended.exception) and "range" not in str(ended.exception)
+
+
 async def test_an_import_does_not_count_lost_leases_of_keys_that_it_leaves_unchanged() -> None:
     """The cluster has /old already, and lacks /new."""
 

@@ -126,7 +126,9 @@ def surplus(verb: str, words: tuple[str, ...]) -> EtcdpilotError:
     """etcdctl ignores extra arguments, and stores only a part of the value."""
     example = [Placeholder("KEY"), '{"a": 1, "b": 2}'] if verb == "put" else [Placeholder("'KEY'")]
     remedy = Remedy("Use quotes:", Command("kv {} {}", verb, example))
-    if verb == "get" and len(words) == 2:
+    if click.get_current_context().params.get("external_hosts"):
+        remedy = Remedy("Separate several hosts with commas: --host HOST,HOST", remedy)
+    elif verb == "get" and len(words) == 2:
         remedy = Remedy(remedy, "For a range of keys:", Command("ctl -- get {}", list(words)))
     return SpecError(
         f"`kv {verb}` takes {'two arguments' if verb == 'put' else 'one argument'}, not {len(words)}. Nothing was changed.",

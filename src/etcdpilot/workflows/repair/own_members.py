@@ -195,8 +195,9 @@ class OwnMembers:
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
         command, cluster = repair.command or REPAIR, self.goal.cluster
         dialog = run.dialog(saves=command.verb not in RESTORES)
-        if run.dry_run and command.verb in RESTORES:  # even its plan would copy the data
-            return run.user.tell(repair.label, "")
+        if run.dry_run and command.verb in RESTORES:
+            no_plan = "A dry run cannot list the steps, because planning them copies the data."
+            return run.user.tell(f"{str(repair.label).rstrip(':.')}.\n{no_plan}", "")
         async with AsyncExitStack() as files:
             change = await self.change_for(repair, run, files)
             change = run.as_repair(self.limited(change, repair), repair)
