@@ -11,6 +11,7 @@ from tests.simulation.actions import edit, fault, lose_state
 from tests.simulation.disasters import downgrade
 from tests.simulation.health import why_unhealthy
 from tests.simulation.repairs import repair
+from tests.simulation.terminal import Keyboard
 from tests.simulation.variants import HOSTS
 
 
@@ -66,6 +67,22 @@ def test_refusals_and_upkeep_name_repair_where_it_does_the_job(begin, command):
 def test_the_dry_run_of_a_rebuild_says_why_it_shows_no_plan(begin):
     said = broken(begin(), "wipe wipe").type("repair --rebuild --dry-run").text
     assert "are lost. A dry run cannot list the steps" in " ".join(said.split())
+
+
+def test_a_repair_is_resumed_if_the_quorum_was_lost_while_its_plan_waited(begin, monkeypatch):
+    user, crashing = broken(begin(), "wipe"), [1]
+
+    def agree(_keyboard):
+        if crashing:
+            fault(user, "stop", crashing.pop())
+            user.world.pass_time(10)
+        return "y\n"
+
+    monkeypatch.setattr(Keyboard, "isatty", lambda _: True)
+    monkeypatch.setattr(Keyboard, "readline", agree)
+    result = user.site.run(("repair",))
+    assert result.code == 0 and not crashing, result.text
+    assert why_unhealthy(user) == ""
 
 
 def test_a_healthy_cluster_tries_no_plan(begin, monkeypatch):

@@ -87,8 +87,12 @@ class Attempts:
 
     made: list[tuple[Picture, frozenset[str], Repair]] = field(default_factory=list)
     beside_quorum: list[Move] = field(default_factory=list)
+    was_refused_with_quorum: bool = False  # of the last attempt
 
     def note(self, platform: RepairPlatform, repair: Repair, *, has_run: bool = True) -> None:
+        if self.was_refused_with_quorum and not platform.picture.has_quorum:
+            self.made.pop()  # the quorum was lost meanwhile: try it again once that is back
+        self.was_refused_with_quorum = platform.picture.has_quorum and not has_run
         self.made.append((platform.picture, faults_of(platform), repair))
         if has_run and platform.picture.has_quorum and repair.command != REPAIR:
             self.beside_quorum.append(repair.move)
