@@ -83,6 +83,7 @@ def test_a_suspended_majority_is_named_and_restarted(site):
     for host in site.hosts[1:]:
         host.run("systemctl kill -s STOP etcd")
     assert "its process is suspended" in site.repair()
+    assert all("status=9/KILL" in host.journal("etcd") for host in site.hosts[1:])
     site.assert_whole(adopted=False)
 
 

@@ -15,15 +15,27 @@ FROZEN_SECONDS = 8.0
 STUCK_SECONDS = 30.0
 # $1 a process. Prints its page faults and its processor time.
 ACTIVITY = "sed 's/.*) //' \"/proc/$1/stat\" | cut -d ' ' -f 8-13"
+# $1 a process. Prints something if it does not run at all. `cpulimit` suspends one only briefly.
+STANDS_STILL = r"""
+switches() { grep -hs ctxt_switches "/proc/$1"/task/*/status; }
+[ "$(switches "$1")" != "$(sleep 0.2; switches "$1")" ] || echo yes
+"""
 
 
-async def resume_if_suspended(name: str, context: StepContext) -> None:
-    """To raft, this is a member whose network comes back. If it then hangs, it is restarted."""
+async def restart_if_suspended(name: str, context: StepContext) -> None:
+    """A former leader that is resumed finds its leases expired, and has their keys deleted,
+    although the clients have renewed them at the new leader."""
     driver = context.driver(name)
-    process = (await driver.inspect()).process
-    if process is not None and process.is_suspended:
-        context.tell(f"{name} was suspended (SIGSTOP), and is resumed.")
-        await driver.run_script("resuming etcd", 'kill -CONT "$1" || :', str(process.pid))
+    host = await driver.inspect()
+    if host.process is None or not host.process.is_suspended:
+        return
+    pid = str(host.process.pid)
+    if not (host.data.has_member or (await context.membership()).quorum.holds):
+        context.tell(f"{name} is resumed: its data was deleted, and only its process still has it.")
+        await driver.run_script("resuming etcd", 'kill -CONT "$1" || :', pid)
+    elif await driver.run_script("reading the state of etcd", STANDS_STILL, pid):
+        context.tell(f"{name} is suspended (SIGSTOP), so it is restarted.")
+        await driver.restart()
 
 
 @dataclass

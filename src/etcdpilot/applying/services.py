@@ -5,7 +5,7 @@ from contextlib import aclosing
 from dataclasses import replace
 
 from etcdpilot.applying.context import StepContext
-from etcdpilot.applying.hung_members import HangDetector, resume_if_suspended
+from etcdpilot.applying.hung_members import HangDetector, restart_if_suspended
 from etcdpilot.applying.last_runs import record_configured_releases, record_running
 from etcdpilot.applying.members import end_completed_downgrade, hand_over_first
 from etcdpilot.applying.rollback import require_others_running, roll_back
@@ -62,7 +62,7 @@ async def start_and_wait(
     """A start does nothing to a member that still runs. If such a member then ends, because an
     interrupted command had already sent it the signal, it is started again."""
     earlier = await still_running(names, context) if context.recorded.formed else ()
-    await gather_all(*(resume_if_suspended(name, context) for name in earlier))
+    await gather_all(*(restart_if_suspended(name, context) for name in earlier))
     starting = names
     while True:
         await start_all(starting, context)

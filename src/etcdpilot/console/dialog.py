@@ -78,9 +78,9 @@ async def wait_for_answer(question: Callable[[], None]) -> None:
 @contextmanager
 def prompting() -> Iterator[None]:
     """The mark stays if there is no answer: Ctrl-C ends the program, which then says so."""
-    Terminal.is_asking = True
+    was_asking, Terminal.is_asking = Terminal.is_asking, True
     yield
-    Terminal.is_asking = False
+    Terminal.is_asking = was_asking
 
 
 @contextmanager

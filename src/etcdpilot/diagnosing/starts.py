@@ -193,8 +193,10 @@ def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
 
 def suspended(member: FailedMember, evidence: ClusterEvidence) -> Finding:
     resume = Command.shell("{}", member.seen.resume)
-    task = f"{on_host(member)}, resume it, unless its data is being copied:"
-    remedy = Remedy(task, resume, edits=service_edits(member))
+    todo = "resume it" if "unpause" in resume.words else "kill it and start it again"
+    caution = "A former leader that is resumed may delete keys that have a lease."
+    task = f"{on_host(member)}, {todo}, unless its data is being copied:"
+    remedy = Remedy(caution, task, resume, edits=service_edits(member))
     how = "container is paused" if "unpause" in resume.words else "process is suspended"
     what, why = f"The member hangs: its {how}.", "It neither votes nor answers."
     return Finding(DOWN, severity_of(member, evidence), member.name, what, why, remedy)

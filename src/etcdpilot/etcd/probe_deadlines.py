@@ -9,6 +9,7 @@ from etcdpilot.model.errors import SpecError
 
 SCALE_VARIABLE = "ETCDPILOT_PROBE_SCALE"
 LARGEST_SCALE = 10
+IF_SLOW = f"If it is only slow, set {SCALE_VARIABLE}=3."
 
 
 def probe_scale() -> float:

@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.etcd.probe_deadlines import SCALE_VARIABLE
+from etcdpilot.etcd.probe_deadlines import IF_SLOW
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.member_refs import earlier
@@ -33,7 +33,7 @@ class ClusterHosts:
         self._hosts: dict[str, asyncio.Task[Host]] = {}
         self.failed_logins: dict[tuple[str, int], str] = {}  # why, by host and port
         self.given_up: dict[tuple[str, int], str] = {}  # those that are not waited for again
-        self.login_seconds: float | None = None  # if less than what SSH allows
+        self.login_seconds: float | None = None  # for a first answer, if less than SSH allows
         self.tunnels: dict[str, int] = {}  # local ports by member, for those that need a tunnel
         # Confirms the lock, on platforms whose members cannot do that themselves.
         self.before_change: Callable[[], Awaitable[None]] | None = None
@@ -48,16 +48,25 @@ class ClusterHosts:
         if address in self.given_up:
             raise HostFailed(member.name, self.given_up[address])
         self.failed_logins.pop(address, None)
+        login = asyncio.ensure_future(self._connect(member))
         try:
-            return await asyncio.wait_for(self._connect(member), self.login_seconds)
-        except TimeoutError:
-            what = f"{member.name} ({member.host}) cannot be reached."
-            why = f"It did not answer within {self.login_seconds:.0f} s."
-            remedy = f"If it is only slow, give it more time with {SCALE_VARIABLE}=3."
-            raise HostFailed(member.name, what, why=why, remedy=remedy) from None
+            await asyncio.wait([login], timeout=self.login_seconds)
+            if not login.done():
+                self._require_answer(member)
+            return await login
         except HostFailed as error:
             self.failed_logins[address] = f"{error.what} {error.why}"
             raise
+        finally:
+            login.cancel()
+
+    def _require_answer(self, member: MemberSpec) -> None:
+        from etcdpilot.hosts.login import has_answered
+
+        if not has_answered(member.host, member.ssh.port):
+            what = f"{member.name} ({member.host}) cannot be reached."
+            why = f"It did not answer within {self.login_seconds:.0f} s. {IF_SLOW}"
+            raise HostFailed(member.name, what, why=why)
 
     async def reach(self, name: str) -> None:
         """HostFailed unless a member could start at this place. Kubernetes finds one for a pod."""

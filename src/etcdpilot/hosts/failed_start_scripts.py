@@ -166,7 +166,7 @@ if inode=$(stat -L -c %i -- "$data/member/snap/db" 2>/dev/null); then
         for open in "/proc/$pid/fd"/*; do
             [ "$open" -ef "$data/member/snap/db" ] || continue
             say locked yes
-            grep -qs '^State:.T' "/proc/$pid/status" && say suspended "kill -CONT $pid"
+            grep -qs '^State:.T' "/proc/$pid/status" && say suspended "kill -KILL $pid"
             break
         done
     done

@@ -8,6 +8,7 @@ import io
 import json
 import posixpath
 
+from etcdpilot.hosts.inventory import KILL_SUSPENDED
 from etcdpilot.hosts.static_pods import FUNCTIONS, START_ETCD, STOP_ETCD, STOP_SECONDS
 from etcdpilot.hosts.write import MOVE_ASIDE
 from etcdpilot.libs.values import dataclass
@@ -53,12 +54,13 @@ sync -- "${path%/*}"
 
 # Without a quorum the start job does not end, so it is not awaited. Both halves of a restart happen
 # even if the connection is lost.
-STOP_UNIT = 'systemctl stop -- "$1"'
+STOP_UNIT = KILL_SUSPENDED + 'kill_suspended "$1"; systemctl stop -- "$1"'
 # A unit may end only the client of its engine. $1 the engine, $2 the container.
 STOP_LEFTOVER = OWN_ENGINE + 'up=$("$1" ps -qf "name=^$2$") && { [ -z "$up" ] || "$1" stop "$2"; }'
-RESTART_UNIT = r"""
+RESTART_UNIT = rf"""{KILL_SUSPENDED}
 trap '' HUP PIPE
 systemctl daemon-reload || exit
+kill_suspended "$1"
 systemctl -q stop -- "$1"
 systemctl -q reset-failed -- "$1" 2>/dev/null
 systemctl start --no-block -- "$1" || :

@@ -45,7 +45,7 @@ class Trust(asyncssh.SSHClient):
         host, port = alias or settings.host, None if alias or settings.port == 22 else settings.port
         self.name, self.file = f"[{host}]:{port}" if port else host, users[0]
         self.known_keys = known_hosts([*users, *systems]).match(host, "", port)
-        self.changed = False
+        self.changed = self.has_answered = False
         ssh_accepts = settings.get("stricthostkeychecking") == "accept-new"
         self.overrides_config = ssh_accepts and keys is HostKeys.STRICT
         self._accepts_new = keys is HostKeys.ACCEPT_NEW or (
@@ -62,6 +62,9 @@ class Trust(asyncssh.SSHClient):
         own = (each for key in self.known_keys[0] for each in key.sig_algorithms)
         signed = get_certificate_algs() if self.has_authority else ()
         return [each.decode() for each in (*signed, *own)]
+
+    def begin_auth(self, username: str) -> None:
+        self.has_answered = True
 
     def validate_host_public_key(
         self, host: str, addr: str, port: int, key: asyncssh.SSHKey

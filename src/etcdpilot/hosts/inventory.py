@@ -32,6 +32,16 @@ is_etcd() {
 }
 """
 
+# kill_suspended UNIT: to stop a process, systemd resumes it. A former leader then revokes leases.
+KILL_SUSPENDED = r"""
+kill_suspended() {
+    for pid in $(grep -ls '^State:.T' /proc/[0-9]*/status | cut -d / -f 3); do
+        group=$(systemctl show --value -p ControlGroup -- "$1")
+        ! cut -d : -f 3- "/proc/$pid/cgroup" | grep -qxF -- "$group" || kill -s KILL "$pid"
+    done 2>/dev/null
+}
+"""
+
 # etcd_processes: prints the PIDs of all members, without `etcd --version` of another look, which
 # ends at once.
 PROCESSES = (

@@ -229,8 +229,8 @@ class LocalHost:
 
     async def _signal(self, number: int, patience: float) -> bool:
         deadline = time.monotonic() + patience
-        self.kill(number)
-        self.kill(signal.SIGCONT)  # a suspended process handles no signal
+        process = self._process()
+        self.kill(signal.SIGKILL if process and process.is_suspended else number)
         while (process := self._process()) is not None:
             while is_running(process.pid):
                 if time.monotonic() > deadline:

@@ -20,6 +20,7 @@ from asyncssh.kex import get_kex_algs
 from asyncssh.mac import get_mac_algs
 from asyncssh.public_key import get_certificate_algs, get_public_key_algs
 
+from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.files.environment import child_environment
 from etcdpilot.hosts.host_keys import KeyChanged, OnlyKnownKeys, Trust
 from etcdpilot.hosts.identities import offered_keys
@@ -38,6 +39,7 @@ SSH_PORT = 22
 # Preferred, because they are fast: 68 MB take 80 ms of processor time, and 150 ms with chacha20.
 QUICK_CIPHERS = ("aes128-gcm@openssh.com", "aes256-gcm@openssh.com")
 FAMILIES = {"inet": socket.AF_INET, "inet6": socket.AF_INET6}
+LAST_LOGINS: dict[tuple[str, int], Trust] = {}  # by host and port
 
 
 class NoAnswerInTime(TimeoutError):
@@ -146,11 +148,17 @@ def socket_to_proxy(command: str) -> Iterator[socket.socket | None]:
         raise
 
 
+def has_answered(host: str, port: int) -> bool:
+    """Tell whether sshd has shown its key to the last login. If that takes long, the host is up,
+    and waits for something else, such as DNS or LDAP."""
+    return (host, port) in LAST_LOGINS and LAST_LOGINS[host, port].has_answered
+
+
 async def connected(
     login: SshLogin, settings: SshSettings, **way: Any
 ) -> asyncssh.SSHClientConnection:
-    trust = Trust(login.keys, settings)
-    seconds = int(settings.get("connecttimeout") or 0) or CONNECT_SECONDS
+    trust = LAST_LOGINS[login.host, login.port] = Trust(login.keys, settings)
+    seconds = int(settings.get("connecttimeout") or 0) or round(scaled(CONNECT_SECONDS))
     async with offered_keys(settings, login.identity) as keys:
         provider = settings.get("pkcs11provider") or None
         try:

@@ -22,7 +22,7 @@ from etcdpilot.hosts import (
 )
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.interface import Binaries, HostFacts, HostQuery, Restoration
-from etcdpilot.hosts.inventory import IS_ETCD, POD_PROCESS
+from etcdpilot.hosts.inventory import IS_ETCD, KILL_SUSPENDED, POD_PROCESS
 from etcdpilot.hosts.lock import ACQUIRE, RELEASE, RENEW, STALE_SECONDS, HostLock, lock_state
 from etcdpilot.hosts.login import SshLogin
 from etcdpilot.hosts.programs import REQUIRE
@@ -43,7 +43,8 @@ MOVE_SECONDS = 1800.0  # 8 GiB to another disk
 STOP_SECONDS = 120.0
 
 # $1 the command, $2 the unit. A missing unit counts as stopped.
-STOP = r"""
+STOP = rf"""{KILL_SUSPENDED}
+kill_suspended "$2"
 systemctl -q $1 -- "$2" || [ "$(systemctl show --value -p LoadState -- "$2")" = not-found ] || exit
 [ "$1" = stop ] || sync -- /etc/systemd/system /etc/systemd/system/*/
 """
@@ -63,9 +64,11 @@ exec systemctl start --no-block -- "$1"
 # process exists, systemd is asked only five times a second: each question costs 10 ms of CPU time.
 RESTART = (
     install.RELOCATE
+    + KILL_SUSPENDED
     + r"""
 relocate "$2"
 before=$(systemctl show --value -p MainPID -- "$1") || exit
+kill_suspended "$1"
 systemctl restart --no-block -- "$1" || exit
 turns=0
 while [ "${before:-0}" != 0 ] && [ "$turns" -lt 5000 ]; do

@@ -56,6 +56,7 @@ end() {
     shift
     [ "$#" = 0 ] || kill -- "$@" 2>/dev/null
     for pid; do
+        ! grep -qs '^State:.T' "/proc/$pid/status" || kill -s KILL -- "$pid"
         while [ -e "/proc/$pid/ns/net" ]; do
             [ "$turns" -lt "$grace" ] || kill -s KILL -- "$pid" 2>/dev/null
             [ "$turns" -lt 900 ] || { echo "process $pid does not end" >&2; return 1; }

@@ -6,7 +6,7 @@ from __future__ import annotations
 import os
 import signal
 import time
-from contextlib import closing
+from contextlib import closing, suppress
 from http.client import HTTPConnection
 
 import pytest
@@ -35,7 +35,7 @@ def until(holds):
 
 
 def repeat_and_let_it_end(cluster, pid, *command):
-    """The suspended member goes on once the command has begun a step."""
+    """The suspended member goes on once the command has begun a step, unless that kills it."""
     lines = len(cluster.journal())
     running = cluster.begin(*command)
 
@@ -44,7 +44,8 @@ def repeat_and_let_it_end(cluster, pid, *command):
 
     until(lambda: running.poll() is not None or has_begun())
     time.sleep(0.5)
-    os.kill(pid, signal.SIGCONT)
+    with suppress(ProcessLookupError):
+        os.kill(pid, signal.SIGCONT)
     output = running.communicate(timeout=90)
     assert running.returncode == 0, output
     assert cluster.members()["etcd-0"] != pid

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 import signal
 import sys
 from contextlib import suppress
@@ -27,7 +28,7 @@ def cluster(tmp_path):
 
 
 @only_long
-def test_a_suspended_majority_is_resumed(cluster):
+def test_a_suspended_majority_is_restarted(cluster):
     before = cluster.begin_with(3).members()
     for name in ("etcd-1", "etcd-2"):
         os.kill(before[name], signal.SIGSTOP)
@@ -38,12 +39,25 @@ def test_a_suspended_majority_is_resumed(cluster):
     cluster.assert_healthy_and_unchanged(*before)
 
 
-def test_repair_resumes_a_suspended_member_without_a_restart(cluster):
+def test_repair_restarts_a_suspended_member_without_letting_it_run(cluster, tmp_path):
+    """Even while it shuts down, a former leader could revoke leases."""
     before = cluster.begin_with(1, "--no-tls").members()
     os.kill(before["etcd-0"], signal.SIGSTOP)
     done = cluster.run("repair", "--yes")
     assert "suspended (SIGSTOP)" in done.out + done.err
+    assert cluster.members()["etcd-0"] != before["etcd-0"]
+    logs = "".join(each.read_text() for each in tmp_path.rglob("*.log"))
+    assert "ready to serve" in logs and "received signal" not in logs
+
+
+@only_long
+def test_repair_resumes_a_suspended_process_that_has_the_only_data(cluster, tmp_path):
+    before = cluster.begin_with(1, "--no-tls").members()
+    os.kill(before["etcd-0"], signal.SIGSTOP)
+    shutil.rmtree(next(tmp_path.rglob("data/member")))
+    assert "its data was deleted" in cluster.run("repair", "--yes", code=None).err
     assert cluster.members() == before
+    assert "from the beginning" in cluster.run("kv", "get", "kept").out
 
 
 @only_long

@@ -2,6 +2,7 @@
 
 import pytest
 
+from etcdpilot.console.dialog import Terminal, prompting
 from etcdpilot.console.repair.questions import unanswered
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import EditTarget, FileEdit, Rejoin
@@ -47,3 +48,13 @@ def test_an_answer_needs_each_of_its_options_and_the_refusal_names_it(question, 
         refusal = unanswered(question, EVERY_OPTION - {missing}, AGAIN)
         assert isinstance(refusal, Refused)
         assert refusal.advice.commands == (AGAIN.plus("{}", missing),)
+
+
+def test_a_question_stays_open_after_its_first_prompt(monkeypatch):
+    """Otherwise a line of progress erases the host that is being typed."""
+    monkeypatch.setattr(Terminal, "is_asking", False)
+    with prompting():
+        with prompting():
+            pass
+        assert Terminal.is_asking
+    assert not Terminal.is_asking

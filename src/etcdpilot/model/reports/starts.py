@@ -244,7 +244,7 @@ class StartEvidence:
     unit: UnitReport = field(default_factory=UnitReport)
     is_read_only: bool = False  # the file system of its data, outside its sandbox
     unmounted: str = ""  # a mount point above its data that the host declares, but does not use
-    resume: tuple[str, ...] = ()  # if its process is suspended: the command that continues it
+    resume: tuple[str, ...] = ()  # if it is suspended: the command that kills or unpauses it
     is_detached: bool = False  # the database that its process has open is not at its path
     displaced: tuple[str, ...] = ()  # if that still exists: the PID, and the path in its container
     restarts: int = 0  # by systemd, the kubelet or a container engine, since the last command

@@ -4,10 +4,12 @@ certificates."""
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from dataclasses import replace
 
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
+from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.files import AuthorityBundle, FileSpec, Text
@@ -25,13 +27,16 @@ async def look_at_hosts(
     answer `within` so many seconds are left out, so that the others need not wait."""
     of_consumers = FILES if wanted.abilities.has_separate_machines else ()
     asks_api = not wanted.abilities.has_shell
-    if asks_api and within:
+    if within:
         within = scaled(within)
 
     async def of(name: str) -> Known[HostObservation] | Unknown:
         bundles = [file.path for file in files[name] if isinstance(file.content, AuthorityBundle)]
         paths = (*bundles, wanted.member(name).paths.marker, *of_consumers)
         texts = (FileSpec(path, 0o600, "root", Text("")) for path in paths)
+        if hosts.login_seconds:  # the login has its own limit
+            with suppress(HostFailed):
+                await hosts.reach(name)
         try:
             async with asyncio.timeout(within):
                 host = await look(wanted, name, (*files[name], *texts), hosts)

@@ -51,6 +51,7 @@ from etcdpilot.observing.members.member_status import (
     LONGEST_SECONDS,
     ask_all,
     outcome,
+    read_a_key,
     redetect_schemes,
     status_at,
     time_to_answer,
@@ -67,6 +68,7 @@ Ask = Callable[[MemberEvidence, Endpoint, float], Awaitable[MemberEvidence]]
 NEAR_SECONDS = 0.05
 ACCEPT_SECONDS = 0.5
 CATCH_UP_SECONDS = 1.0
+PASSWORD_SECONDS = 20.0
 # What a handshake without our certificate shows of a listener that may answer a patient client.
 HANGING = (
     HandshakeOutcome.ACCEPTED,
@@ -103,8 +105,21 @@ async def look_at_members(
     unexplained = (each for each in found.members if not says_no_leader(each))
     if isinstance(found.entries, Unknown) and any(map(answers_late, unexplained)):
         # No member has given its list in time. This machine may be overloaded.
+        await log_in_patiently(connection, found.members)
         return await look_within(connection, roster, scaled(LONGEST_SECONDS), effort=effort)
     return found
+
+
+async def log_in_patiently(
+    connection: ClusterConnection, members: Sequence[MemberEvidence]
+) -> None:
+    """Log in once, at a member that has a leader. Busy members are slow to check a password, and
+    slower with each login that was given up."""
+    for each in members if connection.user else ():
+        way = connection.endpoints.get(each.name)
+        if way and isinstance(each.metrics, Known) and each.metrics.value.has_leader:
+            await outcome(read_a_key(connection.client().at(way), scaled(PASSWORD_SECONDS)))
+            return
 
 
 def is_electing(members: Sequence[MemberEvidence]) -> bool:

@@ -15,9 +15,9 @@ from etcdpilot.clusterfile.write import read_hosts
 from etcdpilot.etcd.cluster_connection import ClientConfig, TlsCredentials
 from etcdpilot.etcd.dialer import by_way_of
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.probe_deadlines import SCALE_VARIABLE, scaled
+from etcdpilot.etcd.probe_deadlines import IF_SLOW, scaled
 from etcdpilot.files.pem_files import clean_pem
-from etcdpilot.hosts.login import SSH_PORT, SshLogin
+from etcdpilot.hosts.login import SSH_PORT, SshLogin, has_answered
 from etcdpilot.hosts.remote_machine import RemoteMachine, SshThread
 from etcdpilot.libs import pem
 from etcdpilot.libs.values import dataclass
@@ -133,11 +133,12 @@ async def look_at_all(machines: Sequence[RemoteMachine]) -> list[HostFindings | 
     async def of(machine: RemoteMachine) -> HostFindings | HostFailed:
         login = asyncio.ensure_future(machine.host.shell.open())
         await asyncio.wait((login, late), return_when=asyncio.FIRST_COMPLETED)
-        if login.cancel():
-            why = f"It did not answer in time.\nIf it is only slow, set {SCALE_VARIABLE}=3."
+        address = machine.host.shell.login
+        if not has_answered(address.host, address.port) and login.cancel():
+            why = f"It did not answer in time.\n{IF_SLOW}"
             return HostFailed(machine.name, f"{machine.name} cannot be reached.", why=why)
         try:
-            login.result()
+            await login
             found = await look_at(machine)
         except HostFailed as error:
             return error
