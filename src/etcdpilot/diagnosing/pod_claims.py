@@ -37,6 +37,8 @@ def scaled_down(manager: InPods, evidence: ClusterEvidence) -> Iterator[Finding]
         return
     last, replicas = manager.volumes[-1], len(manager.volumes)
     stem, _, ordinal = last.pod.rpartition("-")
+    if not ordinal.isdecimal():
+        return
     members = {each.name for each in evidence.members if each.entry}
     absent = tuple(f"{stem}-{int(ordinal) + 1 + at}" for at in range(len(members) - replicas))
     if not absent or not members.issuperset(absent) or quorum_of(evidence).holds:

@@ -29,6 +29,7 @@ CORE = ("planning/", "applying/", "diagnosing/")
 ABOUT_PODS = {
     "applying/chart_migration.py",
     "applying/client_secrets.py",
+    "diagnosing/pod_claims.py",
     "diagnosing/pod_faults.py",
     "diagnosing/pod_rollouts.py",
     "diagnosing/pod_risks.py",

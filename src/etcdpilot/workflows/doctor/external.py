@@ -74,7 +74,7 @@ async def diagnose_external_cluster(
     async with open_endpoints(config) as connection:
         effort = effort or effort_after(earlier)
         evidence = await ask_members(connection, effort=effort)
-        evidence = with_names_of_pods(evidence, config) if config.pods else evidence
+        evidence = with_names_of_pods(evidence, config) if pods else evidence
         has_failure.set_result(not all(standing(x, evidence).works for x in evidence.members))
         if any(each.no_answer is NoAnswer.PERMISSION_DENIED for each in evidence.members):
             await require_permission(connection)
