@@ -260,7 +260,7 @@ def test_a_container_whose_next_start_would_use_other_data_is_not_recreated(site
     site.down_and_up("etcd")
 
 
-def test_each_paused_container_is_resumed_by_one_command(site):
+def test_each_paused_container_is_killed_and_restarted_by_one_command(site):
     site.compose(CLUSTER, *THREE)
     site.run("docker pause etcd2 etcd3")
     printed = site.pilot("doctor", code=1).stdout
@@ -268,6 +268,14 @@ def test_each_paused_container_is_resumed_by_one_command(site):
     findings = json.loads(site.pilot("doctor -o json", code=1).stdout)["findings"]
     urgent = (each for each in findings if each["severity"] == "critical")
     lines = [line for each in urgent for line in lines_of(each) if "docker" in line]
-    assert lines == ["docker unpause etcd2", "docker unpause etcd3"]
+    assert lines == [f"docker kill {x} && docker restart {x}" for x in THREE[1:]]
     site.run(" && ".join(lines))
     site.wait_for_keys(*THREE)
+
+
+def test_repair_does_not_let_a_paused_container_run_before_its_restart(site):
+    site.compose(CLUSTER, *THREE)
+    site.run("docker pause etcd2 etcd3")
+    site.pilot("repair --yes")
+    site.wait_for_keys(*THREE)
+    site.run("docker logs etcd2 >log 2>&1 && ! grep 'received signal' log")

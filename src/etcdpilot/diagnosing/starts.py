@@ -193,11 +193,16 @@ def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
 
 def suspended(member: FailedMember, evidence: ClusterEvidence) -> Finding:
     resume = Command.shell("{}", member.seen.resume)
+    how = "container is paused" if "unpause" in resume.words else "process is suspended"
+    installed = installed_as(member.asked, evidence)
+    engine = installed.engine if installed else None
+    if engine and engine.allows_repair and not member.seen.is_detached:
+        kill = Command.shell("{} kill {}", engine.program, engine.container)
+        resume = kill.plus("&& {}", engine.telling("restart").words)
     todo = "resume it" if "unpause" in resume.words else "kill it and start it again"
     caution = "A former leader that is resumed may delete keys that have a lease."
     task = f"{on_host(member)}, {todo}, unless its data is being copied:"
     remedy = Remedy(caution, task, resume, edits=service_edits(member))
-    how = "container is paused" if "unpause" in resume.words else "process is suspended"
     what, why = f"The member hangs: its {how}.", "It neither votes nor answers."
     return Finding(DOWN, severity_of(member, evidence), member.name, what, why, remedy)
 

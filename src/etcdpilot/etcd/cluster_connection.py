@@ -49,6 +49,7 @@ class ClientConfig:
     installed: tuple[InstalledMember, ...] = ()
     unread_hosts: tuple[tuple[str, str], ...] = ()  # of --host, each with the reason
     pods: Callable[[Awaitable[bool]], Awaitable[PodsEvidence]] | None = None  # of --pods
+    names: tuple[str, ...] = ()  # of the members at the endpoints, if they are known
 
     @property
     def urls(self) -> dict[str, str]:

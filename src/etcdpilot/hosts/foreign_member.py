@@ -57,6 +57,8 @@ sync -- "${path%/*}"
 STOP_UNIT = KILL_SUSPENDED + 'kill_suspended "$1"; systemctl stop -- "$1"'
 # A unit may end only the client of its engine. $1 the engine, $2 the container.
 STOP_LEFTOVER = OWN_ENGINE + 'up=$("$1" ps -qf "name=^$2$") && { [ -z "$up" ] || "$1" stop "$2"; }'
+# To stop a paused container, its engine resumes it. A former leader then revokes leases.
+KILL_PAUSED = """[ "$("$1" inspect -f '{{.State.Paused}}' "$2")" != true ] || "$1" kill "$2" || :"""
 RESTART_UNIT = rf"""{KILL_SUSPENDED}
 trap '' HUP PIPE
 systemctl daemon-reload || exit
@@ -203,6 +205,9 @@ class ForeignMember:
         program, name = ("systemctl", self.unit) if self.unit else self.installed.log.container
         if self.unit:  # it may have hit its start limit
             await self.run("resetting its unit", 'systemctl reset-failed -- "$1" || :', name)
+        if words[0] in ("stop", "restart"):
+            script = OWN_ENGINE + KILL_PAUSED
+            await self.run("checking its container", script, *self.installed.log.container)
         doing = f"running {program} {words[0]} {name}"
         said = await self.run(doing, OWN_ENGINE + '"$@"', program, *words, name)
         if self.unit and words == ("stop",):

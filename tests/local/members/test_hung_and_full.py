@@ -34,7 +34,7 @@ def test_a_suspended_majority_is_restarted(cluster):
         os.kill(before[name], signal.SIGSTOP)
     first = cluster.run("doctor", "-o", "json", code=1).document["findings"][0]
     assert first["rule"] == "CLU-003" and "Start" not in first["remedy"]
-    in_shell(cluster, re.search("etcdpilot restart .*", first["remedy"])[0] + " --yes")
+    in_shell(cluster, re.search("etcdpilot .*", first["remedy"])[0] + " --yes")
     assert cluster.members()["etcd-0"] == before["etcd-0"]
     cluster.assert_healthy_and_unchanged(*before)
 

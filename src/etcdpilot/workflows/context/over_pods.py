@@ -83,6 +83,7 @@ def reaching(asked: PodsAsked, given: ClientConfig) -> Iterator[FoundPods]:
         login.password if login else "",
         installed,
         pods=partial(look_again, api, kubectl, asked.name),
+        names=tuple(each.name for each in installed),
     )
     notes = tuple(notes_on(api, pods, used))
     with through_pods(api, kubectl.namespace, hosts | {x.name: x.name for x in pods}, names):

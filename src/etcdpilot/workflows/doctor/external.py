@@ -73,8 +73,7 @@ async def diagnose_external_cluster(
     pods = asyncio.ensure_future(config.pods(has_failure)) if config.pods else None
     async with open_endpoints(config) as connection:
         effort = effort or effort_after(earlier)
-        evidence = await ask_members(connection, effort=effort)
-        evidence = with_names_of_pods(evidence, config) if pods else evidence
+        evidence = with_known_names(await ask_members(connection, effort=effort), config)
         has_failure.set_result(not all(standing(x, evidence).works for x in evidence.members))
         if any(each.no_answer is NoAnswer.PERMISSION_DENIED for each in evidence.members):
             await require_permission(connection)
@@ -137,11 +136,11 @@ async def diagnose_external_cluster(
     return replace(found, unchecked=(*unread, *found.unchecked))
 
 
-def with_names_of_pods(evidence: ClusterEvidence, config: ClientConfig) -> ClusterEvidence:
+def with_known_names(evidence: ClusterEvidence, config: ClientConfig) -> ClusterEvidence:
     """Without a member list, members would be called by their URLs."""
     if isinstance(evidence.entries, Known):
         return evidence
-    names = {url: pod.name for url, pod in zip(config.endpoints, config.installed, strict=False)}
+    names = dict(zip(config.endpoints, config.names, strict=False))
     members = (replace(each, name=names.get(each.url, each.name)) for each in evidence.members)
     return replace(evidence, members=tuple(members))
 

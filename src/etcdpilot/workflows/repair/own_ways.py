@@ -22,7 +22,15 @@ from etcdpilot.model.next_step import (
     first_repair,
 )
 from etcdpilot.model.plans.plans import PlanningInput
-from etcdpilot.model.repair_picture import Cure, Data, HostState, MemberPicture, Move, Picture, Seat
+from etcdpilot.model.repair_picture import (
+    Cure,
+    Data,
+    HostState,
+    MemberPicture,
+    Move,
+    Picture,
+    Seat,
+)
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.survivors import RECOVERIES
@@ -71,7 +79,10 @@ class OwnWays:
             case Cure.START:
                 starts = [APPLY, Command("up")]  # a resource has no record of how it last ran
                 starts = starts[::-1] if self.inputs.wanted.is_from_resource else starts
-                yield from (Repair.by(cause, each, "Start what is down") for each in starts)
+                hosts = self.inputs.observed.reachable
+                all_run = all(x in hosts and hosts[x].runs for x in move.members)
+                purpose = "Restart what hangs" if all_run else "Start what is down"
+                yield from (Repair.by(cause, each, purpose) for each in starts)
                 yield from self.renewals(cause) if self.has_fault("TLS-") else ()
             case Cure.SET_ASIDE:
                 yield Repair.by(cause, APPLY, "Stop the old members, and rename their data")
