@@ -127,5 +127,6 @@ def parse_entry(name: str, cure: str, keys: dict[str, Any]) -> CatalogEntry:
     )
 
 
+@cache
 def parse_advice(text: str) -> Advice:
     return with_commands(text, lambda words: Command(words, selects="FILE" not in words))

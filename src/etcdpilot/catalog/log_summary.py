@@ -4,10 +4,11 @@ import re
 from collections.abc import Iterable
 from dataclasses import replace
 from datetime import UTC, datetime
+from itertools import combinations
 
 from etcdpilot.catalog.entry import MessageKind, entries
 from etcdpilot.catalog.lookup import LONGEST, Match, recognise, recognise_part
-from etcdpilot.catalog.tally import NEAR, MessageTally
+from etcdpilot.catalog.tally import NEAR, PROBES, MessageTally
 from etcdpilot.libs.log_formats import Envelope, LogRecord, parse_record, unwrap, whole_entries
 from etcdpilot.libs.log_times import LogTime, parse_time
 from etcdpilot.libs.systemd_failures import failure_in
@@ -69,6 +70,14 @@ class LogSummary:
             self.lines += length
             if len(self.sample) < SAMPLE:
                 self.sample.append(line[:LONGEST])
+        self._find_frequent_probes()
+
+    def _find_frequent_probes(self) -> None:
+        """Recognize `doctor --watch`: each check causes one refusal of each routine kind."""
+        routine = [x for x in self._tallies if x.refused and x.entry.id in ROUTINE_PROBES]
+        for one, other in combinations(routine, 2):
+            if one.count > PROBES and abs(one.count - other.count) <= 2 * len(one.sources):
+                one.is_probe = other.is_probe = True
 
     def take_as_excerpt(self) -> None:
         """Count refusals that fill a log up to its end: a paste is too short for their rate."""

@@ -15,6 +15,7 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from pathlib import Path
 
+from etcdpilot.files.environment import child_environment
 from etcdpilot.files.permissions import trusted_users
 from etcdpilot.model.state.observation import Process
 
@@ -149,7 +150,11 @@ def words_of(command: str) -> list[str]:
 def _from_ps() -> Iterator[Process]:
     trusted = trusted_users()
     listing = subprocess.run(
-        ["ps", "-axww", "-o", "uid=,pid=,command="], capture_output=True, text=True, check=False
+        ["ps", "-axww", "-o", "uid=,pid=,command="],
+        capture_output=True,
+        text=True,
+        check=False,
+        env=child_environment(),
     )
     for line in listing.stdout.splitlines():
         user, pid, command = (*line.split(maxsplit=2), "", "", "")[:3]

@@ -4,6 +4,7 @@ the format of the program."""
 import json
 import re
 from collections.abc import Iterable, Iterator
+from functools import cache
 from typing import Any, NamedTuple
 
 COLOUR = re.compile(r"\x1b\[[0-9;]*[mK]")
@@ -38,7 +39,6 @@ FORMATS = {
     "talos": r"(?:EVENTS +)?(?P<level>)(?=\[\w+\]: .*\((?P<time>\w+ ago)\)$)",
     "go": r"(?P<time>)(?=(?P<level>panic|fatal|Error)(?: error)?: )",
 }
-HEADS = {name: re.compile(each) for name, each in FORMATS.items()}
 INSIDE_JSON = re.compile(r'\s*(?:"|[][{}],?\s*$|\d+,?\s*$)')
 ENTRY_LINES = 200
 LEVELS = {"C": "fatal", "F": "fatal", "P": "fatal", "E": "error", "W": "warn"}
@@ -109,9 +109,15 @@ def journal_entry(fields: dict[str, Any]) -> Envelope:
     return Envelope(COLOUR.sub("", str(text)), time, str(fields.get("_HOSTNAME", "")), level)
 
 
+@cache
+def heads() -> dict[str, re.Pattern[str]]:
+    """Compile the formats when they are needed, which they are not for etcd's usual JSON."""
+    return {name: re.compile(each) for name, each in FORMATS.items()}
+
+
 def parse_record(envelope: Envelope) -> LogRecord:
     words, level, time, form = envelope.text, envelope.level, "", ""
-    for name, pattern in HEADS.items():
+    for name, pattern in () if words.startswith("{") else heads().items():
         if head := pattern.match(words):
             words = message_in(words[head.end() :], name)
             level, time, form = head["level"], head["time"] or "", name

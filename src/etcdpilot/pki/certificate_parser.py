@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Sequence
+from functools import lru_cache
 from typing import TypeVar
 
 from cryptography import x509
@@ -41,6 +42,7 @@ def read_certificate(text: bytes) -> CertificateFacts:
     return facts(load_certificates(text)[0])
 
 
+@lru_cache(maxsize=64)
 def facts(certificate: x509.Certificate) -> CertificateFacts:
     """SpecError if its extensions cannot be read."""
     try:
