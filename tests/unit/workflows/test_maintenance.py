@@ -363,8 +363,9 @@ async def test_two_dead_members_get_different_spare_hosts(
 ) -> None:
     given: list[str] = []
 
-    async def look(_: object) -> ChangeHistory:
-        return ChangeHistory(problems=tuple(LastingProblem(each, datetime.min, 9) for each in DEAD))
+    async def look(_):
+        problems = tuple(LastingProblem(each, datetime.min, 9) for each in DEAD)
+        return ChangeHistory(problems=problems), True
 
     async def change(_: object, made: AutomaticChange) -> tuple[None, list[str]]:
         given.append(made.host)

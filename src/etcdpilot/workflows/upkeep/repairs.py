@@ -3,7 +3,8 @@
 from dataclasses import replace
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import Busy, EtcdpilotError, HostFailed, NotInCharge
+from etcdpilot.model.errors import Busy, EtcdpilotError, HostFailed, LeftUnhealthy, NotInCharge
+from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult, Trouble
 from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange, ChangeHistory
 from etcdpilot.observing.members.evidence import others_reach
@@ -23,7 +24,7 @@ from etcdpilot.workflows.upkeep.unattended import (
 
 async def repair_problems(cluster: MaintainedCluster) -> TaskResult:
     """One after the other. Each is planned again from the state after the one before."""
-    history = await look_for_problems(cluster)
+    history, has_quorum = await look_for_problems(cluster)
     done, waiting, troubles = [], [], []
     used: set[str] = set()  # spare hosts that this run gives to members
     wanted = cluster.wanted
@@ -43,14 +44,17 @@ async def repair_problems(cluster: MaintainedCluster) -> TaskResult:
             waiting.append(error.what)
         except EtcdpilotError as error:
             troubles.append(Trouble.of_error(change.key, error))
+    if not (has_quorum or done or troubles):
+        outage = LeftUnhealthy("No quorum is seen from here.", remedy=USE_REPAIR)
+        troubles.append(Trouble.of_error("quorum", outage))
     text = "; ".join([*done, *waiting, *(each.what for each in troubles)]) or "nothing to repair"
     if troubles:
         return TaskResult(Task.REPAIR, Outcome.FAILED, text, tuple(troubles))
     return TaskResult(Task.REPAIR, Outcome.WAITING if waiting else Outcome.DONE, text)
 
 
-async def look_for_problems(cluster: MaintainedCluster) -> ChangeHistory:
-    """Record what is wrong now, and drop proposals for what is not wrong any more."""
+async def look_for_problems(cluster: MaintainedCluster) -> tuple[ChangeHistory, bool]:
+    """Record what is wrong now, and drop outdated proposals. Also tell if there is a quorum."""
     async with cluster.opened() as context:
         inputs = await planning_input.look(context)
         found = [
@@ -67,7 +71,7 @@ async def look_for_problems(cluster: MaintainedCluster) -> ChangeHistory:
     for proposal in read_proposals(cluster.state):
         if proposal.change.action.is_repair and proposal.change.key not in keys:
             drop_proposal(cluster.state, proposal.change.key)
-    return history
+    return history, inputs.observed.membership.quorum.holds
 
 
 async def repair(cluster: MaintainedCluster, change: AutomaticChange, used: set[str]) -> list[str]:
