@@ -315,3 +315,26 @@ def test_a_start_that_needs_a_lost_ca_names_it(begin):
     assert "The CA " in user.type("up").error["what"]
     settle(user)
     assert why_unhealthy(user) == ""
+
+
+@pytest.mark.parametrize("is_one_silent", [False, True])
+def test_data_at_new_addresses_is_found_although_its_directory_is_edited(begin, is_one_silent):
+    user = begin()
+    disasters.renumber(user)
+    document = user.site.read()
+    document["hosts"] = {"paths": {"data": "/srv/etcd"}}
+    user.site.write(document)
+    if is_one_silent:
+        fault(user, "lose", 1)
+        assert user.type("repair --yes --accept-data-loss").error["facts"]["topic"] == "lost-host"
+    else:
+        assert user.type("repair --yes --rebuild").code == 0
+    assert not any(user.world.machines[each].services for each in HOSTS[:3])
+
+
+def test_upkeep_does_not_call_an_outage_repaired(begin):
+    user = begin()
+    fault(user, "lose", 0)
+    fault(user, "lose", 1)
+    result = user.type("upkeep run --only repair")
+    assert result.code == 1 and "No quorum" in result.text

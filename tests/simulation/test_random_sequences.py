@@ -98,6 +98,12 @@ def test_the_advice_holds_in_rare_situations(site, situation, monkeypatch):
 
 
 SEQUENCES = {
+    "TLS is switched off during a rescue": draw(6300418),
+    "a second member is added for the only one, which is lost": draw(6300964),
+    "a replacement after all addresses have changed": draw(6301225),
+    "a rescue of an adopted cluster that works": draw(6301959),
+    "new addresses and a new data directory": draw(6302145),
+    "a new member loses its host before it joins": draw_half_done(6302047),
     "lost hosts return after a recovery was killed at its start": draw_copies(6302068),
     "a learner beside a full database": draw_half_done(59),
     "a removal needs an edit": draw_half_done(130),

@@ -9,6 +9,7 @@ from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.member_refs import retired
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.membership import MemberState
@@ -21,7 +22,8 @@ async def with_stored_data(
     observed: Observation, wanted: ClusterSpec, hosts: ClusterHosts
 ) -> Observation:
     needed = wanted.names if observed.membership.quorum.holds else observed.reachable
-    down = (x for x in needed if observed.membership.state_of(x) is MemberState.DOWN)
+    members = observed.membership  # one that is to be replaced on its host has two names
+    down = (x for x in needed if MemberState.DOWN in map(members.state_of, (x, retired(x))))
     names = sorted(observed.reachable.keys() & down)
     stored = await asyncio.gather(
         *(data_of_member(wanted, x, observed.reachable[x], hosts) for x in names)

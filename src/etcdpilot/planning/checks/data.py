@@ -38,7 +38,7 @@ def data_refusals(
     can_wait = (replacing or removing) if has_quorum else once_others_run(lost, observed).holds
     elsewhere = data_elsewhere(wanted, observed) if formed else {}
     yield from occupied_directory_refusals(wanted, observed) if formed else ()
-    yield from unguarded_move_refusals(wanted, observed, elsewhere)
+    yield from data_move_refusals(inputs, elsewhere)
     begun = tuple(each.name for each in wanted.members if began_otherwise(inputs, each.name))
     if begun:
         yield begins_again(begun, wanted)
@@ -236,25 +236,33 @@ def data_elsewhere(wanted: ClusterSpec, observed: Observation) -> dict[str, str]
     return {name: place for name, place in moved if not observed.reachable[name].data.has_member}
 
 
-def unguarded_move_refusals(
-    wanted: ClusterSpec, observed: Observation, elsewhere: dict[str, str]
-) -> Iterator[Refusal]:
-    """The service with which a member was adopted has no guard. After an interrupted move, it would
-    start empty in the old directory."""
+def of_other_clusters(inputs: PlanningInput) -> set[str]:
+    """Name the hosts that record another cluster ID, such as that from before a restore."""
+    markers = ((name, host.marker) for name, host in inputs.observed.reachable.items())
+    ids = {name: each.value.cluster_id for name, each in markers if isinstance(each, Known)}
+    return {name for name, found in ids.items() if found and found != inputs.recorded.cluster_id}
+
+
+def data_move_refusals(inputs: PlanningInput, elsewhere: dict[str, str]) -> Iterator[Refusal]:
+    """Move only the member's own data, and only under our unit, which guards the old directory."""
     for name, place in elsewhere.items():
-        if wanted.adopted is not None and isinstance(observed.reachable[name].marker, Absent):
-            yield Refusal(
-                f"The data of {name} cannot be moved before etcdpilot has installed its own files there.",
-                f"Its present service would start without data in {place} if the move were interrupted.",
-                Remedy(
-                    f"Set paths.data back to {place}, and restart the members. Then change it again:",
-                    Command("restart"),
-                    edits=[SpecEdit("hosts.paths.data", place, is_guess=True)],
-                ),
-                "I7",
-                members=(name,),
-                facts={"present": {"paths.data": place}},
-            )
+        if name in of_other_clusters(inputs):
+            what = f"The data on the host of {name} cannot be moved: it is of another cluster."
+            why, command = "It may be from before a restore.", Command("apply")
+        elif inputs.wanted.adopted and isinstance(inputs.observed.reachable[name].marker, Absent):
+            what = f"The data of {name} cannot be moved before etcdpilot has installed its own files there."
+            why = f"Its present service would start without data in {place} if the move were interrupted."
+            command = Command("restart")
+        else:
+            continue
+        remedy = Remedy(
+            f"Set paths.data back to {place}, and change it again after this:",
+            command,
+            edits=[SpecEdit("hosts.paths.data", place, is_guess=True)],
+        )
+        yield Refusal(
+            what, why, remedy, "I7", members=(name,), facts={"present": {"paths.data": place}}
+        )
 
 
 def occupied_directory_refusals(wanted: ClusterSpec, observed: Observation) -> Iterator[Refusal]:

@@ -28,7 +28,13 @@ from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
 from etcdpilot.planning.checks.ownership import unseen_warnings
 from etcdpilot.planning.checks.signers import no_other_signer
 from etcdpilot.planning.commands.restore import answers
-from etcdpilot.planning.commands.rotation import LEAF, files_of_kind, just_rotated, none_of_ours
+from etcdpilot.planning.commands.rotation import (
+    LEAF,
+    as_found_refusal,
+    files_of_kind,
+    just_rotated,
+    none_of_ours,
+)
 from etcdpilot.planning.converge.consumers import consumer_warnings, updates_due
 from etcdpilot.planning.converge.last_certificates import has_last_certificates, last_renewal_plan
 from etcdpilot.planning.converge.services import newer_bundle
@@ -208,6 +214,7 @@ def no_rescue_now(inputs: PlanningInput, *, new_authority: bool) -> Iterator[Ref
             f"{observed.membership.quorum.answering} of {observed.membership.quorum.voters} voters answer.",
             Remedy(
                 "Renew certificates, or rotate CAs, without stopping the cluster:",
+                Command("restart") if as_found_refusal(inputs) else None,
                 Command("pki renew"),
                 Command("pki rotate-ca"),
             ),

@@ -10,6 +10,7 @@ from dataclasses import replace
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.spec.files import Files
+from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
 from etcdpilot.model.steps.steps import Step, WriteFiles
 from etcdpilot.planning.checks.certificates import authority_names, ends, operator_due
@@ -81,6 +82,9 @@ def can_renew(inputs: PlanningInput) -> bool:
     signers = [inputs.recorded.authority(name) for name in authority_names(wanted)]
     can_sign = all(each and not is_ending(each.facts, inputs.now) for each in signers)
     paths = {(name, file.path) for name, files in replaceable(inputs).items() for file in files}
+    rotation = inputs.recorded.rotation
+    if rotation and rotation.phase is RotationPhase.RESCUING:  # no member trusts the new CA yet
+        return False
     return (
         wanted.tls.issuer.issues_here
         and can_sign

@@ -16,7 +16,12 @@ from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.state.generations import SettingChange
 from etcdpilot.model.state.observation import Observation
 from etcdpilot.planning.checks.applied_files import differences
-from etcdpilot.planning.checks.data import crashing_members, lost_data
+from etcdpilot.planning.checks.data import (
+    crashing_members,
+    data_elsewhere,
+    lost_data,
+    of_other_clusters,
+)
 from etcdpilot.planning.converge import side_effects
 from etcdpilot.planning.converge.members import voting
 from etcdpilot.planning.repair.goal import (
@@ -91,7 +96,10 @@ def is_change_at_fault(diagnosis: Diagnosis, inputs: PlanningInput) -> bool:
 
 def displaced_members(goal: RepairGoal, diagnosis: Diagnosis, of_file: PlanningInput) -> set[str]:
     """Name the members whose data is at their new address in the file, and that cannot work at
-    their old one. An empty host is never the cure: the old one may have the only copy."""
+    their old one. An empty host is never the cure: the old one may have the only copy.
+
+    Once one has moved, a silent new host may have the data that its old address lacks.
+    """
     assert diagnosis.inputs is not None
     ids = dict(of_file.recorded.member_ids)
 
@@ -103,7 +111,11 @@ def displaced_members(goal: RepairGoal, diagnosis: Diagnosis, of_file: PlanningI
     unbound = {name for name, x in faults if x.fault in (StartFault.PORT, StartFault.OPTION)}
     staying = with_own_data(diagnosis.inputs.observed) - unbound
     staying |= set(map(plain_name, voting(diagnosis.inputs.observed)))
-    return (moved & with_own_data(of_file.observed)) - staying
+    # If the file also changes the data directory, the data was not read.
+    unread = data_elsewhere(of_file.wanted, of_file.observed).keys() - of_other_clusters(of_file)
+    displaced = (moved & (with_own_data(of_file.observed) | unread)) - staying
+    silent = of_file.observed.unreachable.keys() & diagnosis.inputs.observed.reachable.keys()
+    return displaced | ((moved & silent) - staying) if displaced else displaced
 
 
 @dataclass(frozen=True)

@@ -118,7 +118,7 @@ async def own_step(platform: OwnMembers, run: RepairRun | None = None) -> NextSt
         and not platform.picture.has_quorum
         and inputs.wanted.names <= set(gone)
     ):
-        return await without_any_host(step, context, inputs)
+        return await without_any_host(step, platform)
     step = await probed(step, sightings, context)
     if run is None or not run.backup:
         step = await with_best_backup(step, context, inputs)
@@ -179,15 +179,18 @@ def entry_step(platform: OwnMembers) -> NextStep | None:
     return None
 
 
-async def without_any_host(
-    question: Question, context: ClusterContext, inputs: PlanningInput
-) -> Question:
+async def without_any_host(question: Question, platform: OwnMembers) -> Question:
+    context, inputs = platform.context, platform.inputs
     if remedy := await recovery_on_old_host(context, inputs):
         return replace(
             question, answers=(question.answers[0], ManualTask(question.cause, "Yes: " + remedy))
         )
     if len(inputs.observed.hosts) > 1 or inputs.recorded.is_between_clusters:
         return question
+    if platform.own_ways.hosts_in_file.keys() > inputs.wanted.names:
+        restore = Command("restore latest").option("--lost", *inputs.wanted.names)
+        remedy = Remedy("Yes: Restore a backup on the new members of the cluster file:", restore)
+        return replace(question, answers=(question.answers[0], ManualTask(question.cause, remedy)))
     return replace(
         question, wording=inputs.wanted.manager.for_silent_only_member(*inputs.wanted.names)
     )
