@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from etcdpilot.hosts.inventory import OWN_KILL
 from lab.commands import run
 from lab.probes import until
 from tests.extent import only_long
@@ -79,11 +80,15 @@ def test_a_misspelled_peer_variable_of_two_members_is_no_firewall(site):
 
 
 @only_long
-def test_a_suspended_majority_is_named_and_restarted(site):
+@pytest.mark.parametrize("verb", ["kill -s STOP", "freeze"])
+def test_a_suspended_majority_is_named_and_restarted(site, verb):
+    if verb == "freeze" and "cgroup2" not in site.hosts[0].output_of("stat -f /sys/fs/cgroup"):
+        pytest.skip("systemd freezes units only with cgroups v2")
     for host in site.hosts[1:]:
-        host.run("systemctl kill -s STOP etcd")
+        host.run(f"systemctl {verb} etcd")
     assert "its process is suspended" in site.repair()
     assert all("status=9/KILL" in host.journal("etcd") for host in site.hosts[1:])
+    assert all(OWN_KILL in host.journal("etcd") for host in site.hosts[1:])
     site.assert_whole(adopted=False)
 
 

@@ -5,9 +5,14 @@ from dataclasses import dataclass, field
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.waits import size_on_host, time_for_data
 from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.hosts.failed_start_scripts import GLANCE, arguments
+from etcdpilot.hosts.inventory import STANDS_STILL
+from etcdpilot.hosts.script_output import answers
 from etcdpilot.model.addresses import MemberUrl
-from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.advice import Command
+from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.state.member_state import Port
+from etcdpilot.observing.members.cluster import stays_suspended
 from etcdpilot.observing.probes.ports import ask_peer
 from etcdpilot.platforms.registry import platform_of
 
@@ -15,11 +20,7 @@ FROZEN_SECONDS = 8.0
 STUCK_SECONDS = 30.0
 # $1 a process. Prints its page faults and its processor time.
 ACTIVITY = "sed 's/.*) //' \"/proc/$1/stat\" | cut -d ' ' -f 8-13"
-# $1 a process. Prints something if it does not run at all. `cpulimit` suspends one only briefly.
-STANDS_STILL = r"""
-switches() { grep -hs ctxt_switches "/proc/$1"/task/*/status; }
-[ "$(switches "$1")" != "$(sleep 0.2; switches "$1")" ] || echo yes
-"""
+WATCH_SECONDS = 2  # before a suspended member is killed that the quorum may need
 
 
 async def restart_if_suspended(name: str, context: StepContext) -> None:
@@ -27,15 +28,34 @@ async def restart_if_suspended(name: str, context: StepContext) -> None:
     although the clients have renewed them at the new leader."""
     driver = context.driver(name)
     host = await driver.inspect()
-    if host.process is None or not host.process.is_suspended:
+    if not (host.process and await stays_suspended(context.wanted.machine(name), host, driver)):
         return
-    pid = str(host.process.pid)
-    if not (host.data.has_member or (await context.membership()).quorum.holds):
-        context.tell(f"{name} is resumed: its data was deleted, and only its process still has it.")
-        await driver.run_script("resuming etcd", 'kill -CONT "$1" || :', pid)
-    elif await driver.run_script("reading the state of etcd", STANDS_STILL, pid):
+    pid, before = str(host.process.pid), context.before_step
+    is_spare = name in before.unusable and before.quorum.holds
+    if await has_only_copy(name, context):
+        return  # the others may yet form a quorum
+    if is_spare or await driver.run_script("watching etcd", STANDS_STILL, pid, str(WATCH_SECONDS)):
         context.tell(f"{name} is suspended (SIGSTOP), so it is restarted.")
         await driver.restart()
+
+
+async def has_only_copy(name: str, context: StepContext) -> bool:
+    """Tell whether its process has deleted data open, and no quorum has its writes."""
+    if not context.wanted.abilities.has_shell:
+        return False
+    driver = context.driver(name)
+    asked = arguments(driver.start_question())
+    said = answers(await driver.run_script("looking at its etcd", GLANCE, *asked))
+    return bool(said["detached"]) and not (await context.membership()).quorum.holds
+
+
+async def require_lasting_data(name: str, context: StepContext) -> None:
+    if await has_only_copy(name, context):
+        raise ClusterFailed(
+            f"{name} hangs, but is not restarted.",
+            why="Its data was deleted, and only its process still has it.",
+            remedy="See how to save it: " + Command("doctor"),
+        )
 
 
 @dataclass

@@ -5,7 +5,7 @@ from contextlib import aclosing
 from dataclasses import replace
 
 from etcdpilot.applying.context import StepContext
-from etcdpilot.applying.hung_members import HangDetector, restart_if_suspended
+from etcdpilot.applying.hung_members import HangDetector, require_lasting_data, restart_if_suspended
 from etcdpilot.applying.last_runs import record_configured_releases, record_running
 from etcdpilot.applying.members import end_completed_downgrade, hand_over_first
 from etcdpilot.applying.rollback import require_others_running, roll_back
@@ -88,6 +88,7 @@ async def restart_hung(silent: tuple[str, ...], context: StepContext) -> None:
                     break
             else:
                 return
+        await gather_all(*(require_lasting_data(name, context) for name in hung))
         context.show_wait(f"restarting {listed(hung)}, because etcd hangs")
         await gather_all(*(context.driver(name).restart() for name in hung))
         silent = tuple(name for name in silent if name not in hung)

@@ -87,6 +87,12 @@ class FailedMember:
         return isinstance(self.seen.data, Known) and self.data.has_no_write
 
     @property
+    def must_keep_running(self) -> bool:
+        """Only its process has its data. A quorum can do without an idle member's deleted data."""
+        is_spare = self.is_supported and not (self.works or self.seen.displaced)
+        return self.seen.is_detached and not is_spare
+
+    @property
     def is_spoiled(self) -> bool:
         return any(each.fault.spoils_data for each in self.faults)
 
@@ -193,8 +199,13 @@ def faults_of(member: FailedMember, evidence: ClusterEvidence) -> Iterator[Crash
         elif crash := fault_while_running(member) or apart(member, evidence):
             yield crash
         return
+    if member.must_keep_running and (crash := fault_while_running(member)):
+        yield crash
+        return
     logged = logged_fault(member)
     of_data = data_fault(member, evidence)
+    if member.seen.is_detached and (member.seen.resume or member.is_empty) and not evidence.managed:
+        of_data = Crash("", StartFault.LOST_DATA, "its database or WAL was deleted")
     if logged and logged.fault.spoils_data:
         of_data, logged = replace(of_data or logged, line=logged.line), None
     elif logged and of_data and logged.fault in (StartFault.UNKNOWN, StartFault.MEMBER_LIST):
@@ -299,7 +310,9 @@ def fault_while_running(member: FailedMember) -> Crash | None:
         )
         return Crash("", StartFault.DISK_FAILS, sentence)
     if seen.is_detached:
-        return Crash("", StartFault.DISK_FAILS, "its database was deleted, or is hidden by a mount")
+        return Crash(
+            "", StartFault.DISK_FAILS, "its database or WAL was deleted, or is hidden by a mount"
+        )
     if seen.is_read_only and seen.files:
         return explained_fault(Crash("", StartFault.DISK_FAILS), member)
     has_owners = seen.unit.properties and all(each.owner != "nobody" for each in seen.files)

@@ -127,6 +127,21 @@ def repair_of(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> 
     return (unit_repair if crash.failure else host_repair)(crash, member, evidence)
 
 
+def rescuing(member: FailedMember) -> Advice:
+    """etcd lists its directories every 30 seconds, and exits if one is gone."""
+    seen = member.seen
+    resume = Command.shell("{}", seen.resume) if seen.resume else None
+    if not seen.open_database:
+        return reattaching(member)
+    return Remedy(
+        f"It may exit as soon as it runs. {on_host(member)}, first copy its database, which may lack the last writes:",
+        Command.shell("cp {} rescued.db", seen.open_database),
+        "Then let it go on:" if resume else "Then let it go on, or kill it if it cannot.",
+        resume,
+        "Then run: " + Command("doctor"),
+    )
+
+
 def reattaching(member: FailedMember) -> Advice:
     if not member.seen.displaced:
         return "Then replace it, or restore that backup."

@@ -10,20 +10,23 @@ from etcdpilot.diagnosing.data_remedies import (
     joining,
     on_host,
     reloading,
+    start,
 )
-from etcdpilot.diagnosing.option_edits import change_options, installed_as
+from etcdpilot.diagnosing.option_edits import change_options, installed_as, target_of
 from etcdpilot.diagnosing.options import is_on
 from etcdpilot.diagnosing.start_faults import FailedMember, failed_members, is_unfounded
-from etcdpilot.diagnosing.start_remedies import remedy_for, start_commands
+from etcdpilot.diagnosing.start_remedies import remedy_for, rescuing, start_commands
 from etcdpilot.diagnosing.unit_remedies import service_edits
 from etcdpilot.libs.systemd_failures import failures
 from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.edits import ServiceEdit
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import Crash, StartFault
 from etcdpilot.model.sentences import clean, listed
+from etcdpilot.model.spec.managers import Kubeadm
 
 DOWN, NO_ANSWER = "CLU-004", "CLU-022"
 CODE_OF = {
@@ -71,7 +74,8 @@ def with_failed_starts(found: list[Finding], evidence: ClusterEvidence) -> list[
         if not evidence.managed or (x.changed_file and x.data.has_wal)
         if isinstance(x.seen.log, Known) or isinstance(x.seen.data, Known)
     ]
-    causes += (suspended(x, evidence) for x in failed if x.seen.resume and not evidence.managed)
+    hung = (x for x in failed if x.seen.resume and not (x.must_keep_running or x.is_spoiled))
+    causes += (suspended(x, evidence) for x in hung if not (x.works or evidence.managed))
     if not causes and not stopped:
         return found
     own = {each.where: each for each in reversed((*causes, *stopped))}
@@ -118,6 +122,8 @@ def finding(
     sentence = crash.sentence or "it exits with a line that etcdpilot does not know"
     if crash.fault.spoils_data:
         remedy: Advice = data_remedy(member, failed, evidence)
+    elif member.must_keep_running and not (member.works or member.seen.unmounted):
+        remedy = Remedy("Do not restart it: only its process has its data.", rescuing(member))
     else:
         remedy = remedy_for(crash, member, evidence)
     source = "systemd" if crash.failure in failures() else "Its log"
@@ -193,16 +199,21 @@ def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
 
 def suspended(member: FailedMember, evidence: ClusterEvidence) -> Finding:
     resume = Command.shell("{}", member.seen.resume)
+    edits = service_edits(member)
     how = "container is paused" if "unpause" in resume.words else "process is suspended"
     installed = installed_as(member.asked, evidence)
     engine = installed.engine if installed else None
-    if engine and engine.allows_repair and not member.seen.is_detached:
+    if engine and engine.allows_repair:
         kill = Command.shell("{} kill {}", engine.program, engine.container)
         resume = kill.plus("&& {}", engine.telling("restart").words)
+    elif member.seen.unit.properties and not engine:
+        resume = resume.plus("&& {}", start(member, evidence).words)
+    elif isinstance(evidence.manager, Kubeadm) and member.data.has_wal:
+        edits = [ServiceEdit(target_of(member.asked), "")]
     todo = "resume it" if "unpause" in resume.words else "kill it and start it again"
     caution = "A former leader that is resumed may delete keys that have a lease."
     task = f"{on_host(member)}, {todo}, unless its data is being copied:"
-    remedy = Remedy(caution, task, resume, edits=service_edits(member))
+    remedy = Remedy(caution, task, resume, edits=edits)
     what, why = f"The member hangs: its {how}.", "It neither votes nor answers."
     return Finding(DOWN, severity_of(member, evidence), member.name, what, why, remedy)
 

@@ -28,10 +28,11 @@ def with_unkept_data(found: list[Finding], evidence: ClusterEvidence) -> list[Fi
     misplaced = {
         x for each in found if each.rule == UNUSED_DATA for x in re.split("[ ,]", each.where)
     }
+    detached = {x.asked.name for x in failed_members(evidence) if x.must_keep_running}
     urgent, waiting = [], []
     for member in evidence.installed:
         others = {each.name for each in evidence.installed} - {member.name}
-        if any(x.is_detached and x.asked.name == member.name for x in evidence.starts):
+        if member.name in detached:
             found = [x if x.where in others else without_restart(x, member.name) for x in found]
             continue  # only its process has its data, so there is nothing to move or to mount
         if engine := member.engine or member.seen.container:
@@ -52,7 +53,8 @@ def with_unkept_data(found: list[Finding], evidence: ClusterEvidence) -> list[Fi
         has_data = not (
             uncreated and f"{place.path}/".startswith(posixpath.join("/", uncreated[1], ""))
         )
-        steps = moving(member, engine, has_data=has_data)
+        is_paused = own is not None and "unpause" in own.seen.resume
+        steps = moving(member, engine, has_data=has_data, is_paused=is_paused)
         urgent.append(replace(finding, remedy=Remedy(member.host and f"On {member.host}:", steps)))
     return [*urgent, *found, *waiting]
 
@@ -102,15 +104,19 @@ def first_volume(member: InstalledMember, engine: Engine, home: str) -> Remedy:
     )
 
 
-def moving(member: InstalledMember, engine: Engine, *, has_data: bool = True) -> Remedy:
+def moving(
+    member: InstalledMember, engine: Engine, *, has_data: bool = True, is_paused: bool = False
+) -> Remedy:
     """Each command needs the success of the one before. A paused member acknowledges no write,
     so its copy is complete."""
     program, name, home = engine.program, engine.unit, f"/var/lib/etcd-{engine.unit}"
     unseen = (each for each in engine.unkept if each.on_host.startswith("/proc/0/"))
     if any(each.storage is Storage.MEMORY or engine.unit_file for each in unseen):
         return first_volume(member, engine, home)
-    verb = "pause" if engine.stop_deletes_data and engine.is_up else "stop"
-    copy = Command.shell("mkdir -m 700 {} && {} {} {}", home, program, verb, name)
+    verb = "pause" if is_paused or (engine.stop_deletes_data and engine.is_up) else "stop"
+    copy = Command.shell("mkdir -m 700 {}", home)
+    if not is_paused:
+        copy = copy.plus("&& {} {} {}", program, verb, name)
     if engine.systemd_unit:  # its unit starts it again as soon as it is killed
         copy = copy.plus("&& systemctl daemon-reload")
     files, mounts = member.files, []

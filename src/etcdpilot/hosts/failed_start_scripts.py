@@ -49,13 +49,19 @@ done 2>/dev/null
         for each in $open; do [ "$each" -ef "/proc/$pid/root$database" ] && open=''; done
         # In a container, the file has another path. Its next start resolves the mounts again.
         if [ -n "$state" ] && [ "/proc/$pid/ns/mnt" -ef "/proc/${state% *}/ns/mnt" ]; then
-            open=$open$(find "/proc/$pid/fd" -lname '*/member/snap/db (deleted)')
+            open=${open:-$(find "/proc/$pid/fd" -lname '*/member/snap/db (deleted)')}
             for each in $(find "/proc/$pid/fd" -lname '*/member/snap/db'); do
                 [ "$(id -u)" != 0 ] || [ "$each" -ef "$data/member/snap/db" ] || [ ! -e "$each" ] ||
                     say displaced "$pid $(readlink "$each")"
             done
         fi
-        [ -z "$open" ] || say detached yes
+        for each in "$wal"/*.wal; do
+            [ -e "$each" ] || [ -z "$(find "/proc/$pid/fd" -lname '*.wal (deleted)')" ] ||
+                open=${open:-$(find -L "/proc/$pid/fd" -maxdepth 1 -samefile "$database")}
+        done
+        [ -n "$open" ] || continue
+        say detached "$open"
+        ! grep -q '^State:.T' "/proc/$pid/status" || say suspended "kill -CONT $pid"
     done
     [ -z "$unit" ] || [ "${user:-root}" = root ] || find "$data/member" ! -user "$user" -printf 'stranger\0yes\0' -quit
     if [ -n "$pods" ]; then
@@ -166,7 +172,8 @@ if inode=$(stat -L -c %i -- "$data/member/snap/db" 2>/dev/null); then
         for open in "/proc/$pid/fd"/*; do
             [ "$open" -ef "$data/member/snap/db" ] || continue
             say locked yes
-            grep -qs '^State:.T' "/proc/$pid/status" && say suspended "kill -KILL $pid"
+            printf '%s\n' "${shown:-}" | grep -qsE '^(State:.T|FreezerState=fr)' - "/proc/$pid/status" &&
+                say suspended "kill -KILL $pid"
             break
         done
     done

@@ -70,6 +70,7 @@ systemctl start --no-block -- "$1" || :
 # The kubelet starts no pod while it waits for an API server that hangs without this member.
 RESTART_POD = rf"""{FUNCTIONS}trap '' HUP PIPE
 ran=$(pod_process)
+! grep -qs '^State:.T' "/proc/$ran/status" || ran=''
 ({STOP_ETCD}) && ({START_ETCD}) || exit
 [ -n "$ran" ] ||
     ! grep -Eqs 'etcd-servers=https://(127\.0\.0\.1|\[::1\]):2379$' "$manifests/kube-apiserver.yaml" ||

@@ -33,13 +33,27 @@ is_etcd() {
 """
 
 # kill_suspended UNIT: to stop a process, systemd resumes it. A former leader then revokes leases.
-KILL_SUSPENDED = r"""
-kill_suspended() {
-    for pid in $(grep -ls '^State:.T' /proc/[0-9]*/status | cut -d / -f 3); do
+# The unit's journal gets a line, so that nobody takes this for a crash.
+OWN_KILL = "etcd is suspended, so etcdpilot kills it"
+KILL_SUSPENDED = rf"""
+kill_suspended() {{
+    pids=$(grep -ls '^State:.T' /proc/[0-9]*/status | cut -d / -f 3)
+    frozen=$(systemctl show --value -p FreezerState -- "$1" | grep '^fr')
+    [ -z "$frozen" ] || pids="$pids $(pidof etcd) $(systemctl show --value -p MainPID -- "$1")"
+    for pid in $(printf '%s\n' $pids | sort -u); do
         group=$(systemctl show --value -p ControlGroup -- "$1")
-        ! cut -d : -f 3- "/proc/$pid/cgroup" | grep -qxF -- "$group" || kill -s KILL "$pid"
+        cut -d : -f 3- "/proc/$pid/cgroup" | grep -qxF -- "$group" || continue
+        printf '%s\n' 'MESSAGE={OWN_KILL}' "OBJECT_SYSTEMD_UNIT=${{group##*/}}" | logger --journald
+        kill -s KILL "$pid"
     done 2>/dev/null
-}
+    [ -z "$frozen" ] || systemctl thaw -- "$1" 2>/dev/null || :
+}}
+"""
+
+# $1 a process, $2 seconds. Prints something if it does not run at all in that time.
+STANDS_STILL = r"""
+switches() { grep -hs ctxt_switches "/proc/$1"/task/*/status; }
+[ "$(switches "$1")" != "$(sleep "$2"; switches "$1")" ] || echo yes
 """
 
 # etcd_processes: prints the PIDs of all members, without `etcd --version` of another look, which

@@ -28,6 +28,7 @@ from etcdpilot.hosts.interface import STACK, Binaries, HostFacts, HostQuery, Res
 from etcdpilot.hosts.lock import HostLock
 from etcdpilot.hosts.processes import (
     environment_of,
+    has_deleted_data,
     is_running,
     is_suspended,
     processes_of,
@@ -245,6 +246,7 @@ class LocalHost:
                 environment=environment_of(each.pid),
                 started=started_at(each.pid),
                 is_suspended=is_suspended(each.pid),
+                has_deleted_data=has_deleted_data(each.pid),
             )
         return None
 

@@ -12,6 +12,7 @@ import re
 import subprocess
 import time
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from itertools import pairwise
 from pathlib import Path
 
@@ -163,6 +164,16 @@ def _from_ps() -> Iterator[Process]:
         words = words_of(command)
         if pid.isdigit() and words:
             yield Process(int(pid), words[0], tuple(words[1:]), ())
+
+
+def has_deleted_data(pid: int) -> bool:
+    """Tell whether it has a deleted database or WAL open. False if unknown."""
+    with suppress(OSError):
+        for descriptor in (PROC / str(pid) / "fd").iterdir():
+            with suppress(OSError):  # it was closed meanwhile
+                if descriptor.readlink().name.endswith(("db (deleted)", ".wal (deleted)")):
+                    return True
+    return False
 
 
 def is_suspended(pid: int) -> bool:

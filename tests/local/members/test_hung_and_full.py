@@ -8,6 +8,7 @@ import shutil
 import signal
 import sys
 from contextlib import suppress
+from pathlib import Path
 from subprocess import TimeoutExpired
 
 import pytest
@@ -50,14 +51,39 @@ def test_repair_restarts_a_suspended_member_without_letting_it_run(cluster, tmp_
     assert "ready to serve" in logs and "received signal" not in logs
 
 
-@only_long
-def test_repair_resumes_a_suspended_process_that_has_the_only_data(cluster, tmp_path):
+@pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
+@pytest.mark.parametrize("part", ["snap", pytest.param("wal", marks=only_long)])
+def test_repair_spares_a_process_that_has_the_only_data(cluster, tmp_path, part):
     before = cluster.begin_with(1, "--no-tls").members()
     os.kill(before["etcd-0"], signal.SIGSTOP)
-    shutil.rmtree(next(tmp_path.rglob("data/member")))
-    assert "its data was deleted" in cluster.run("repair", "--yes", code=None).err
+    shutil.rmtree(next(tmp_path.rglob(f"data/member/{part}")))
+    said = cluster.run("repair", "--yes", code=1).err
     assert cluster.members() == before
-    assert "from the beginning" in cluster.run("kv", "get", "kept").out
+    assert Path(re.search(r"cp (\S+) rescued.db\s.*\s+kill -CONT", said)[1]).stat().st_size
+
+
+@only_long
+@pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
+def test_deleted_data_is_noticed_while_it_serves_and_outlasts_apply(cluster, tmp_path):
+    before = cluster.begin_with(1, "--no-tls").members()
+    next(tmp_path.rglob("data/member/snap/db")).unlink()
+    assert "DATA-021" in cluster.run("repair", "--yes", code=1).out
+    os.kill(before["etcd-0"], signal.SIGSTOP)
+    assert "is not restarted" in cluster.run("apply", "--yes", code=6).err
+    assert cluster.members() == before
+
+
+@only_long
+def test_repair_does_not_kill_a_majority_that_is_throttled_by_signals(cluster):
+    before = cluster.begin_with(3, "--no-tls").members()
+    repair = cluster.begin("repair", "--yes")
+    for number, seconds in ((signal.SIGSTOP, 0.7), (signal.SIGCONT, 0.1)) * 30:
+        for name in ("etcd-1", "etcd-2"):
+            os.kill(before[name], number)
+        with suppress(TimeoutExpired):
+            repair.wait(seconds)
+    repair.communicate(timeout=180)
+    assert cluster.members() == before
 
 
 @only_long

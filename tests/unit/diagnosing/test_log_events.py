@@ -7,6 +7,7 @@ import pytest
 from etcdpilot.console.diagnosis import diagnosis_document, diagnosis_text
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.drivers.log_readers import HostLog
+from etcdpilot.hosts.inventory import OWN_KILL
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import Elections, Histogram
@@ -168,3 +169,13 @@ def test_data_without_a_service_is_named(tmp_path):
     (wal / "0.wal").touch()
     check, _ = stray_data_advice(LocalMachine(str(tmp_path))).commands
     assert check.words == ("ls", "-l", "/home/ann/default.etcd/member/wal")
+
+
+def test_a_kill_that_etcdpilot_has_announced_is_no_crash():
+    at = f"{NOW.timestamp() - 60:.6f} h1"
+    killed = [
+        f"{at} systemd[1]: etcd.service: Main process exited, code=killed, status=9/KILL",
+        f"{at} systemd[1]: etcd.service: Failed with result 'signal'.",
+    ]
+    assert any(each.ends_process for each in events_in("m1", killed, NOW))
+    assert not events_in("m1", [f"{at} logger[9]: {OWN_KILL}", *killed], NOW)

@@ -109,3 +109,16 @@ def test_a_pod_is_judged_by_how_its_last_container_has_ended(lines, rules):
     young = member(2, metrics={"started": NOW.timestamp()})
     evidence = replace(evidence, members=cluster_evidence(young).members)
     assert [each.rule for each in errors(evidence)] == rules
+
+
+def test_repair_can_restart_a_suspended_static_pod():
+    start = seen(2, SERVES, runs=True, resume=("kill", "-KILL", "9"))
+    start = replace(start, asked=replace(start.asked, where="/etc/kubernetes/manifests/etcd.yaml"))
+    assert errors(all_down(start, shown_manager=Kubeadm()))[0].remedy.edits
+
+
+def test_a_suspended_member_with_deleted_data_rejoins_only_beside_a_quorum():
+    start = seen(2, SERVES, runs=True, is_detached=True, resume=("kill", "-CONT", "9"))
+    assert errors(cluster_evidence(dead(2), starts=(start,)))[0].rule == "DATA-001"
+    alone = errors(all_down(start))
+    assert alone[0].rule == "DATA-021" and not alone[0].remedy.edits

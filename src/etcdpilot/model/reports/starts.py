@@ -244,7 +244,8 @@ class StartEvidence:
     unit: UnitReport = field(default_factory=UnitReport)
     is_read_only: bool = False  # the file system of its data, outside its sandbox
     unmounted: str = ""  # a mount point above its data that the host declares, but does not use
-    resume: tuple[str, ...] = ()  # if it is suspended: the command that kills or unpauses it
+    resume: tuple[str, ...] = ()  # if it is suspended: the command that kills or resumes it
     is_detached: bool = False  # the database that its process has open is not at its path
+    open_database: str = ""  # if that was deleted: its path below /proc
     displaced: tuple[str, ...] = ()  # if that still exists: the PID, and the path in its container
     restarts: int = 0  # by systemd, the kubelet or a container engine, since the last command

@@ -4,6 +4,7 @@ import asyncio
 import time
 from collections.abc import Mapping
 
+from etcdpilot.drivers.interface import Driver
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.etcd import dialer
 from etcdpilot.etcd.cluster_connection import ClusterConnection
@@ -75,8 +76,9 @@ async def look(
     """Observe one member's host. If that fails, return Unknown with the reason."""
     member = wanted.machine(name)
     try:
-        host = await driver_of(wanted, name, hosts).observe(files)
-        note_suspension(member, is_suspended=bool(host.process and host.process.is_suspended))
+        driver = driver_of(wanted, name, hosts)
+        host = await driver.observe(files)
+        note_suspension(member, is_suspended=await stays_suspended(member, host, driver))
         if wanted.adopted is None:
             return Known(host)
         from etcdpilot.observing.installed.original_certificates import with_original_certificates
@@ -87,6 +89,17 @@ async def look(
         return Unknown(why, error.advice, is_api_failure=isinstance(error, KubeFailed))
     except ValueError as error:  # one bad host must not keep the others from being operated
         return Unknown(f"The answer of {name} ({member.host}) cannot be read: {error}.")
+
+
+async def stays_suspended(member: MemberSpec, host: HostObservation, driver: Driver) -> bool:
+    """`cpulimit` suspends a process that works, ten times a second."""
+    if host.process is None or not host.process.is_suspended:
+        return False
+    from etcdpilot.hosts.inventory import STANDS_STILL
+
+    url, pid = MemberUrl.parse(member.advertise_peer_urls[0]), str(host.process.pid)
+    is_known = dialer.is_suspended(url.host, url.port)
+    return is_known or bool(await driver.run_script("watching etcd", STANDS_STILL, pid, "0.2"))
 
 
 def note_suspension(member: MemberSpec, *, is_suspended: bool) -> None:

@@ -86,7 +86,11 @@ def evidence_in(said: dict[str, list[str]], asked: StartQuestion) -> StartEviden
         asked,
         log_in(said, asked),
         IN_USE,
-        runs=True if has_process or said["locked"] else None if may_be_own else False,
+        runs=True
+        if has_process or said["locked"] or said["detached"]
+        else None
+        if may_be_own
+        else False,
         files=tuple(map(failed_start_scripts.listed_file, said["file"])),
         uid=int((said["uid"] or ["0"])[0] or 0),
         free_bytes=blocks * block if block else None,
@@ -99,6 +103,7 @@ def evidence_in(said: dict[str, list[str]], asked: StartQuestion) -> StartEviden
         unmounted=min(said["unmounted"], default=""),
         resume=tuple(min(said["suspended"], default="").split()),
         is_detached=bool(said["detached"] or displaced),
+        open_database=min(" ".join(said["detached"]).split(), default=""),
         displaced=tuple(displaced.split(maxsplit=1)),
         restarts=int((said["restarts"] or ["0"])[0]),
     )

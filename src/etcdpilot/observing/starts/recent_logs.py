@@ -7,10 +7,12 @@ from datetime import datetime, timedelta
 from etcdpilot.catalog.entry import MessageKind
 from etcdpilot.catalog.log_summary import LogSummary
 from etcdpilot.catalog.safe_lines import safe_line
+from etcdpilot.hosts.inventory import OWN_KILL
 from etcdpilot.libs.log_formats import parse_record, unwrap
 from etcdpilot.libs.log_times import LogTime, parse_time
 from etcdpilot.model.reports.log_events import LogEvent
 
+KILLED = ("status=9/KILL", "Failed with result 'signal'.")
 HOUR = timedelta(hours=1)
 QUIET = timedelta(seconds=45)  # etcd repeats a lasting complaint at least every 30 seconds
 
@@ -19,7 +21,7 @@ def events_in(
     member: str, lines: Sequence[str], now: datetime, ahead: timedelta = timedelta()
 ) -> tuple[LogEvent, ...]:
     """Return causes before their consequences. The clock of the log is `ahead` of ours."""
-    lines = last_hour(lines, now + ahead)
+    lines = without_own_kills(last_hour(lines, now + ahead))
     tallies = [
         each
         for each in LogSummary(lines).ordered()
@@ -52,6 +54,15 @@ def events_in(
         )
         events.append(event)
     return tuple(events)
+
+
+def without_own_kills(lines: Sequence[str]) -> list[str]:
+    """Leave out what systemd says directly after etcdpilot has announced a kill."""
+    return [
+        line
+        for at, line in enumerate(lines)
+        if not (line.endswith(KILLED) and OWN_KILL in "".join(lines[max(at - 4, 0) : at]))
+    ]
 
 
 def last_hour(lines: Sequence[str], now: datetime) -> Sequence[str]:
