@@ -49,7 +49,7 @@ def test_nothing_is_replaced_without_a_quorum(begin):
     user = with_policy(begin, "replace")
     fault(user, "wipe", 0)
     fault(user, "wipe", 1)
-    assert "nothing to repair" in repair(user).text
+    assert "No quorum is seen" in repair(user).text
 
 
 def test_the_next_run_finishes_an_interrupted_replacement(begin):

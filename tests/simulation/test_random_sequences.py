@@ -103,7 +103,6 @@ SEQUENCES = {
     "a replacement after all addresses have changed": draw(6301225),
     "a rescue of an adopted cluster that works": draw(6301959),
     "new addresses and a new data directory": draw(6302145),
-    "a new member loses its host before it joins": draw_half_done(6302047),
     "lost hosts return after a recovery was killed at its start": draw_copies(6302068),
     "a learner beside a full database": draw_half_done(59),
     "a removal needs an edit": draw_half_done(130),

@@ -33,6 +33,7 @@ from dataclasses import dataclass
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.lock import STALE_SECONDS, HostLock
 from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.errors import Busy, HostFailed, LockLost, NotInCharge, Refused
 from etcdpilot.model.state.locks import (
     LOOK_FIRST,
@@ -305,6 +306,7 @@ class ClusterLock(HeldLock):
                 f"\n{', '.join(missing)} did not join the cluster yet, and can also be removed from the cluster file.",
                 "Or give each one another host:",
                 Command("member replace {} HOST", missing[0]),
+                edits=[SpecEdit("", None, name, is_guess=True) for name in missing],
             )
         if not self._voters or len(self._voters - gone) >= majority(len(self._voters)):
             return ""
