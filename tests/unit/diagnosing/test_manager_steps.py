@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import subprocess
+import sys
+import tarfile
 from dataclasses import replace
 
 import pytest
@@ -104,10 +107,29 @@ def test_a_server_that_rancher_has_provisioned_gets_no_reset_and_no_edit(rancher
     (folder / "50-rancher.yaml").write_text('{\n  "etcd-snapshot-dir": "/saved"\n}')
     manager = find_etcds(LocalMachine(str(tmp_path)))[0].manager
     assert "restore a snapshot in Rancher" in str(manager.recovery)
-    assert "cp -a /k/server /saved " in str(manager.recovery)
+    assert ".tar) /k/server /saved " in str(manager.recovery)
     for name, steps in all_steps(manager):
         assert "config.yaml" not in str(steps), name
         assert not [x for x in steps.commands if {"--cluster-reset", "repair", "mv"} & {*x.words}]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs GNU tar")
+def test_the_copy_follows_links_and_outlasts_a_file_that_is_gone(tmp_path):
+    line = K3s(data=str(tmp_path)).copying.commands[-1].line().replace("/var/lib", str(tmp_path))
+    for folder in ("disk", "server"):
+        (tmp_path / folder).mkdir()
+    (tmp_path / "disk/keys").write_text("kept")
+    (tmp_path / "server/db").symlink_to("../disk")
+    (tmp_path / "disk/etcd-tmp").symlink_to("gone")
+
+    assert subprocess.call(["sh", "-c", line]) == 0
+
+    (copy,) = tmp_path.glob("*.tar")
+    assert copy.stat().st_mode & 0o077 == 0
+    with tarfile.open(copy) as archive:
+        assert archive.extractfile(f"{tmp_path}/server/db/keys").read() == b"kept"
+    (tmp_path / "server").rename(tmp_path / "elsewhere")
+    assert subprocess.call(["sh", "-c", line]) != 0
 
 
 def test_the_steps_name_their_preconditions():

@@ -35,10 +35,14 @@ class Embedded(Manager):
 
     @property
     def copying(self) -> Remedy:
+        """The server may still run. tar exits with 1 if files change or vanish meanwhile, and with
+        2 if it fails. `-h` follows a link to another disk."""
+        archive = Command.shell("tar -chPf $(mktemp /var/lib/etcd-copy.XXXXXX.tar)")
         return Remedy(
             BACKUP_FIRST,
-            "On each host, copy the data and the keys into a new directory that only root can read:",
-            Command.shell("cp -a {} $(mktemp -d /var/lib/etcd-copy.XXXXXX)", self.folders),
+            "On each host, copy the data and the keys into an archive that only root can read. "
+            "Warnings about changed or removed files are normal while it runs:",
+            archive.plus("{} || test $? = 1", self.folders),
         )
 
     @property
