@@ -110,7 +110,7 @@ def survivors_text(gathering: SurvivorCollector, chosen: Survivor | None) -> str
     rows: list[tuple[str, ...]] = [
         (
             each.name,
-            "runs" if each.running else "is down",
+            "runs" if each.running else "no answer",
             "damaged" if each.name in gathering.damage else "sound",
             str(each.index),
             str(each.source.revision),

@@ -37,6 +37,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
 
 ENTRANCE = "CLU-030"
 GONE = (Standing.DOWN, Standing.SILENT)
+RESTARTS = "This restarts {}, unless it loads or defragments its database: "
 
 
 def down(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -137,7 +138,7 @@ def why_down(member: MemberEvidence, evidence: ClusterEvidence) -> tuple[str, Ad
     if not evidence.managed:
         start = on_its_host(member, evidence)
     elif is_hung(member, evidence):
-        start = restart_advice(member.name, evidence)
+        start = RESTARTS.format(member.name) + Command("apply")
     signs = member.signs
     if evidence.managed and host is None and signs.client_port is Port.NO_CONNECTION:
         start = boot
@@ -157,8 +158,7 @@ def is_hung(member: MemberEvidence, evidence: ClusterEvidence) -> bool:
 def restart_advice(name: str, evidence: ClusterEvidence) -> Remedy:
     """Advise to restart a hung member. In somebody else's unit that is a guess: it may be busy."""
     if evidence.managed:
-        restart = Command("restart --member {}", name)
-        return f"This restarts {name}, unless it loads or defragments its database: " + restart
+        return RESTARTS.format(name) + Command("restart --member {}", name)
     advice = f"Restart {name}, unless its log shows that it loads or defragments its database."
     member = installed_as(name, evidence)
     if member and member.log.unit and not member.manager.owns_members:

@@ -112,9 +112,8 @@ def test_a_recovery_lets_the_user_choose(forked):
 def test_the_majority_can_be_chosen(forked):
     cluster, _ = forked
     split = cluster.run("doctor", "-o", "json", code=1).document["findings"][0]
-    rename, replace = split["commands"][:2]
-    subprocess.run(["sh", "-c", rename["line"]], check=True)
-    cluster.run(*replace["argv"][1:], "--yes")
+    cluster.run(*split["commands"][0]["argv"][1:], "--yes")
+    assert cluster.renamed_data_directories()
     cluster.run("status")
     assert "new" in cluster.run("kv", "get", "/other").out
 
