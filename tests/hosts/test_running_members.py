@@ -65,6 +65,21 @@ def test_deleted_data_and_repeated_signals_are_found(lab, tmp_path):
     assert first["rule"] == "DATA-021" and "deleted" in first["what"]
 
 
+@only_long
+def test_a_voter_with_deleted_data_is_not_stopped_but_replaced(three_hosts, tmp_path):
+    site = Site(three_hosts, tmp_path).init(*(each.address for each in three_hosts.hosts[:3]))
+    site.apply()
+    site.run("kv", "put", "key", "kept")
+    three_hosts.hosts[1].run("rm /var/lib/etcd/member/snap/db")
+    for words in (("down",), ("restart",), ("member", "stop", "etcd-1")):
+        assert "etcd-1 would lose its data" in site.run(*words, "--yes", code=3).stderr
+
+    site.run("member", "replace", "etcd-1", "--yes")
+
+    site.run("restart", "etcd-1", "--yes")
+    assert "kept" in site.run("kv", "get", "key").stdout
+
+
 def wait_until_healthy_or_reported(site, host):
     until(lambda: "1 of 1 voters" in site.run("status", *selecting([host]), code=None).stdout, 60)
 

@@ -134,11 +134,30 @@ def rescuing(member: FailedMember) -> Advice:
     if not seen.open_database:
         return reattaching(member)
     return Remedy(
-        f"It may exit as soon as it runs. {on_host(member)}, first copy its database, which may lack the last writes:",
-        Command.shell("cp {} rescued.db", seen.open_database),
+        "It may exit as soon as it runs. " + copying_database(member),
         "Then let it go on:" if resume else "Then let it go on, or kill it if it cannot.",
         resume,
         "Then run: " + Command("doctor"),
+    )
+
+
+def copying_database(member: FailedMember) -> Remedy:
+    return Remedy(
+        f"{on_host(member)}, first copy its database, which may lack the last writes:",
+        Command.shell("cp {} rescued.db", member.seen.open_database),
+    )
+
+
+def saving(member: FailedMember) -> Advice:
+    """For a snapshot, older releases open the database again by its path."""
+    if not member.seen.open_database:
+        return SAVE
+    return Remedy(
+        copying_database(member),
+        "Then save the keys that it has now:",
+        Command("backup save before-repair.db"),
+        "Older releases of etcd cannot send a deleted database. Only then, make the backup from the copy:",
+        Command("recover data rescued.db --out before-repair.db", selects=False),
     )
 
 
@@ -166,7 +185,7 @@ def host_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
         case StartFault.DISK_FULL:
             return "There is room again. If the disk has a quota, check that."
         case StartFault.DISK_FAILS if member.seen.is_detached:
-            return Remedy("Do not restart it.", SAVE, reattaching(member))
+            return Remedy("Do not restart it.", saving(member), reattaching(member))
         case StartFault.DISK_FAILS:
             return Remedy(
                 f"{there}, read the kernel's log. Copy {asked.data} to another disk before you repair the file system.",

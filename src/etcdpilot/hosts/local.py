@@ -31,6 +31,7 @@ from etcdpilot.hosts.processes import (
     has_deleted_data,
     is_running,
     is_suspended,
+    open_files,
     processes_of,
     respelled,
     started_at,
@@ -246,7 +247,7 @@ class LocalHost:
                 environment=environment_of(each.pid),
                 started=started_at(each.pid),
                 is_suspended=is_suspended(each.pid),
-                has_deleted_data=has_deleted_data(each.pid),
+                has_deleted_data=has_deleted_data(list(open_files(each.pid))),
             )
         return None
 

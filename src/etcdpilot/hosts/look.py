@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from etcdpilot.hosts.data import data_seen
 from etcdpilot.hosts.interface import STACK, HostFacts, HostQuery
 from etcdpilot.hosts.inventory import CONFIGURATION, DESCRIBE, FIND, POD_PROCESS, PROPERTIES
-from etcdpilot.hosts.processes import started
+from etcdpilot.hosts.processes import has_deleted_data, started
 from etcdpilot.hosts.programs import VERSION_OF
 from etcdpilot.hosts.script_output import Answers, pairs_in
 from etcdpilot.model.addresses import is_address
@@ -114,6 +114,7 @@ if [ "${pid:-0}" -gt 0 ] && exe=$(readlink "/proc/$pid/exe"); then
     say pid "$pid" exe "$exe"
     say arguments "$(base64 -w 0 "/proc/$pid/cmdline")" environment "$(base64 -w 0 "/proc/$pid/environ")"
     read -r life <"/proc/$pid/stat" && say life "${life##*) }"
+    find "/proc/$pid/fd" -lname '/*' -printf 'opened\0%l\0' 2>/dev/null
     say directory "$(readlink "/proc/$pid/cwd")" config "$(configuration_of "$pid")"
 else
     for table in /proc/net/tcp /proc/net/tcp6; do
@@ -300,6 +301,7 @@ def process(facts: Answers) -> Process | None:
         directory=printable(facts.first("directory")),
         config=text_of(facts.first("config")),
         is_suspended=facts.first("life").startswith("T"),
+        has_deleted_data=has_deleted_data(facts["opened"]),
     )
 
 

@@ -166,14 +166,24 @@ def _from_ps() -> Iterator[Process]:
             yield Process(int(pid), words[0], tuple(words[1:]), ())
 
 
-def has_deleted_data(pid: int) -> bool:
-    """Tell whether it has a deleted database or WAL open. False if unknown."""
+def open_files(pid: int) -> Iterator[str]:
+    """Yield nothing if they are unknown."""
     with suppress(OSError):
         for descriptor in (PROC / str(pid) / "fd").iterdir():
             with suppress(OSError):  # it was closed meanwhile
-                if descriptor.readlink().name.endswith(("db (deleted)", ".wal (deleted)")):
-                    return True
-    return False
+                yield str(descriptor.readlink())
+
+
+def has_deleted_data(paths: Sequence[str]) -> bool:
+    """Tell by a member's open files whether its database or its WAL is deleted.
+
+    For a moment, etcd itself keeps a file open that it has replaced or purged.
+    """
+    return any(
+        any(path.endswith(f"{ending} (deleted)") for path in paths)
+        and not any(path.endswith(ending) for path in paths)
+        for ending in ("/snap/db", ".wal")
+    )
 
 
 def is_suspended(pid: int) -> bool:

@@ -9,7 +9,7 @@ import signal
 import sys
 from contextlib import suppress
 from pathlib import Path
-from subprocess import TimeoutExpired
+from subprocess import TimeoutExpired, check_call
 
 import pytest
 
@@ -71,6 +71,27 @@ def test_deleted_data_is_noticed_while_it_serves_and_outlasts_apply(cluster, tmp
     os.kill(before["etcd-0"], signal.SIGSTOP)
     assert "is not restarted" in cluster.run("apply", "--yes", code=6).err
     assert cluster.members() == before
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs /proc")
+def test_a_member_that_serves_deleted_data_is_not_stopped_but_restored(cluster, tmp_path):
+    before = cluster.begin_with(1, "--no-tls").members()
+    next(tmp_path.rglob("data/member/snap/db")).unlink()
+    for command in ("down", "restart"):
+        assert "would lose its data" in cluster.run(command, "--yes", code=3).err
+    assert "Do not restart etcd-0" in repr(cluster.run("apply", "--yes"))
+    assert cluster.members() == before
+
+    finding = cluster.run("doctor", "-o", "json", code=1).document["findings"][0]
+    copy, _, convert = finding["commands"]
+    check_call(["sh", "-c", copy["line"]], cwd=cluster.path)
+    cluster.run(*convert["argv"][1:])
+    cluster.run("restore", "before-repair.db", "--yes", "--yes-i-mean", "dev")
+    assert "from the beginning" in cluster.run("kv", "get", "kept").out
+
+    next(tmp_path.rglob("data/member/snap/db")).unlink()
+    cluster.run("destroy", "--yes-i-mean", "dev")
+    assert not cluster.members()
 
 
 @only_long

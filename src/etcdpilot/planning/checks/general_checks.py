@@ -17,6 +17,7 @@ from etcdpilot.model.spec.upgrade_first import workable
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import StartMembers, Step
 from etcdpilot.planning.checks.adopted import program_warnings, static_pod_refusals
+from etcdpilot.planning.checks.deleted_data import deleted_data_refusals
 from etcdpilot.planning.checks.failover import with_failover_paused
 from etcdpilot.planning.checks.learners import learner_support_refusals, upgrade_first
 from etcdpilot.planning.checks.lifetimes import (
@@ -64,6 +65,7 @@ CheckName = Literal[
     "expiry",
     "clocks",
     "disk space",
+    "deleted data",
     "systems",
     "suspect change",
     "quorum",
@@ -106,6 +108,7 @@ CHECKS = (
     GeneralCheck("expiry", Trait.MEETS_PEERS_AGAIN, expiry_refusals),
     GeneralCheck("clocks", Trait.INSTALLS, late_clock_refusals),
     GeneralCheck("disk space", Trait.RESTARTS, full_disk_refusals),
+    GeneralCheck("deleted data", EVERY_PLAN, deleted_data_refusals),
     GeneralCheck("suspect change", Trait.STARTS, suspect_refusals),
     GeneralCheck("quorum", EVERY_PLAN, quorum_refusals),
 )

@@ -14,6 +14,7 @@ from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks import lifetimes
 from etcdpilot.planning.checks.certificates import open_peer_refusals, unaccepted_peer_refusals
 from etcdpilot.planning.checks.data import data_refusals, lost_warnings, place_warnings
+from etcdpilot.planning.checks.deleted_data import deleted_data_warnings
 from etcdpilot.planning.checks.files import option_refusals
 from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.checks.given import (
@@ -214,6 +215,7 @@ def warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Advice]
     yield from unseen_warnings(inputs)
     if formed:
         yield from lost_warnings(inputs)
+        yield from deleted_data_warnings(inputs)
         yield from place_warnings(inputs)
     yield from given_warnings(inputs.recorded)
     yield from leaked_key_warnings(inputs)

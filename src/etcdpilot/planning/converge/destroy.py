@@ -25,6 +25,7 @@ from etcdpilot.platforms.ownership import is_a_strangers
 from etcdpilot.platforms.registry import platform_of
 
 WITHOUT: OptOuts = {
+    "deleted data": "The user has asked to give the cluster up.",
     "ownership": "`is_ours` decides for each host, also without the state directory.",
     "login": "Only the hosts are needed.",
     "one cluster": "All members stop, and no data is chosen.",

@@ -1,0 +1,42 @@
+"""Protects members that still run on deleted files. Their data ends with their process."""
+
+from collections.abc import Iterator, Sequence
+
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.steps import Step, StopForMaintenance
+
+DELETED = "Its database or WAL was deleted, and only its process still has it."
+WAY_OUT = Remedy("See how to save its keys:", Command("doctor"))
+
+
+def with_deleted_data(inputs: PlanningInput) -> list[str]:
+    hosts = inputs.observed.reachable.items()
+    return [name for name, host in hosts if host.process and host.process.has_deleted_data]
+
+
+def deleted_data_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Refusal]:
+    """Refuse to stop such a member, unless a quorum works without it. It can still be replaced
+    or removed, and a restore gives its data up on purpose."""
+    if any(Trait.ENDS_CLUSTER in step.traits for step in steps):
+        return
+    members = inputs.observed.membership
+    stopping = {name for step in steps if expects_return(step) for name in step.hosts}
+    for name in with_deleted_data(inputs):
+        is_spare = members.quorum.holds and members.state_of(name) is not MemberState.VOTING
+        if name in stopping and not is_spare:
+            what = f"{name} would lose its data if it stopped."
+            yield Refusal(what, DELETED, WAY_OUT, "DATA-021", members=(name,))
+
+
+def expects_return(step: Step) -> bool:
+    """Tell whether this step stops members that are to come back with their data."""
+    stops = step.traits & (Trait.RESTARTS | Trait.MAY_COST_QUORUM)
+    return bool(stops) or isinstance(step, StopForMaintenance)
+
+
+def deleted_data_warnings(inputs: PlanningInput) -> Iterator[Remedy]:
+    for name in with_deleted_data(inputs):
+        yield Remedy(f"Do not restart {name}. {DELETED}", WAY_OUT)
