@@ -74,7 +74,7 @@ def test_a_voter_with_deleted_data_is_not_stopped_but_replaced(three_hosts, tmp_
     for words in (("down",), ("restart",), ("member", "stop", "etcd-1")):
         assert "etcd-1 would lose its data" in site.run(*words, "--yes", code=3).stderr
 
-    site.run("member", "replace", "etcd-1", "--yes")
+    site.run("member", "replace", "etcd-1", "--allow-reduced-redundancy", "--yes")
 
     site.run("restart", "etcd-1", "--yes")
     assert "kept" in site.run("kv", "get", "key").stdout

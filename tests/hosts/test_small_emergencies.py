@@ -127,10 +127,8 @@ def test_the_only_member_follows_its_machine_to_a_new_address(lab, tmp_path, has
     if has_restarted:
         host.run("systemctl restart --no-block etcd")
         until(lambda: "cannot assign" in host.journal("etcd"), 60)
-        assert (
-            "`listen-peer-urls`"
-            in site.run("doctor", "-o", "json", "--host", host.address, code=1).stdout
-        )
+        said = site.run("doctor", "--host", host.address, code=1).stdout
+        assert f'+ ETCD_LISTEN_PEER_URLS="https://{host.address}:2380"' in said
         assert "member update etcd-0" in site.run("doctor", "-o", "json", code=1).stdout
 
     site.run("member", "update", "etcd-0", host.address, "--yes")
