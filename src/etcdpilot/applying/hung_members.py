@@ -6,21 +6,29 @@ from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.waits import size_on_host, time_for_data
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.hosts.failed_start_scripts import GLANCE, arguments
-from etcdpilot.hosts.inventory import STANDS_STILL
 from etcdpilot.hosts.script_output import answers
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.state.member_state import Port
-from etcdpilot.observing.members.cluster import stays_suspended
+from etcdpilot.observing.members.suspension import stands_still
 from etcdpilot.observing.probes.ports import ask_peer
 from etcdpilot.platforms.registry import platform_of
 
 FROZEN_SECONDS = 8.0
 STUCK_SECONDS = 30.0
-# $1 a process. Prints its page faults and its processor time.
-ACTIVITY = "sed 's/.*) //' \"/proc/$1/stat\" | cut -d ' ' -f 8-13"
-WATCH_SECONDS = 2  # before a suspended member is killed that the quorum may need
+# $1 a process. Prints its page faults, its processor time, and how long it has waited for a
+# processor: a starved process may not get one tick. Times are in ticks, which hide mere wake-ups.
+ACTIVITY = r"""
+[ -r "/proc/$1/stat" ] || exit 0
+sed 's/.*) //' "/proc/$1/stat" | cut -d ' ' -f 8-13
+waited=0
+for thread in "/proc/$1"/task/*/schedstat; do
+    read -r _ nanoseconds _ <"$thread" && waited=$((waited + nanoseconds))
+done 2>/dev/null
+echo $((waited / 10000000))
+"""
+WATCH_SECONDS = 2  # before a suspended member is killed
 
 
 async def restart_if_suspended(name: str, context: StepContext) -> None:
@@ -28,13 +36,11 @@ async def restart_if_suspended(name: str, context: StepContext) -> None:
     although the clients have renewed them at the new leader."""
     driver = context.driver(name)
     host = await driver.inspect()
-    if not (host.process and await stays_suspended(context.wanted.machine(name), host, driver)):
+    if not (host.process and host.process.is_suspended):
         return
-    pid, before = str(host.process.pid), context.before_step
-    is_spare = name in before.unusable and before.quorum.holds
     if await has_only_copy(name, context):
         return  # the others may yet form a quorum
-    if is_spare or await driver.run_script("watching etcd", STANDS_STILL, pid, str(WATCH_SECONDS)):
+    if await stands_still(context.wanted.machine(name), host.process.pid, driver, WATCH_SECONDS):
         context.tell(f"{name} is suspended (SIGSTOP), so it is restarted.")
         await driver.restart()
 

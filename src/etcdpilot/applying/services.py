@@ -27,8 +27,8 @@ from etcdpilot.model.steps.steps import (
     StopForMaintenance,
 )
 from etcdpilot.model.steps.timer_steps import StartTimers, StopTimers
-from etcdpilot.observing.members.cluster import note_suspension
 from etcdpilot.observing.members.member_status import ask
+from etcdpilot.observing.members.suspension import note_suspension
 from etcdpilot.platforms.registry import platform_of
 from etcdpilot.rendering.schedule import script_path
 

@@ -50,12 +50,6 @@ kill_suspended() {{
 }}
 """
 
-# $1 a process, $2 seconds. Prints something if it does not run at all in that time.
-STANDS_STILL = r"""
-switches() { grep -hs ctxt_switches "/proc/$1"/task/*/status; }
-[ "$(switches "$1")" != "$(sleep "$2"; switches "$1")" ] || echo yes
-"""
-
 # etcd_processes: prints the PIDs of all members, without `etcd --version` of another look, which
 # ends at once.
 PROCESSES = (

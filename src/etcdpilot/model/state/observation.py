@@ -184,6 +184,10 @@ class HostObservation:
         return self.process is not None
 
     @property
+    def runs_on_deleted_data(self) -> bool:
+        return self.process is not None and self.process.has_deleted_data
+
+    @property
     def is_starting(self) -> bool:
         """It is not ready yet, or has failed and will be started again."""
         return self.service.active == "activating"

@@ -1,19 +1,15 @@
 """Observes all hosts of a cluster and etcd at the same time."""
 
 import asyncio
-import time
 from collections.abc import Mapping
 
-from etcdpilot.drivers.interface import Driver
 from etcdpilot.drivers.registry import driver_of
-from etcdpilot.etcd import dialer
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.kube.errors import KubeFailed
-from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.files import FileSpec
 from etcdpilot.model.state.observation import EtcdObservation, HostObservation, Observation
 from etcdpilot.model.state.recorded_state import RecordedState
@@ -21,6 +17,7 @@ from etcdpilot.observing.members.inquiry import inquire
 from etcdpilot.observing.members.member_status import ask, patience_with
 from etcdpilot.observing.members.membership import membership
 from etcdpilot.observing.members.signs import Hosts
+from etcdpilot.observing.members.suspension import note_suspension, stays_suspended
 
 Files = Mapping[str, tuple[FileSpec, ...]]
 
@@ -89,23 +86,3 @@ async def look(
         return Unknown(why, error.advice, is_api_failure=isinstance(error, KubeFailed))
     except ValueError as error:  # one bad host must not keep the others from being operated
         return Unknown(f"The answer of {name} ({member.host}) cannot be read: {error}.")
-
-
-async def stays_suspended(member: MemberSpec, host: HostObservation, driver: Driver) -> bool:
-    """`cpulimit` suspends a process that works, ten times a second."""
-    if host.process is None or not host.process.is_suspended:
-        return False
-    from etcdpilot.hosts.inventory import STANDS_STILL
-
-    url, pid = MemberUrl.parse(member.advertise_peer_urls[0]), str(host.process.pid)
-    is_known = dialer.is_suspended(url.host, url.port)
-    return is_known or bool(await driver.run_script("watching etcd", STANDS_STILL, pid, "0.2"))
-
-
-def note_suspension(member: MemberSpec, *, is_suspended: bool) -> None:
-    """Let the next probes of a suspended member fail at once, as they would after their time."""
-    for url in map(MemberUrl.parse, (*member.advertise_client_urls, *member.advertise_peer_urls)):
-        if is_suspended:
-            dialer.SUSPENDED[url.host, url.port] = time.monotonic()
-        else:
-            dialer.SUSPENDED.pop((url.host, url.port), None)

@@ -13,8 +13,7 @@ WAY_OUT = Remedy("See how to save its keys:", Command("doctor"))
 
 
 def with_deleted_data(inputs: PlanningInput) -> list[str]:
-    hosts = inputs.observed.reachable.items()
-    return [name for name, host in hosts if host.process and host.process.has_deleted_data]
+    return [name for name, host in inputs.observed.reachable.items() if host.runs_on_deleted_data]
 
 
 def deleted_data_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Refusal]:

@@ -85,9 +85,7 @@ async def with_managed_starts(
                     yield look(driver.run_script, driver.start_question(), evidence, earlier)
                 else:
                     yield look_at_log(driver)
-            elif context.wanted.abilities.uses_ssh or (
-                seen.process and seen.process.has_deleted_data
-            ):
+            elif context.wanted.abilities.uses_ssh or seen.runs_on_deleted_data:
                 yield glance(driver.run_script, driver.start_question(), evidence, earlier)
 
     desired, former = evidence.desired, {each.cluster_id for each in evidence.returned}

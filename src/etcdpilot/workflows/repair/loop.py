@@ -57,6 +57,7 @@ LOADING_SECONDS = 45.0  # for those with a new database
 LOCK_SECONDS = 40.0  # the lock of a killed command lasts for 30
 PAUSE_SECONDS = 3.0
 ALARMS = ("DATA-004", "DATA-005")
+NEARLY_FULL = "DATA-006"
 UNREACHABLE_FROM_HERE = "CLU-018"
 REBUILDS = (Cure.REBUILD, Cure.FINISH_REBUILD)
 DECLINED = ("REF-001", "REF-002")
@@ -107,7 +108,7 @@ class RepairLoop:
             return True
         elif diagnosis.quorum.may_be_electing and not (self.settled_at or isinstance(step, Repair)):
             self.settled_at = time.monotonic() + PAUSE_SECONDS
-        elif is_settled or (isinstance(step, Repair) and not step.needs_settled_members):
+        elif is_settled or not may_pass_by_itself(step):
             self.take(step, platform)
         else:
             self.wait_for_members()
@@ -288,6 +289,13 @@ class RepairLoop:
         else:
             self.run.user.tell(refusal.what)
             self.effort = Effort.COMPLETE
+
+
+def may_pass_by_itself(step: NextStep) -> bool:
+    """Tell whether members that are only starting could be the reason for this step."""
+    if isinstance(step, Repair):
+        return step.needs_settled_members
+    return not (isinstance(step, Question) and step.cause.rule == NEARLY_FULL)
 
 
 def late_answers(refusal: Refused, repair: Repair, topic: Topic) -> Iterator[Repair]:
