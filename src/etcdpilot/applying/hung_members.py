@@ -17,16 +17,11 @@ from etcdpilot.platforms.registry import platform_of
 
 FROZEN_SECONDS = 8.0
 STUCK_SECONDS = 30.0
-# $1 a process. Prints its page faults, its processor time, and how long it has waited for a
-# processor: a starved process may not get one tick. Times are in ticks, which hide mere wake-ups.
+# $1 a process. Prints a line with its page faults and its processor time, which counts in ticks of
+# 10 ms. The other lines change whenever it runs at all.
 ACTIVITY = r"""
-[ -r "/proc/$1/stat" ] || exit 0
 sed 's/.*) //' "/proc/$1/stat" | cut -d ' ' -f 8-13
-waited=0
-for thread in "/proc/$1"/task/*/schedstat; do
-    read -r _ nanoseconds _ <"$thread" && waited=$((waited + nanoseconds))
-done 2>/dev/null
-echo $((waited / 10000000))
+grep -hs ctxt_switches "/proc/$1"/task/*/status || :
 """
 WATCH_SECONDS = 2  # before a suspended member is killed
 
@@ -73,15 +68,17 @@ class HangDetector:
         """Tell whether this member makes no progress, and a restart cannot cost the quorum.
 
         If even its own host gets no answer from its peer port, it does not vote. It then loads its
-        data, which keeps its process active, or it is frozen. Any other member may defragment, or
-        receive a snapshot: that changes the size of its files, and takes time by their size.
+        data, which keeps its process active, or it is frozen. One that barely runs gets longer.
+        Any other member may defragment, or receive a snapshot: that changes the size of its files,
+        and takes time by their size.
         """
         context = self.context
         host = await context.driver(name).inspect()
         if host.process is None or host.is_stopping:
             return False
         if activity := await self._activity_if_mute(name, host.process.pid):
-            return self._seconds_with(name, activity) >= FROZEN_SECONDS
+            is_frozen = self._seconds_with(name, activity) >= FROZEN_SECONDS
+            return is_frozen or self._seconds_with(name, activity.splitlines()[0]) >= STUCK_SECONDS
         overdue = min(
             self._seconds_with(name, await size_on_host(name, context)) - STUCK_SECONDS,
             host.machine.clock - host.started - context.wanted.abilities.start_seconds,
