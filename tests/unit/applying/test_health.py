@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from bisect import bisect_left
 from dataclasses import dataclass, field, replace
 from types import SimpleNamespace
 
@@ -68,13 +69,11 @@ class Cluster:
             await self.call("range", name)
             if revision < self.compacted:
                 raise Compacted("Range", "compacted")
-            kvs = [
-                kv
-                for key, kv in sorted(self.keys[name].items())
-                if start <= key and (range_end == b"\0" or key < range_end)
-            ]
-            header = self.status(name).header
-            return RangeResult(header, tuple(kvs[:limit]), len(kvs), len(kvs) > limit)
+            keys = sorted(self.keys[name])
+            end = None if range_end == b"\0" else bisect_left(keys, range_end)
+            keys = keys[bisect_left(keys, start) : end]
+            kvs = tuple(self.keys[name][key] for key in keys[:limit])
+            return RangeResult(self.status(name).header, kvs, len(keys), len(keys) > limit)
 
         async def status(timeout):
             return self.status(name)
