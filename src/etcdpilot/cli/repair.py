@@ -1,5 +1,6 @@
 """`repair`: leads from a broken cluster to a healthy one."""
 
+import time
 from contextlib import nullcontext
 from dataclasses import replace
 
@@ -56,6 +57,7 @@ def repair(
     Selects the cluster as `doctor` does. --yes confirms plans, but never accepts a loss, a lost
     host, one of several histories, or a guess: these have their own options. Exits with 1 if a
     fault is left, and with 3 if an answer is missing."""
+    began = time.monotonic()  # on a busy disk, these imports take seconds
     from etcdpilot.console.documents import dump
     from etcdpilot.console.repair.data_directory import repair_directory
     from etcdpilot.console.repair.report import report_document, report_text
@@ -81,7 +83,7 @@ def repair(
         run = RepairRun(terminal, [*answers], adoption, backup, dry_run, scratch, tools_image)
         report = run.report
         try:
-            with terminal.heartbeat.beating(err=call.wants_json):
+            with terminal.heartbeat.beating(began, err=call.wants_json):
                 if data_dir:
                     repair_directory(call, run, data_dir, wal_dir, member)
                 else:

@@ -31,8 +31,8 @@ class Heartbeat:
         self._has_printed.set()
 
     @contextmanager
-    def beating(self, *, err: bool) -> Iterator[None]:
-        thread = threading.Thread(target=self._beat, args=(err,), daemon=True)
+    def beating(self, began: float, *, err: bool) -> Iterator[None]:
+        thread = threading.Thread(target=self._beat, args=(began, err), daemon=True)
         thread.start()
         try:
             yield
@@ -41,17 +41,18 @@ class Heartbeat:
             self._has_printed.set()
             thread.join()
 
-    def _beat(self, err: bool) -> None:
-        began = time.monotonic()
+    def _beat(self, began: float, err: bool) -> None:
+        due = began + SILENT_SECONDS
         # A step that has begun leaves its name on the last line of a terminal.
         erase = "\r\x1b[K" if DISPLAY.terminal and sys.stdout.isatty() else ""
         while not self._has_ended:
-            if self._has_printed.wait(SILENT_SECONDS):
+            if self._has_printed.wait(due - time.monotonic()):
                 self._has_printed.clear()
             elif not (Terminal.is_asking or is_reading_secret() or DISPLAY.bars):
                 line = f"… after {time.monotonic() - began:.0f} s: {self.doing}{time_left()}"
                 with suppress(OSError):
                     click.echo(erase + clean(line), err=err)
+            due = time.monotonic() + SILENT_SECONDS
 
 
 def is_reading_secret() -> bool:
