@@ -4,7 +4,8 @@ from contextlib import suppress
 
 from etcdpilot.applying.context import StepContext
 from etcdpilot.hosts.concurrency import gather_all
-from etcdpilot.hosts.data_files import COPY_SECONDS, KEEP_COPY
+from etcdpilot.hosts.data_files import KEEP_COPY
+from etcdpilot.hosts.interface import COPY_SECONDS
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.next_step import Topic

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from etcdpilot.drivers.on_host import HostDriver
 from etcdpilot.hosts import v2_store
-from etcdpilot.hosts.data_files import COPY_SECONDS
 from etcdpilot.hosts.failed_start_scripts import RunScript
+from etcdpilot.hosts.interface import COPY_SECONDS
 from etcdpilot.hosts.probe_listener import listening_here
 from etcdpilot.hosts.stand_in import StandIn, running_here
 from etcdpilot.hosts.this_machine import LocalMachine

@@ -7,8 +7,8 @@ from functools import partial
 
 from etcdpilot.drivers.on_host import HostDriver
 from etcdpilot.hosts import probe_listener, v2_store
-from etcdpilot.hosts.data_files import COPY_SECONDS
 from etcdpilot.hosts.failed_start_scripts import RunScript
+from etcdpilot.hosts.interface import COPY_SECONDS
 from etcdpilot.hosts.stand_in import IN_PLACE_OF_UNIT, StandIn, arguments
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command

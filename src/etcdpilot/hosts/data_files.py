@@ -10,7 +10,6 @@ from etcdpilot.hosts.script_output import answers
 from etcdpilot.model.reports.starts import ListedFile
 from etcdpilot.model.steps.steps import KEPT_COPY
 
-COPY_SECONDS = 1800.0
 PIECE = 128 * BLOCK
 
 # $1 the data directory, $2 that of the WAL. Fails if it may not look, because that is no proof

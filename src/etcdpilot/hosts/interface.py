@@ -16,6 +16,7 @@ from etcdpilot.model.spec.files import FileObservation, FileToWrite
 from etcdpilot.model.state.locks import LockState
 from etcdpilot.model.state.observation import DataObservation, Machine, Process, ServiceObservation
 
+COPY_SECONDS = 1800.0  # for a script that copies the data of a member
 # The lines of Go's stacks, for Python and for `grep -E`. They would hide the panic before them.
 STACK = r"^$|^goroutine [0-9]|^created by |^[^ ]+\(.*\)$|^\s*[^ ]+\.(go|s):[0-9]+( |$)"
 
