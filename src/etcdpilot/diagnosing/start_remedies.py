@@ -156,7 +156,8 @@ def saving(member: FailedMember) -> Advice:
         copying_database(member),
         "Then save the keys that it has now:",
         Command("backup save before-repair.db"),
-        "Older releases of etcd cannot send a deleted database. Only then, make the backup from the copy:",
+        "Older releases of etcd cannot send a deleted database. Only then, make the backup from the copy"
+        + (", after you have fetched it to this machine:" if member.asked.host else ":"),
         Command("recover data rescued.db --out before-repair.db", selects=False),
     )
 
