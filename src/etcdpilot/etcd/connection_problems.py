@@ -14,7 +14,7 @@ from etcdpilot.etcd import dialer
 from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.endpoints import HTTP2_GREETING, Endpoint
 from etcdpilot.etcd.errors import Failure, TlsProblem
-from etcdpilot.etcd.tls_context import client_context
+from etcdpilot.etcd.tls_context import shared_context
 from etcdpilot.model.unreachable import NoAnswer
 
 # OpenSSL's X509_V_ERR_ numbers, and its names of errors.
@@ -24,10 +24,11 @@ NO_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "HTTP_REQUEST", "PACKE
 
 async def find_connection_problem(endpoint: Endpoint, tls: Tls | None, within: float) -> Failure:
     """Why no request can be sent to this endpoint."""
-    name = endpoint.name or (tls and tls.server_name) or endpoint.host
+    tls = tls or Tls()
+    name = endpoint.name or tls.server_name or endpoint.host
     try:
         # Reading the authorities of this machine may take longer than the connection.
-        context = _context(tls or Tls()) if endpoint.secure else None
+        context = shared_context(tls.ca, tls.cert, tls.key, "h2") if endpoint.secure else None
         async with asyncio.timeout(max(within, dialer.opening_seconds())):
             await _connect(endpoint, context, name if endpoint.secure else None)
     except TimeoutError:
@@ -68,12 +69,6 @@ def hanging(endpoint: Endpoint, within: float) -> Failure:
 
 class _OtherProgram(Exception):
     """The answer is not HTTP/2."""
-
-
-def _context(tls: Tls) -> ssl.SSLContext:
-    context = client_context(tls.ca, tls.cert, tls.key)
-    context.set_alpn_protocols(["h2"])
-    return context
 
 
 async def _connect(endpoint: Endpoint, context: ssl.SSLContext | None, name: str | None) -> None:

@@ -19,7 +19,7 @@ from typing import Any
 from etcdpilot.etcd import dialer
 from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.tls_context import client_context
+from etcdpilot.etcd.tls_context import shared_context
 from etcdpilot.libs.varint import varint
 
 CONNECT_SECONDS = 5.0
@@ -207,8 +207,7 @@ class _Wire(io.RawIOBase):
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._session: ssl.SSLObject | None = None
         if tls is not None:
-            context = client_context(tls.ca, tls.cert, tls.key)
-            context.set_alpn_protocols(["h2"])
+            context = shared_context(tls.ca, tls.cert, tls.key, "h2")
             self._session = context.wrap_bio(self._incoming, self._outgoing, server_hostname=name)
             self._shake_hands(self._session)
 

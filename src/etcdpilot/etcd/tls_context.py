@@ -31,6 +31,24 @@ def client_context(
     return context
 
 
+def shared_context(
+    ca: bytes | None, certificate: bytes | None, key: bytes | None, *protocols: str
+) -> ssl.SSLContext:
+    """The same, built only once: OpenSSL needs up to 0.1 s for the CA certificates of a machine.
+    Do not change it. `protocols` are offered by ALPN."""
+    return _cached_context(ca or system_authorities(), certificate, key, protocols)
+
+
+@lru_cache(maxsize=8)
+def _cached_context(
+    ca: bytes | None, certificate: bytes | None, key: bytes | None, protocols: tuple[str, ...]
+) -> ssl.SSLContext:
+    context = client_context(ca, certificate, key)
+    if protocols:
+        context.set_alpn_protocols(protocols)
+    return context
+
+
 @lru_cache(maxsize=8)
 def quick_context(ca: bytes, certificate: bytes, key: bytes) -> ssl.SSLContext:
     """The same with one curve, which etcd always supports. To offer all others, OpenSSL needs three

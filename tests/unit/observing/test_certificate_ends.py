@@ -11,7 +11,7 @@ import trustme
 
 from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.tls_context import client_context
+from etcdpilot.etcd.tls_context import client_context, shared_context
 from etcdpilot.model.knowledge import Known
 from etcdpilot.observing.probes.listeners import certificate_end
 
@@ -37,3 +37,13 @@ def test_a_ca_file_may_have_comments_in_any_language() -> None:
     certificate = trustme.CA().cert_pem.bytes()
     context = client_context("# Főtanúsítvány\n".encode() + certificate, None, None)
     assert len(context.get_ca_certs()) == 1
+
+
+def test_the_cas_of_the_machine_are_parsed_again_only_after_a_change(tmp_path, monkeypatch):
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca.pem"))
+    trustme.CA().cert_pem.write_to_path(tmp_path / "ca.pem")
+    first = shared_context(None, None, None, "h2")
+    assert shared_context(None, None, None, "h2") is first
+
+    trustme.CA().cert_pem.write_to_path(tmp_path / "ca.pem")
+    assert shared_context(None, None, None, "h2").get_ca_certs() != first.get_ca_certs()
