@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.libs.wal.entries import WalEntries
-from etcdpilot.libs.wal.frames import SNAPSHOT
+from etcdpilot.libs.wal.frames import SNAPSHOT, ZEROS, is_blank
 from tests.unit.libs.wal_records import commit, entries, entry, file_of
 
 
@@ -82,3 +82,10 @@ def test_only_the_end_that_a_crash_leaves_is_certain(
     wal = read(tmp_path, content, zeros=zeros)
     assert (wal.last, wal.is_end_certain, wal.is_torn) == (3, is_certain, is_torn)
     assert bool(wal.faults) is not is_certain
+
+
+@pytest.mark.parametrize("at", [0, len(ZEROS) - 1, len(ZEROS), 2 * len(ZEROS) + 6])
+def test_one_byte_among_zeros_is_found_at_the_edge_of_any_piece(at):
+    content = (bytes(at) + b"\1").ljust(2 * len(ZEROS) + 7, b"\0")
+    assert not is_blank(content) and not is_blank(content, at)
+    assert is_blank(content, at + 1)

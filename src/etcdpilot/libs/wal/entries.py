@@ -25,6 +25,7 @@ from etcdpilot.libs.wal.frames import (
     SNAPSHOT,
     STATE,
     intact_records,
+    is_blank,
     number,
     numbers_and_texts,
     records,
@@ -219,7 +220,7 @@ def next_intact(content: bytes, damaged: int) -> tuple[int, int] | None:
     A record can be checked only with the checksum of the one before. If that was destroyed, the
     first record after the damage serves only to check the second.
     """
-    if content.count(0, damaged) == len(content) - damaged:
+    if is_blank(content, damaged):
         return None
     own = next(records(content, damaged), None)
     for candidates in ([own] if own else [], records_after(content, damaged)):
@@ -261,12 +262,12 @@ def classify_ending(content: bytes, end: int) -> WalFileEnding:
     """
     size = len(content)
     if not end:
-        return WalFileEnding.UNREADABLE if content.count(0) < size else WalFileEnding.EMPTY
+        return WalFileEnding.EMPTY if is_blank(content) else WalFileEnding.UNREADABLE
     if end == size:
         if size >= FULL_FILE:
             return WalFileEnding.CLOSED
         return WalFileEnding.CUT if size % SECTOR == 0 else WalFileEnding.INTACT
-    if content.count(0, end) == size - end:
+    if end < size and is_blank(content, end):
         return WalFileEnding.INTACT
     record_end = end + 8 + int.from_bytes(content[end : end + 7], "little")
     if record_end > 2 * FULL_FILE:
@@ -276,5 +277,5 @@ def classify_ending(content: bytes, end: int) -> WalFileEnding:
             return WalFileEnding.CUT
         return WalFileEnding.TORN if RECORD.match(content, end + 8) else WalFileEnding.DAMAGED
     last_sector = (record_end - 1) // SECTOR * SECTOR
-    is_unwritten = last_sector > end and content.count(0, last_sector) == size - last_sector
+    is_unwritten = last_sector > end and is_blank(content, last_sector)
     return WalFileEnding.TORN if is_unwritten else WalFileEnding.DAMAGED

@@ -17,6 +17,7 @@ from etcdpilot.libs.varint import read_varint
 
 METADATA, ENTRY, STATE, CHECKSUM, SNAPSHOT = 1, 2, 3, 4, 5
 SECTOR = 512
+ZEROS = bytes(1 << 16)
 # A record begins with its type and the tag of its checksum.
 RECORD = re.compile(rb"\x08[\x01-\x05]\x10")
 
@@ -72,10 +73,16 @@ def last_entry_after(content: bytes, damaged: int) -> tuple[int, int]:
     return max(entries, default=(0, 0))
 
 
+def is_blank(content: bytes, start: int = 0) -> bool:
+    """Tell whether only zeros follow. Comparing pieces is much faster than `bytes.count`."""
+    offsets = range(start, len(content), len(ZEROS))
+    return all(ZEROS.startswith(content[at : at + len(ZEROS)]) for at in offsets)
+
+
 def ends_properly(content: bytes, end: int) -> bool:
     """Whether nothing follows the offset `end`, or only a record that a crash has cut off. That one
     was never acknowledged. Like etcd, this recognizes it by a sector that was not written."""
-    if content.count(0, end) >= len(content) - end:
+    if is_blank(content, end):
         return True
     written = len(content.rstrip(b"\0"))
     record_end = end + 8 + int.from_bytes(content[end : end + 7], "little")

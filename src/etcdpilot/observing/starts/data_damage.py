@@ -25,7 +25,7 @@ from etcdpilot.libs.snapshot.records import fields
 from etcdpilot.libs.snapshot.samples import UNAPPLIED_ENTRIES, newest_writes
 from etcdpilot.libs.snapshot.table_values import AlarmKind, AppliedProgress, StoredMember
 from etcdpilot.libs.snapshot.tables import read_tables
-from etcdpilot.libs.wal.frames import is_torn, last_entry_after, number, numbers_and_texts
+from etcdpilot.libs.wal.frames import is_blank, is_torn, last_entry_after, number, numbers_and_texts
 from etcdpilot.libs.wal.head import HEAD, owner
 from etcdpilot.libs.wal.summary import EntryMark, WalSummary, read_log
 from etcdpilot.model.etcd.answers import MemberEntry
@@ -284,7 +284,7 @@ def written_part(file: ListedFile, read: ReadPiece) -> bytes:
     while at < min(file.size, LARGEST_FILE):
         piece = read(file.path, at, length)
         content.write(piece)
-        if not piece.strip(b"\0"):
+        if is_blank(piece):
             break
         at, length = at + length, min(4 * length, PIECE)
     return content.getvalue()
