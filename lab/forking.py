@@ -162,6 +162,7 @@ def import_all() -> None:
     for each in walk_packages(etcdpilot.__path__, "etcdpilot."):
         if not each.name.startswith(("etcdpilot.testing", "etcdpilot.__main__")):
             import_module(each.name)
+    import_module("etcdpilot.clusterfile.load").ClusterFile.model_rebuild()  # pydantic defers it
     gc.freeze()
 
 

@@ -10,6 +10,7 @@ import compileall
 import hashlib
 import io
 import json
+import os
 import platform
 import re
 import subprocess
@@ -200,7 +201,7 @@ def _python() -> dict[str, Path]:
 def _libraries(programs: Iterable[Path]) -> dict[str, Path]:
     """Those of this machine that the programs need. Wheels bring their own."""
     listed = subprocess.run(["ldd", *programs], capture_output=True, text=True, check=False).stdout
-    names = re.findall(r"(/\S+) \(0x", listed)
+    names = map(os.path.normpath, re.findall(r"(/\S+) \(0x", listed))
     return {name: Path(name) for name in names if not name.startswith(sys.prefix)}
 
 

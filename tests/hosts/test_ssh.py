@@ -122,7 +122,7 @@ async def test_an_encrypted_key_is_opened_by_the_passphrase_of_the_environment(
     import asyncssh
 
     key = asyncssh.read_private_key(at_controller.home / ".ssh/id_ed25519")
-    key.write_private_key(tmp_path / "key", passphrase="open sesame")
+    key.write_private_key(tmp_path / "key", passphrase="open sesame", rounds=16)
     async with over_ssh(at_controller, identity=str(tmp_path / "key")) as host:
         with pytest.raises(HostFailed) as failed:
             await host.look(question())

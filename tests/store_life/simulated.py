@@ -10,7 +10,6 @@ from dataclasses import replace
 import pytest
 
 from etcdpilot.hosts.lock import STALE_SECONDS
-from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.continuation import write_extended
 from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
@@ -22,6 +21,7 @@ from tests.simulation import folder, replacements, terminal
 from tests.simulation.site import open_site
 from tests.simulation.variants import HOSTS, OLD
 from tests.simulation.world import host, raft
+from tests.simulation.world.database import opened
 from tests.simulation.world.machine import Machine
 from tests.simulation.world.store import Store
 from tests.simulation.world.tls import Party, handshake
@@ -144,9 +144,7 @@ def without_lines(screen, stdout):
 def store_in(snapshot):
     """Read the keys from the file itself, so that a restore has only what the command has built."""
     assert hashlib.sha256(snapshot[:-32]).digest() == snapshot[-32:], "a damaged file is restored"
-    descriptor = os.memfd_create("snapshot")
-    os.write(descriptor, snapshot)
-    with BoltFile(descriptor) as database:
+    with opened(snapshot) as database:
         history = tuple(database.items(database.bucket(b"key")))
         revisions = read_revisions(database)
     store = Store({}, line=(3, 5), history=history, revision=0, compacted=revisions.compacted)

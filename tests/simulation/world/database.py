@@ -4,6 +4,7 @@ import hashlib
 import json
 import os
 import struct
+import tempfile
 from functools import lru_cache
 
 from etcdpilot.libs.snapshot import bbolt
@@ -102,7 +103,11 @@ def meta(page, pages):
 @lru_cache(16)
 def hash_of(history, compacted, revision):
     """The answer to HashKV. Tests with real members show that `hash_of_keys` agrees with etcd."""
-    descriptor = os.memfd_create("database")
-    os.write(descriptor, file_of({b"key": dict(history), b"meta": compaction(compacted)}))
-    with bbolt.BoltFile(descriptor) as database:
+    with opened(file_of({b"key": dict(history), b"meta": compaction(compacted)})) as database:
         return hash_of_keys(database, revision=revision).hash
+
+
+def opened(content):
+    with tempfile.TemporaryFile(buffering=0) as file:
+        file.write(content)
+        return bbolt.BoltFile(os.dup(file.fileno()))
