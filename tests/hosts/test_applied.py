@@ -254,8 +254,7 @@ def by_hand(prod: Site, kind: str) -> tuple[Host, str]:
     [
         "env file",
         "same binary, other bytes",
-        "running flags",
-        "authority",
+        *(("running flags", "authority") if LONG else ()),
         *(("unit", "disabled", "binary", "mode of a key") if LONG else ()),
     ],
 )

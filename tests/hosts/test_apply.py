@@ -99,6 +99,7 @@ def test_ipv6_in_a_folder_with_spaces(three_hosts: Lab, tmp_path: Path) -> None:
     assert site.has_nothing_to_do()
 
 
+@only_long
 def test_a_user_with_sudo_on_another_port(site: Site) -> None:
     for host in site.lab.hosts:
         host.listen_ssh_on(2222)
@@ -402,6 +403,7 @@ def test_another_machine_needs_the_exported_state_and_not_only_the_cluster_file(
 # Hosts with another etcd
 
 
+@only_long
 def test_a_unit_that_a_package_brought_is_named_and_overridden_once_it_is_stopped(
     site: Site,
 ) -> None:

@@ -45,6 +45,7 @@ def site(three_hosts: Lab, tmp_path: Path) -> Site:
 # DNS
 
 
+@only_long
 def test_names_may_stand_in_the_file_and_etcdctl_finds_the_cluster_by_its_domain(
     site: Site,
 ) -> None:

@@ -45,6 +45,7 @@ def test_a_host_is_added_and_the_data_of_a_removed_member_is_kept(
     assert site.ctl("get", "kept", "--print-value-only") == "from the beginning\n"
 
 
+@only_long
 def test_with_restart_always_systemd_does_not_start_a_removed_member_again(site: Site) -> None:
     """A removed member exits with status 0, and `Restart=always` would start it again and again."""
     gone = site.member("etcd-2")

@@ -316,6 +316,7 @@ def automatic_certificates(site: Site, host: Host) -> None:
     )
 
 
+@only_long
 @versions("3.5.30")
 def test_plain_http_and_a_member_that_returns_without_its_initial_options(
     three_hosts: Lab, tmp_path: Path, etcd: Etcd

@@ -21,6 +21,7 @@ def test_three_hosts_reboot_in_turn_while_a_client_writes(
     assert site.has_nothing_to_do()
 
 
+@only_long
 def test_after_destroy_on_a_mount_point_the_printed_paths_bring_the_cluster_back(
     three_hosts: Lab, tmp_path: Path
 ) -> None:

@@ -12,6 +12,7 @@ from pathlib import Path
 from lab import Lab
 from lab.ledger import state_folder
 from lab.probes import reaches, ssh
+from tests.extent import only_long
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -57,6 +58,7 @@ def test_a_lab_grows_to_seven_and_shrinks_again(seven_hosts: Lab) -> None:
     assert not seven_hosts.host("h7").on
 
 
+@only_long
 def test_the_commands_in_lab_start_clean_enter_and_remove_test_hosts(tmp_path: Path) -> None:
     def command(name: str, *arguments: str) -> str:
         own_state = {**os.environ, "ETCDPILOT_LAB_STATE": str(tmp_path)}

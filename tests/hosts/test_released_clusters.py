@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from itertools import cycle, product
+from itertools import product
 
 import pytest
 
@@ -16,8 +16,10 @@ FLAGS = ("style: env-file}", "style: flags, env-file: /etc/default/etcd}")
 TLS = "tls:\n"
 WITH_BINARIES_IN_LIB = ("804df4f", "e9ccf877")
 VARIANTS = ("as init writes it", "with flags and without TLS")
-# Each release takes one of the variants, unless the tests run in their long form.
-CASES = list(product(RELEASES, VARIANTS) if LONG else zip(RELEASES, cycle(VARIANTS)))
+# The short form tries each variant once. tests/local has a cluster of every release.
+CASES = list(
+    product(RELEASES, VARIANTS) if LONG else zip(("804df4f", "da6460ba"), VARIANTS, strict=True)
+)
 
 
 @pytest.mark.parametrize(("release", "variant"), CASES)

@@ -45,6 +45,7 @@ def cache(tmp_path: Path) -> dict[str, str]:
     return {"XDG_CACHE_HOME": str(tmp_path / "cache")}
 
 
+@only_long
 def test_an_archive_that_matches_its_published_digest_is_installed_and_fetched_once(
     three_hosts: Lab, served: Release, tmp_path: Path
 ) -> None:

@@ -75,6 +75,7 @@ def package_of(program: Path, name: str, folder: Path) -> None:
     shutil.rmtree(root)
 
 
+@only_long
 def test_packages_are_fetched_and_unpacked_on_the_controller_and_installed_nowhere(
     site: Site, mirror: Path, tmp_path: Path
 ) -> None:

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.extent import long_case
 from tests.simulation.actions import fault
 from tests.simulation.adopting import adopt_broken
 from tests.simulation.drawing import DAYS
@@ -25,7 +26,7 @@ STATES = {
 }
 
 
-@pytest.mark.parametrize("hosts_return", [False, True])
+@pytest.mark.parametrize("hosts_return", [long_case(False), True])
 @pytest.mark.parametrize("state", STATES)
 def test_the_next_step_after_an_adoption_brings_the_quorum_back(begin, state, hosts_return):
     faults, command = STATES[state]

@@ -8,7 +8,8 @@ from tests.simulation.copies import draw_copies
 from tests.simulation.drawing import draw, draw_half_done
 from tests.simulation.sequence import FAILED, HEALTHY, live, shrink, story
 
-SEEDS = range(1, 61 if LONG else 11 if QUICK else 31)
+# `make test-all` includes `make test`, so the two take different seeds.
+SEEDS = range(1, 61) if LONG else range(1, 11) if QUICK else range(11, 21)
 
 
 @pytest.mark.quick

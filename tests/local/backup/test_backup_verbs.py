@@ -285,6 +285,7 @@ def test_plan_and_status_report_a_schedule_that_is_not_installed(cluster: Folder
     cluster.run("backup", "verify", older["file"])
 
 
+@only_long
 def test_a_restore_works_in_an_activated_virtual_environment(folder: Folder) -> None:
     """There `etcd` is a script, and the `etcdutl` next to it fails."""
     scripts = folder.path / "venv"

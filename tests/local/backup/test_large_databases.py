@@ -116,6 +116,7 @@ async def test_a_sample_finds_a_snapshot_with_other_recent_keys(cluster, folder)
         assert "canary" in await sampled_keys(member, snapshot)
 
 
+@only_long
 def test_a_restore_hashes_the_leader_only_after_it_has_handed_over(cluster, folder):
     folder.run("backup", "save", "restored.db", "--member", "etcd-0")
     folder.run("restore", "restored.db", "--yes")

@@ -220,6 +220,7 @@ def test_damaged_members_do_not_count_as_a_majority_that_has_its_data(cluster: R
     require_healthy(cluster)
 
 
+@only_long
 def test_a_sound_majority_is_started_and_the_damaged_member_is_replaced(cluster: Restoring) -> None:
     filled(cluster, 3)
     cross_link(member_of(cluster, "etcd-2"))

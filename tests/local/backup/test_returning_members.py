@@ -214,6 +214,7 @@ def test_members_that_joined_after_the_state_was_copied_serve_keys(cluster: Rest
     assert "new" in keys(cluster)
 
 
+@only_long
 def test_doctor_advises_to_continue_an_interrupted_restore(cluster: Restoring) -> None:
     """The members are stopped and still have their old data, but have not come back."""
     up(cluster, NEWEST, 1)

@@ -107,6 +107,7 @@ def held_if_free(port: int) -> Iterator[None]:
         yield  # another program already listens on the port, which has the same effect
 
 
+@only_long
 def test_a_port_that_was_taken_while_the_cluster_was_down_is_named(folder: Folder):
     document = folder.run("-o", "json", "up").document
     folder.run("down")

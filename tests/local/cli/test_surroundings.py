@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 import etcdpilot
+from tests.extent import only_long
 from tests.local.commands import Folder
 
 pytestmark = pytest.mark.local
@@ -100,6 +101,7 @@ def test_a_reader_that_goes_away_ends_the_command_quietly(folder: Folder):
     assert (len(done.stdout), done.stderr) == (10, b"")
 
 
+@only_long
 def test_without_standard_streams_up_and_down_still_work(folder: Folder):
     for verb in ("up", "status", "down"):
         words = " ".join(folder.command(verb))
@@ -110,6 +112,7 @@ def test_without_standard_streams_up_and_down_still_work(folder: Folder):
     assert folder.members() == {}
 
 
+@only_long
 def test_messages_name_etcdpilot_as_the_shell_finds_it(folder: Folder):
     program = Path(sys.executable).with_name("etcdpilot")
     (folder.path / "bin").mkdir()
@@ -145,6 +148,7 @@ def test_members_do_not_hold_the_callers_pipes(folder: Folder):
     assert done.stdout == "ended\n" and len(folder.members()) == 1
 
 
+@only_long
 def test_simultaneous_up_commands_choose_different_ports(tmp_path: Path):
     heres = [Folder.at(tmp_path / name) for name in ("one", "two", "three")]
     for here in heres:

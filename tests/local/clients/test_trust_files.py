@@ -16,6 +16,7 @@ from etcdpilot.model.spec.certificates import AuthoritySpec, KeyKind
 from etcdpilot.model.spec.consumers import SYSTEM_BUNDLES
 from etcdpilot.pki.authority import make_authority
 from etcdpilot.state.directory import StateFolder
+from tests.extent import only_long
 from tests.local.changing import Cluster
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(300)]
@@ -83,6 +84,7 @@ def apply(cluster: Cluster) -> None:
     assert "Nothing to do" in cluster.run("apply", "--yes").out
 
 
+@only_long
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root, to give files to other users")
 @pytest.mark.parametrize(
     ("more", "user"), [("", "nobody"), ("nginx_config: {user: daemon daemon}\n", "daemon")]
@@ -131,6 +133,7 @@ def test_apisix_keeps_other_cas_through_a_rotation_and_loses_the_retired_one(clu
     assert cas(combined) == ours(cluster) | others
 
 
+@only_long
 @pytest.mark.parametrize("setting", ["", "system", "system, {folder}/more.pem"])
 def test_apisix_goes_on_trusting_the_cas_of_the_system(cluster, folder, setting: str):
     system = next((Path(path) for path in SYSTEM_BUNDLES if Path(path).exists()), None)

@@ -67,6 +67,7 @@ def test_a_discovery_service_that_is_killed_does_not_block_the_bootstrap(
     require_predicted_ids(folder, token)
 
 
+@only_long
 @pytest.mark.parametrize("etcd", OLD if LONG else OLD[-1:], ids=str)
 def test_a_cluster_forms_through_an_etcd_with_the_v2_api(folder: Folder, etcd: Etcd):
     keeper = DiscoveryEtcd(etcd, folder.path, "--enable-v2")
@@ -82,6 +83,7 @@ def test_a_cluster_forms_through_an_etcd_with_the_v2_api(folder: Folder, etcd: E
     require_restart_without_discovery(folder)
 
 
+@only_long
 @pytest.mark.parametrize("etcd", V2 if LONG else V2[:1], ids=str)
 def test_a_cluster_forms_through_debians_discovery_service(folder: Folder, etcd: Etcd):
     program = CACHE / "tools" / "etcd-discovery" / "usr" / "bin" / "discovery.etcd.io"
@@ -269,6 +271,7 @@ def test_v2_discovery_is_refused_for_etcd_3_7(folder: Folder, service: Service):
     assert "; use endpoints" in apply(folder, code=2).err
 
 
+@only_long
 def test_after_forming_a_member_is_added_without_the_token(folder: Folder, service: Service):
     write_cluster(folder, V2[-1], f"{{discovery: {{url: {service.url}}}}}")
     apply(folder)

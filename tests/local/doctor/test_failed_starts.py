@@ -117,6 +117,7 @@ async def test_the_only_member_builds_its_damaged_database_again_from_the_wal(
         assert list(member.data.glob("member*/snap*/*.snap"))
 
 
+@only_long
 @pytest.mark.parametrize("line", LINES)
 @pytest.mark.parametrize("harm", [*tried(OF_WAL), *(f"silent {x}" for x in tried(OF_SILENT_WAL))])
 async def test_the_only_member_with_a_damaged_wal_is_restored_from_its_database(
@@ -198,6 +199,7 @@ async def test_data_of_a_newer_release_is_not_called_damaged(
         await has_everything(user, member)
 
 
+@only_long
 @pytest.mark.parametrize("line", LINES)
 async def test_a_member_that_was_only_stopped_is_started(
     tmp_path: Path, line: tuple[int, int]

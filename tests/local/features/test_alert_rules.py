@@ -12,6 +12,7 @@ import yaml
 
 from etcdpilot.features.monitor.rules import rules_document
 from etcdpilot.features.monitor.targets import MonitoredCluster, Target
+from tests.extent import only_long
 from tests.local.prometheus import needs_prometheus, promtool
 
 pytestmark = [pytest.mark.local, needs_prometheus]
@@ -231,6 +232,7 @@ def expecting(series: str, at: str, number: int) -> dict[str, Any]:
     return {"expr": f"count({series})", "eval_time": at, "exp_samples": samples}
 
 
+@only_long
 @pytest.mark.parametrize("step", [15, 60, 600])
 def test_alerts_fire_in_time_and_name_the_member(step: int, tmp_path: Path) -> None:
     """Also checks that no alert fires for a healthy cluster."""

@@ -70,6 +70,7 @@ def test_a_failed_member_is_seen_at_once_and_replaced_through_a_plan(server: Ser
     until(lambda: set(server.states().values()) == {"voting"})
 
 
+@only_long
 def test_a_change_that_leaves_a_member_down_ends_with_an_error(server: Server):
     down, other = sorted(set(server.cluster.states()) - {server.cluster.leader()})
     server.cluster.kill(down)
@@ -81,6 +82,7 @@ def test_a_change_that_leaves_a_member_down_ends_with_an_error(server: Server):
     server.cluster.run("up")
 
 
+@only_long
 def test_a_change_of_the_command_line_is_followed_and_stopped_after_its_step(server: Server):
     """Its page offers a plan for the remaining members. No member is restarted twice."""
     before = len(server.cluster.journal())
@@ -111,6 +113,7 @@ def restarts(cluster: Cluster, since: int) -> list[str]:
     )
 
 
+@only_long
 def test_after_the_server_was_killed_during_a_plan_approving_again_finishes_it(server: Server):
     before = len(server.cluster.journal())
     page = server.approve(do="restart")

@@ -103,6 +103,7 @@ def test_a_long_wal_repairs_as_much_as_a_short_one(
     assert result and result.is_complete
 
 
+@only_long
 def test_the_printed_restore_command_brings_the_keys_back(folder: Folder) -> None:
     folder.run("up")
     folder.run("kv", "put", "/kept", "1")

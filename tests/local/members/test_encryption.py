@@ -130,6 +130,7 @@ def test_a_change_to_https_can_be_undone_halfway(cluster: Cluster):
     cluster.assert_healthy_and_unchanged(*NAMES)
 
 
+@only_long
 def test_no_member_is_added_while_the_cluster_changes_to_https(cluster: Cluster):
     cluster.begin_with(3, "--no-tls")
     cluster.edit("mode: off", "mode: mutual")

@@ -9,6 +9,7 @@ import pytest
 from etcdpilot.etcd.errors import OutOfSpace
 from etcdpilot.etcd.txn import Put
 from etcdpilot.observing.keys.contents import scan
+from tests.extent import only_long
 from tests.local.advice import in_shell, suggested
 from tests.local.raw_etcd import RawCluster, usual_binaries
 from tests.local.real_faults import client_of, settled
@@ -53,6 +54,7 @@ async def test_history_that_fills_the_database_is_named_and_freed(small, folder,
     assert await client.kv.get(LARGE) is not None
 
 
+@only_long
 async def test_events_that_fill_the_database_are_named_and_deleted(small, folder):
     client, access = small
     with suppress(OutOfSpace):

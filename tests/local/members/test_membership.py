@@ -193,6 +193,7 @@ def test_a_member_moves_to_other_ports_and_stays_who_it_is(
     cluster.assert_healthy_and_unchanged("etcd-0", "etcd-1", "etcd-2")
 
 
+@only_long
 def test_a_stopped_member_can_move_to_another_address(cluster: Cluster):
     """For example, its machine starts again with its old disk and another address."""
     cluster.begin_with(3)
@@ -207,6 +208,7 @@ def test_a_stopped_member_can_move_to_another_address(cluster: Cluster):
     cluster.assert_healthy_and_unchanged("etcd-0", "etcd-1", "etcd-2")
 
 
+@only_long
 def test_a_learner_of_an_interrupted_command_is_promoted(cluster: Cluster):
     cluster.begin_with(3)
     client, peer = cluster.ports[3]

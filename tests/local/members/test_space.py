@@ -18,7 +18,7 @@ from etcdpilot.etcd.errors import OutOfSpace
 from etcdpilot.workflows.context import cluster_context, cluster_file
 from lab.probes import until
 from tests.etcd_versions import Etcd, usual_line, usual_lines
-from tests.extent import LONG
+from tests.extent import LONG, only_long
 from tests.local.commands import Folder
 from tests.local.raw_etcd import free_ports
 
@@ -130,6 +130,7 @@ def test_one_command_makes_a_full_cluster_writable_again_without_losing_a_key(
     assert "compact" not in again and "accepts writes" in again
 
 
+@only_long
 def test_a_full_cluster_is_repaired_after_its_dead_member_was_removed(folder: Folder) -> None:
     small_cluster(folder, usual_lines()[-1])
     fill(folder)

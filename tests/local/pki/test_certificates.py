@@ -88,6 +88,7 @@ def test_a_rotation_that_is_cut_off_is_finished_by_the_same_command(cluster: Cer
     cluster.assert_healthy_and_unchanged(*NAMES)
 
 
+@only_long
 def test_a_certificate_without_a_user_is_accepted_over_http_while_access_control_is_on(
     cluster: Certified,
 ):

@@ -184,11 +184,13 @@ def test_the_next_reads(etcd_sync):
 """
 
 
+@only_long
 def test_fixtures_with_a_wider_scope_can_use_the_cluster(tmp_path: Path):
     done = run_pytest(tmp_path, WIDER_FIXTURES)
     assert "4 passed" in done.stdout, done.stdout + done.stderr
 
 
+@only_long
 def test_one_setting_lets_keys_last_from_test_to_test(tmp_path: Path):
     done = run_pytest(tmp_path, LASTING_KEYS, "-o", "etcd_keep_keys=true")
     assert "2 passed" in done.stdout, done.stdout + done.stderr

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from lab.crash_injection import WITH_CRASH
-from tests.extent import long_case
+from tests.extent import long_case, only_long
 from tests.local.commands import Folder
 from tests.released.program import (
     ETCD,
@@ -73,6 +73,7 @@ def test_a_plan_of_a_release_adds_a_member(folder: Folder, tree):
     assert len(timers) == 1
 
 
+@only_long
 @pytest.mark.skipif(ETCD is None, reason=NO_ETCD)
 def test_a_first_plan_of_a_release_is_carried_out_once(folder: Folder, tree):
     Session(Program(tree, folder), ETCD.directory, free_ports()).plan()
@@ -82,6 +83,7 @@ def test_a_first_plan_of_a_release_is_carried_out_once(folder: Folder, tree):
     folder.run("--state", "state", "apply", "plan.json", "--yes", code=4)
 
 
+@only_long
 def test_a_plan_of_a_release_for_a_change_is_refused_while_the_cluster_differs(folder, tree):
     released, file = Program(tree, folder), folder.path / ".etcdpilot/dev/cluster.yaml"
     released.run("up", "--timers", "default")  # no election changes the order of the restarts

@@ -18,6 +18,7 @@ from etcdpilot.clusterfile.edit import set_option
 from etcdpilot.etcd import cluster as cluster_calls
 from etcdpilot.etcd.errors import NotYet, Unsupported
 from tests.etcd_versions import all_versions
+from tests.extent import only_long
 from tests.local.changing import KILLED, Cluster
 from tests.old_releases import ETCD_3_2, ETCD_3_3
 
@@ -102,6 +103,7 @@ def test_a_voter_that_was_added_in_place_of_a_learner_is_removed_again(
     assert member_ids(url) == ids
 
 
+@only_long
 def test_a_member_that_lost_its_data_is_replaced_by_the_printed_steps(cluster: Cluster):
     url = begin(cluster, 3)
     v2(url, "db-1")
