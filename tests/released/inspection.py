@@ -28,6 +28,8 @@ from etcdpilot.cli.main import main
 
 MOST_ARGUMENTS = 8  # stands for any number
 END_OF_TIME = 2**40
+# `LocalCluster.wanted` is not documented. Its `status()` leaves `diagnosis` and `installed` empty.
+INTERNAL = ("ClusterSpec", "Diagnosis", "InstalledMember")
 
 
 def commands(command, path):
@@ -98,7 +100,7 @@ def classes_named(annotation, module):
 
 def members_of(kind, seen):
     """The public members of a class, and of the classes that they return."""
-    if kind in seen or kind.__name__ == "ClusterSpec":  # `LocalCluster.wanted` is not documented
+    if kind in seen or kind.__name__ in INTERNAL:
         return
     seen.add(kind)
     title = f"python {kind.__name__}"

@@ -33,7 +33,7 @@ from tests.unit.planning.sample_hosts import GOOD, host
 
 
 def test_all_released_commits_are_recorded():
-    assert {FIRST, "e9ccf877", "da6460ba"} <= set(RELEASES)
+    assert {FIRST, "e9ccf877", "da6460ba", "26f8b04f"} <= set(RELEASES)
 
 
 @pytest.mark.parametrize("release", RELEASES)
