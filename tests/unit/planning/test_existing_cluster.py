@@ -7,6 +7,8 @@ Once nothing fails any more, repeated runs make the cluster match its file.
 from __future__ import annotations
 
 import asyncio
+import hashlib
+import json
 import os
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
@@ -344,7 +346,7 @@ def test_a_stopped_learner_with_a_new_address_joins_again():
     assert site.membership_now().state_of("etcd-3") is MemberState.VOTING
 
 
-def test_the_data_of_a_stopped_member_moves_once_if_its_release_changes_too():
+def with_new_data_directory_of_stopped_member():
     member_states = ("voting", "stopped", "voting", "absent", "absent")
     site = built(Case(member_states, (0, 1, 2), frozenset(), AFTER, (), False))
     one = site.wanted.member("etcd-1")
@@ -358,6 +360,21 @@ def test_the_data_of_a_stopped_member_moves_once_if_its_release_changes_too():
     host.files[one.paths.env_file] = FileObservation(
         one.paths.env_file, 0o644, "root", 1, "1", text
     )
+    return site
+
+
+def test_the_data_of_another_cluster_is_not_moved():
+    site = with_new_data_directory_of_stopped_member()
+    path = site.wanted.member("etcd-1").paths.marker
+    marker = {"cluster": site.wanted.name, "member": "etcd-1", "cluster_id": "ab"}
+    token_hash = hashlib.sha256(site.recorded.token.encode()).hexdigest()
+    text = json.dumps(marker | {"member_ids": {}, "token_hash": token_hash, "last_index": 0})
+    site.hosts["etcd-1"].files[path] = FileObservation(path, 0o644, "root", 1, "1", text)
+    assert any("cannot be moved: it is of another" in x.what for x in plan_of(site).refusals)
+
+
+def test_the_data_of_a_stopped_member_moves_once_if_its_release_changes_too():
+    site = with_new_data_directory_of_stopped_member()
     moves = [each.step for each in plan_of(site).steps if isinstance(each.step, MoveData)]
     assert [step.member for step in moves] == ["etcd-1"]
 
