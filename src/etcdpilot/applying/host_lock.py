@@ -31,6 +31,7 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
+from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.hosts.lock import STALE_SECONDS, HostLock
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.edits import SpecEdit
@@ -100,9 +101,9 @@ class HeldLock:
 class ClusterLock(HeldLock):
     """The lock as one command holds it.
 
-    `names` are the members whose hosts count for a majority. Those in `leaving` are locked too, as
-    far as they can be reached: what is done there is fenced like everything else. `voters` are the
-    recorded members of the cluster, `without` those whose machines are gone. `way_out` is
+    `names` are the members whose hosts count for a majority. Other former members are locked too,
+    as far as they can be reached: what is done there is fenced like everything else. `voters` are
+    the recorded members of the cluster, `without` those whose machines are gone. `way_out` is
     suggested if most of them may be.
     """
 
@@ -113,12 +114,12 @@ class ClusterLock(HeldLock):
         names: tuple[str, ...],
         clock: Clock,
         *,
-        leaving: tuple[str, ...] = (),
         voters: frozenset[str] = frozenset(),
         without: frozenset[str] = frozenset(),
         expires: bool = True,
         way_out: Command = RECOVER,
     ) -> None:
+        leaving = (x.name for x in hosts.wanted.former if x.name not in {*names, *without})
         self.names, self.all_names = names, (*names, *leaving)
         self._hosts, self._clock, self._expires = hosts, clock, expires
         self._voters, self._without, self._way_out = voters, without, way_out
@@ -177,7 +178,6 @@ class ClusterLock(HeldLock):
         await (self.require() if first_start and self._expires else self.confirm())
 
     def end(self) -> None:
-        """No step is under way."""
         self._lock.progress = None
 
     async def renew_for_ever(self) -> None:
@@ -193,9 +193,7 @@ class ClusterLock(HeldLock):
     async def release(self) -> None:
         """On all hosts, also those whose answer was lost. It is left alone where another command
         has it."""
-        for task in self._asking:
-            task.cancel()
-        await asyncio.gather(*self._asking, return_exceptions=True)
+        await cancel_all(*self._asking)
         await asyncio.gather(*(self._release_on(name) for name in self.all_names))
 
     async def _confirm(self) -> None:
@@ -338,19 +336,8 @@ async def locked_hosts(
     counted = [member.name for member in hosts.wanted.members]
     counted += [x.name for x in hosts.wanted.former if x.name in voters]  # until they have left
     names = tuple(name for name in counted if name not in without)
-    leaving = tuple(
-        member.name for member in hosts.wanted.former if member.name not in {*counted, *without}
-    )
     held = ClusterLock(
-        hosts,
-        lock,
-        names,
-        clock,
-        leaving=leaving,
-        voters=voters,
-        without=without,
-        expires=expires,
-        way_out=way_out,
+        hosts, lock, names, clock, voters=voters, without=without, expires=expires, way_out=way_out
     )
     renewing: asyncio.Task[None] | None = None
     try:
@@ -359,8 +346,7 @@ async def locked_hosts(
         yield held
     finally:
         if renewing is not None:
-            renewing.cancel()
-            await asyncio.gather(renewing, return_exceptions=True)
+            await cancel_all(renewing)
         await held.release()
 
 

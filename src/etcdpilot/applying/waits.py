@@ -8,7 +8,7 @@ from collections.abc import AsyncGenerator, Iterable
 from contextlib import AsyncExitStack
 from typing import TYPE_CHECKING
 
-from etcdpilot.hosts.concurrency import gather_all
+from etcdpilot.hosts.concurrency import cancel_all, gather_all
 from etcdpilot.libs.countdown import waiting_up_to
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Advice, Command, Remedy
@@ -166,8 +166,7 @@ class CauseFinder:
     async def end(self) -> None:
         """Cancel the running check, and wait until it has ended."""
         if self._asking is not None:
-            self._asking.cancel()
-            await asyncio.gather(self._asking, return_exceptions=True)
+            await cancel_all(self._asking)
 
     async def _find(self, silent: list[str]) -> None:
         """Look for causes on the members' own hosts first, and then among their peers."""
