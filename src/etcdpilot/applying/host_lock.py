@@ -38,7 +38,6 @@ from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.errors import Busy, HostFailed, LockLost, NotInCharge, Refused
 from etcdpilot.model.state.locks import (
     LOOK_FIRST,
-    QUESTION,
     STOPPED,
     Free,
     HeldBy,
@@ -51,6 +50,7 @@ from etcdpilot.model.state.locks import (
 )
 from etcdpilot.model.state.member_state import majority
 from etcdpilot.observing.clock import Clock
+from etcdpilot.state.store import busy
 
 RECOVER = Command("recover quorum", again=True)
 DESTROY = Command("destroy", again=True)
@@ -372,19 +372,12 @@ def refuse_if_held(answers: Mapping[str, LockState], clock: Clock, *, expires: b
 
 
 def held_by_another(holder: Holder, place: str, clock: Clock, *, expires: bool) -> Busy:
-    held_for = holder.held_for(clock.now())
-    since = f" for {held_for}" if held_for else ""
-    doing = f" and is at {holder.progress}" if holder.progress else ""
     killed = (
         f" If it was killed, its lock expires {STALE_SECONDS} s after its last renewal."
         if expires
         else ""
     )
-    return Busy(
-        f"Another etcdpilot is changing this cluster: {holder.owner}.",
-        why=f"It {'has held' if since else 'holds'} the lock on {place}{since}{doing}.",
-        remedy=f"Wait until it has finished, then run this again. {QUESTION}{killed}",
-    )
+    return busy(holder, f"the lock on {place}", clock.now(), killed)
 
 
 def interrupted(holder: Holder) -> str:

@@ -28,8 +28,9 @@ from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.kube.errors import KubeNotFound
 from etcdpilot.model.errors import Busy, HostFailed, LockLost
 from etcdpilot.model.spec.pods import GROUP
-from etcdpilot.model.state.locks import LOOK_FIRST, QUESTION, STOPPED, Holder, Progress, printable
+from etcdpilot.model.state.locks import LOOK_FIRST, STOPPED, Holder, Progress, printable
 from etcdpilot.model.store_errors import StoreSilent, WriteConflict
+from etcdpilot.state.store import busy
 
 LIFE_SECONDS = 30
 FRESH_SECONDS = LIFE_SECONDS / 2
@@ -176,18 +177,9 @@ class ClusterLease:
             if now is None or not identity_in(now):
                 return now
             if now["spec"] != found["spec"]:
-                raise self._busy(holder_in(now))
+                raise busy(holder_in(now), str(self.place), datetime.now(UTC))
             found = now
         return found
-
-    def _busy(self, holder: Holder) -> Busy:
-        held_for = holder.held_for(datetime.now(UTC))
-        since = f"has held {self.place} for {held_for}" if held_for else f"holds {self.place}"
-        return Busy(
-            f"Another etcdpilot is changing this cluster: {holder.owner}.",
-            why=f"It {since}{f' and is at {holder.progress}' if holder.progress else ''}.",
-            remedy=f"Wait until it has finished, then run this again. {QUESTION}",
-        )
 
     def _renew_until(self, ending: threading.Event) -> None:
         while not ending.wait(RENEW_SECONDS):

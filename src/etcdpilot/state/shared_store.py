@@ -207,12 +207,11 @@ class RecordVault:
 
     def next_version(self, base: SharedDocument, contents: dict[str, bytes]) -> SharedDocument:
         """`base` with these contents, as the holder of the lock has written them."""
-        assert self._own is not None
-        if base.versions and base.version.run == self._own.run:
+        if base.versions and base.version.run == self.own_version.run:
             return base.changed(contents, base.version)
         number = max((each.number for each in base.versions), default=0) + 1
         key = self.vault.own_key(base.recipients)
-        return base.changed(contents, replace(self._own, number=number, key=key))
+        return base.changed(contents, replace(self.own_version, number=number, key=key))
 
     def replace_all(self, document: SharedDocument) -> None:
         """With the lock, in place of whatever the store has. Notes of the last moments are lost."""
@@ -246,8 +245,7 @@ class RecordVault:
             self._insist(changed)
 
     def _insist(self, change: Callable[[SharedDocument], SharedDocument | None]) -> None:
-        assert self._own is not None
-        known, own = self.sight().stored, self._own.run
+        own, known = self.own_version.run, self.sight().stored
         assert known is not None
 
         def attempt(sight: VaultSight) -> SharedDocument | None:

@@ -268,6 +268,17 @@ def owner_of(holder: Mapping[str, object]) -> str:
     return f"{holder['doing']}, process {holder['pid']} of {holder['user']} on {holder['host']}, since {holder['since']}"
 
 
+def busy(holder: Holder, lock: str, now: datetime, more_advice: str = "") -> Busy:
+    held_for = holder.held_for(now)
+    holding = f"has held {lock} for {held_for}" if held_for else f"holds {lock}"
+    doing = f" and is at {holder.progress}" if holder.progress else ""
+    return Busy(
+        f"Another etcdpilot is changing this cluster: {holder.owner}.",
+        why=f"It {holding}{doing}.",
+        remedy=f"Wait until it has finished, then run this again. {QUESTION}{more_advice}",
+    )
+
+
 class RecordCopies:
     """Keeps copies of records in the local folder, for programs that read them as files.
     `always`: beginnings of the names of records that need one. Others have one from the moment
