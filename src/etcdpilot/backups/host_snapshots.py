@@ -5,6 +5,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
+from functools import partial
 
 from etcdpilot.backups.catalogue import keep_backup
 from etcdpilot.backups.interface import SnapshotStore
@@ -94,12 +95,8 @@ def not_collected(
     and one is enough.
     """
     same = {(manifest.taken_at, manifest.sha256) for manifest in kept}
-    newest: dict[str, datetime] = {}
-    for manifest in kept:
-        if manifest.is_collected and manifest.taken_at <= now:
-            newest[manifest.member] = max(
-                manifest.taken_at, newest.get(manifest.member, manifest.taken_at)
-            )
+    collected = (each for each in kept if each.is_collected and each.taken_at <= now)
+    newest = {x.member: x.taken_at for x in sorted(collected, key=lambda each: each.taken_at)}
     later = (
         each for each in found if each.member not in newest or each.taken_at > newest[each.member]
     )
@@ -121,6 +118,7 @@ async def collect_one(
     Its keys are compared with those of the member, unless it is from before a restore
     (`is_present`).
     """
+    not_kept = partial(NotKept, found.member, found.name)
     await store.require_usable()
     with drafts_in(store.drafts(), store.keyring.sealing()) as drafts:
         draft = drafts.plain
@@ -131,12 +129,10 @@ async def collect_one(
             why = f"{found.name} could not be fetched: {error.why or error.what}"
             return NotKept(found.member, "", why)
         except FileNotFoundError:
-            return NotKept(found.member, found.name, "it was deleted before it was fetched")
+            return not_kept("it was deleted before it was fetched")
         if received.sha256 != found.sha256:
-            return NotKept(
-                found.member,
-                found.name,
-                f"its SHA-256 is {received.sha256}, but its checksum file contains {found.sha256}",
+            return not_kept(
+                f"its SHA-256 is {received.sha256}, but its checksum file contains {found.sha256}"
             )
         verdict = await asyncio.to_thread(
             verify, draft.path, Expected(cluster_id=cluster_id), hash_keys=True
@@ -145,9 +141,7 @@ async def collect_one(
             member = connection.client().at(connection.endpoints[found.member])
             verdict = await compared_with(member, verdict, draft.path)
         if not verdict.sound:
-            return NotKept(
-                found.member, found.name, "\n".join(str(fault) for fault in verdict.faults)
-            )
+            return not_kept("\n".join(map(str, verdict.faults)))
         keys = await asyncio.to_thread(count_offline, draft.path)
         manifest = replace(
             new_manifest(verdict, cluster, found.member, keys, found.taken_at),
@@ -167,10 +161,7 @@ async def collect_one(
 async def version_of(connection: ClusterConnection, member: str) -> str:
     """Its present release; empty if it does not answer."""
     try:
-        return (
-            await connection.client()
-            .at(connection.endpoints[member])
-            .maintenance.status(timeout=ANSWER_SECONDS)
-        ).version
+        client = connection.client().at(connection.endpoints[member])
+        return (await client.maintenance.status(timeout=ANSWER_SECONDS)).version
     except ClusterFailed:
         return ""

@@ -142,8 +142,7 @@ async def decrypted(given: BackupInput, out: Path) -> BackupInput:
     except WrongKey:
         raise no_key(given.name, given.manifest, has_keys=bool(identities)) from None
     except NotOpened as why:
-        fault = Fault(FaultKind.CHANGED, str(why))
-        raise NoSnapshot(f"{given.name} is damaged.", fault, ANOTHER) from None
+        raise damaged_backup(given.name, Fault(FaultKind.CHANGED, str(why))) from None
     finally:
         ended.set()
     return replace(given, path=out, is_temporary=True)
@@ -263,6 +262,10 @@ def require_unused(database: Path, name: str) -> None:
                 "is the data of an etcd that is running: take a snapshot, or stop it first",
                 has_remedy=True,
             )
+
+
+def damaged_backup(name: str, fault: Fault) -> NoSnapshot:
+    return NoSnapshot(f"{name} is damaged.", fault, ANOTHER)
 
 
 def damaged_directory(name: str, why: str) -> NoSnapshot:

@@ -29,9 +29,9 @@ from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.lineage import timeline_of
 from etcdpilot.backups.member_comparison import compared_with
 from etcdpilot.backups.plain_snapshot import (
-    ANOTHER,
     BackupInput,
     NoSnapshot,
+    damaged_backup,
     head_of,
     no_key,
     readable,
@@ -146,7 +146,7 @@ async def _open_sound_copy(
     """Try each copy of the manifest with each copy of the snapshot, until two fit."""
     best, errors = stored.manifest(name), list[EtcdpilotError]()
     if best is None:
-        raise _damaged(name, stored.damage[name])
+        raise damaged_backup(name, stored.damage[name])
     first, *others = (each.manifest(name) for each in stored.by_store.values())
     rivals = [x for x in others if x and x.signed_fields() != best.signed_fields()]
     for manifest, source in product((best, *rivals), stored.by_store):
@@ -154,9 +154,9 @@ async def _open_sound_copy(
             opening = opened_backup(manifest, source, is_named=is_named)
             found = await stack.enter_async_context(opening)
             if rivals and (faults := (await judge(found, Expected())).faults):
-                raise _damaged(name, faults[0])
+                raise damaged_backup(name, faults[0])
         except NotThere:
-            errors.append(_damaged(name, INCOMPLETE))
+            errors.append(damaged_backup(name, INCOMPLETE))
         except (NoSnapshot, StoreFailed) as error:
             if isinstance(error, NoSnapshot) and error.fault.kind is FaultKind.NO_KEY:
                 raise
@@ -166,10 +166,6 @@ async def _open_sound_copy(
                 pair.note_detour(f"{name} is missing or damaged.")
             return found
     raise errors[0]
-
-
-def _damaged(name: str, fault: Fault) -> NoSnapshot:
-    return NoSnapshot(f"{name} is damaged.", fault, ANOTHER)
 
 
 @asynccontextmanager
@@ -231,7 +227,9 @@ async def _require_as_saved(path: Path, name: str, manifest: Manifest, sha256: s
     if head is None or (manifest.encryption is not None and is_age(head)):
         return
     if await asyncio.to_thread(digest_of, path) != sha256:
-        raise _damaged(name, Fault(FaultKind.CHANGED, "its SHA-256 is not the one in its manifest"))
+        raise damaged_backup(
+            name, Fault(FaultKind.CHANGED, "its SHA-256 is not the one in its manifest")
+        )
 
 
 async def is_as_saved(store: SnapshotStore, manifest: Manifest) -> bool | None:

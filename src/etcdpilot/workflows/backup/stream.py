@@ -53,7 +53,7 @@ class StreamNotes:
 
     root: Path | None
     url: str
-    report: Callable[[str], None]
+    says: Callable[[str], None]
     unsaved: tuple[SegmentHead, str] | None = None
     trouble: str = ""
     saved_at: float = -NOTE_SECONDS
@@ -62,19 +62,16 @@ class StreamNotes:
     mirror: ChainMirror | None = None
     copy_fails: bool | None = None
 
-    def says(self, text: str) -> None:
-        self.report(text)
-
     def fails(self, error: EtcdpilotError) -> None:
         self.trouble = error.summary
         if monotonic() - self.said_at > REPEAT_SECONDS:
             self.said_at, self.is_said = monotonic(), True
-            self.report(f"! {self.trouble} Trying again.")
+            self.says(f"! {self.trouble} Trying again.")
         self.save_if_due()
 
     def wrote(self, head: SegmentHead, digest: str) -> None:
         if self.is_said:
-            self.report(f"Stored up to revision {head.last}.")
+            self.says(f"Stored up to revision {head.last}.")
         if self.mirror is not None:
             self.mirror.add(head)
         self.unsaved, self.trouble, self.is_said = (head, digest), "", False
@@ -91,7 +88,7 @@ class StreamNotes:
         why = error.summary if error else ""
         since = datetime.now(UTC) if error else None
         if error:
-            self.report(
+            self.says(
                 f"! One store lags behind, and only the other gets the changes. {why} Trying again."
             )
         self._amend(lambda noted: replace(noted, uncopied_since=since, copy_trouble=why))
