@@ -20,7 +20,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
 from etcdpilot.model.spec.certificates import CLIENT_AUTH
-from etcdpilot.observing.probes.tls_session import Closed, TcpConnection, TlsSession
+from etcdpilot.observing.probes.tls_session import Closed, TlsSession, tcp_connection
 
 ANSWER_BYTES = 4096
 SELF_SIGNED = 18  # X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT
@@ -53,7 +53,6 @@ class HandshakeTarget:
     trusted: bytes  # PEM of the authorities that may have signed the listener's certificate
     identity: ClientPair | None = None
     server_name: str = ""  # the name to check in the certificate; empty: the host of the URL
-    source: str = ""  # the local address to connect from, which peer listeners compare
 
     @property
     def host(self) -> str:
@@ -122,8 +121,8 @@ def _load_identity(context: ssl.SSLContext, identity: ClientPair | None) -> None
 
 
 async def _speak_tls(target: HandshakeTarget, context: ssl.SSLContext) -> Handshake:
-    async with TcpConnection(target.host, target.port, target.source) as connection:
-        session = TlsSession(connection, context, target.expected_name)
+    async with tcp_connection(target.host, target.port) as (reader, writer):
+        session = TlsSession(reader, writer, context, target.expected_name)
         try:
             await session.shake_hands()
             await session.settle()
@@ -200,8 +199,8 @@ async def served_chain(
     context = context or ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     try:
-        async with TcpConnection(target.host, target.port, target.source) as connection:
-            session = TlsSession(connection, context, target.expected_name)
+        async with tcp_connection(target.host, target.port) as (reader, writer):
+            session = TlsSession(reader, writer, context, target.expected_name)
             try:
                 await session.shake_hands()
             except (ssl.SSLError, Closed):
@@ -234,9 +233,10 @@ async def _answers_http(target: HandshakeTarget) -> bool:
 
 
 async def _plain_answer(target: HandshakeTarget) -> bytes:
-    async with TcpConnection(target.host, target.port, target.source) as connection:
-        await connection.send(target.request)
+    async with tcp_connection(target.host, target.port) as (reader, writer):
+        writer.write(target.request)
+        await writer.drain()
         try:
-            return await connection.receive(ANSWER_BYTES)
+            return await reader.read(ANSWER_BYTES)
         except ConnectionResetError:
             return b""

@@ -1,9 +1,10 @@
 """TLS in separate steps, so that the caller knows which step failed."""
 
-from __future__ import annotations
-
 import asyncio
 import ssl
+from asyncio import StreamReader, StreamWriter
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from typing import Any
 
 from etcdpilot.etcd import dialer
@@ -21,36 +22,23 @@ class Closed(Exception):
         return "the connection was closed without a reason"
 
 
-class TcpConnection:
-    """One TCP connection, closed at the end of the block. OSError if it cannot be opened."""
-
-    def __init__(self, host: str, port: int, source: str = "") -> None:
-        self._address, self._source = (host, port), (source, 0) if source else None
-
-    async def __aenter__(self) -> TcpConnection:
-        host, port = self._address
-        self._reader, self._writer = await dialer.connect(host, port, local_addr=self._source)
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        self._writer.transport.abort()
-
-    async def send(self, data: bytes) -> None:
-        self._writer.write(data)
-        await self._writer.drain()
-
-    async def receive(self, limit: int = RECORD_BYTES) -> bytes:
-        """The next bytes; none at the end."""
-        return await self._reader.read(limit)
+@asynccontextmanager
+async def tcp_connection(host: str, port: int) -> AsyncIterator[tuple[StreamReader, StreamWriter]]:
+    """Connect for the time of the block. OSError if that fails."""
+    reader, writer = await dialer.connect(host, port)
+    try:
+        yield reader, writer
+    finally:
+        writer.transport.abort()
 
 
 class TlsSession:
     """The client's side of a session."""
 
     def __init__(
-        self, connection: TcpConnection, context: ssl.SSLContext, server_name: str
+        self, reader: StreamReader, writer: StreamWriter, context: ssl.SSLContext, server_name: str
     ) -> None:
-        self._connection = connection
+        self._reader, self._writer = reader, writer
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._early = b""  # received before the first request
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=server_name)
@@ -124,10 +112,11 @@ class TlsSession:
 
     async def _flush(self) -> None:
         if data := self._outgoing.read():
-            await self._connection.send(data)
+            self._writer.write(data)
+            await self._writer.drain()
 
     async def _fill(self) -> None:
-        data = await self._connection.receive()
+        data = await self._reader.read(RECORD_BYTES)
         if not data:
             self._incoming.write_eof()
             raise Closed
