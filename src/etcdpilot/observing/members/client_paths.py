@@ -7,7 +7,7 @@ import os
 import re
 import socket
 import ssl
-from collections.abc import Awaitable, Callable, Iterator, Mapping, Set
+from collections.abc import Iterator, Mapping, Set
 from contextlib import suppress
 from ipaddress import ip_address, ip_network
 
@@ -37,10 +37,9 @@ from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.state.installed import THIS_MACHINE
 from etcdpilot.model.state.locks import printable
 from etcdpilot.observing.probes.pages import context_of, within_time
-from etcdpilot.observing.probes.ports import unverifying_context
+from etcdpilot.observing.probes.ports import accepts_connections, unverifying_context
 from etcdpilot.rendering.process_options import command_line_options
 
-Knock = Callable[[Endpoint], Awaitable[bool | None]]
 # Counts the key `etcdpilot`. Learners and members without a leader answer this too.
 READ = json.dumps({"key": "ZXRjZHBpbG90", "serializable": True, "count_only": True})
 WANTS_LOGIN = ("etcdserver: user name is empty", "etcdserver: permission denied")
@@ -119,7 +118,6 @@ async def addresses_of(
     member: MemberEvidence,
     way: Endpoint | None,
     context: ssl.SSLContext | None,
-    knock: Knock,
     within: float,
     ids: Set[str],
 ) -> Addresses:
@@ -128,7 +126,7 @@ async def addresses_of(
         return Addresses()
     urls = other_client_urls(member, way)
     ports, *obstacles = await asyncio.gather(
-        peer_ports(member, knock), *(obstacle_at(url, way, context, within, ids) for url in urls)
+        peer_ports(member), *(obstacle_at(url, way, context, within, ids) for url in urls)
     )
     assert ports is None or isinstance(ports, PeerPorts)
     tried = zip(urls, obstacles, strict=True)
@@ -193,14 +191,14 @@ async def has_scheme(url: MemberUrl, within: float) -> bool:
     return "etcdserver" in fields_of(answer)
 
 
-async def peer_ports(member: MemberEvidence, knock: Knock) -> PeerPorts | None:
+async def peer_ports(member: MemberEvidence) -> PeerPorts | None:
     assert member.entry is not None
     listed, options = member.entry.peer_urls, visible_options(member)
     other = other_peer_url(listed, options, member.entry.client_urls)
     if other is None or options_contradict(listed, options, other):
         return None
-    urls = (other, *urls_in(*listed))
-    at_other, *at_listed = await asyncio.gather(*(knock(Endpoint.parse(str(u))) for u in urls))
+    endpoints = (Endpoint.parse(str(url)) for url in (other, *urls_in(*listed)))
+    at_other, *at_listed = await asyncio.gather(*map(accepts_connections, endpoints))
     return PeerPorts(next(each for each in (True, None, False) if each in at_listed), at_other)
 
 

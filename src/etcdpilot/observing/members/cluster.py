@@ -56,9 +56,7 @@ def misses_ready_pod(etcd: EtcdObservation, host_observations: Hosts) -> bool:
     )
 
 
-async def observe_hosts(
-    wanted: ClusterSpec, files: Files, hosts: ClusterHosts
-) -> tuple[tuple[str, Known[HostObservation] | Unknown], ...]:
+async def observe_hosts(wanted: ClusterSpec, files: Files, hosts: ClusterHosts) -> Hosts:
     """Observe the hosts of all present and former members at the same time."""
     names = [member.name for member in (*wanted.members, *wanted.former)]
     host_observations = await asyncio.gather(

@@ -8,14 +8,14 @@ from __future__ import annotations
 import asyncio
 import ssl
 import time
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 
 from etcdpilot.etcd.authorities import system_authorities
 from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.cluster_connection import ClusterConnection, listens_behind
+from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.http_session import HttpResponse, HttpSession
 from etcdpilot.etcd.probe_deadlines import scaled
@@ -60,13 +60,12 @@ from etcdpilot.observing.members.signs import with_own_signs, with_status
 from etcdpilot.observing.probes.handshake import HandshakeTarget, shake_hands
 from etcdpilot.observing.probes.metrics import ahead_by, read_arguments, read_metrics
 from etcdpilot.observing.probes.pages import context_of, page, page_in, read_page
+from etcdpilot.observing.probes.ports import accepts_connections
 from etcdpilot.rendering.process_options import command_line_options
 
 # How members are reached, by the URLs that messages show: some are behind a tunnel.
 Ways = dict[str, Endpoint]
-Ask = Callable[[MemberEvidence, Endpoint, float], Awaitable[MemberEvidence]]
 NEAR_SECONDS = 0.05
-ACCEPT_SECONDS = 0.5
 CATCH_UP_SECONDS = 1.0
 PASSWORD_SECONDS = 20.0
 # What a handshake without our certificate shows of a listener that may answer a patient client.
@@ -94,19 +93,19 @@ async def look_at_members(
     # While a cluster changes between http and https, a member may use either.
     changing = {x for x in connection.maybe_plain & listening if connection.endpoints[x].secure}
     await redetect_schemes(connection, changing, within)
-    found = await look_within(connection, roster, within, effort=effort)
+    found = await MemberLook(connection, roster, effort, within).evidence()
     if roster is not None and await redetect_schemes(
         connection, with_tls(found, connection), within
     ):
-        found = await look_within(connection, roster, within, effort=effort)
+        found = await MemberLook(connection, roster, effort, within).evidence()
     for _ in range(ELECTION_LOOKS):
         if is_electing(found.members):
-            found = await look_within(connection, roster, within, effort=effort)
+            found = await MemberLook(connection, roster, effort, within).evidence()
     unexplained = (each for each in found.members if not says_no_leader(each))
     if isinstance(found.entries, Unknown) and any(map(answers_late, unexplained)):
         # No member has given its list in time. This machine may be overloaded.
         await log_in_patiently(connection, found.members)
-        return await look_within(connection, roster, scaled(LONGEST_SECONDS), effort=effort)
+        return await MemberLook(connection, roster, effort, scaled(LONGEST_SECONDS)).evidence()
     return found
 
 
@@ -154,21 +153,148 @@ def answers_late(member: MemberEvidence) -> bool:
     return hangs(member) and has_spoken
 
 
-async def look_within(
-    connection: ClusterConnection,
-    roster: Roster | None,
-    within: float,
-    *,
-    effort: Effort,
-) -> ClusterEvidence:
-    """Ask the endpoints, then the other members that they list, then about the silent ones."""
-    context = context_of(connection)
-    observed, given = await ask_endpoints(connection, context, within)
-    is_patience_spent = within > scaled(DECIDING_SECONDS - ANSWER_SECONDS)
-    mute = [each for each in given if is_patience_spent and has_said_nothing(each)]
-    knocked = await asyncio.gather(*(with_knock(x, connection.endpoints[x.name]) for x in mute))
-    with silent_members.without_waiting_again(knocked):
-        return await follow_up(connection, context, roster, observed, given, within, effort)
+class MemberLook:
+    """Asks all members once. `within`: the seconds for an answer."""
+
+    def __init__(
+        self, connection: ClusterConnection, roster: Roster | None, effort: Effort, within: float
+    ) -> None:
+        self.connection, self.roster, self.effort, self.within = connection, roster, effort, within
+        self.context = context_of(connection)
+
+    async def evidence(self) -> ClusterEvidence:
+        """Ask the endpoints, then the other members that they list, then about the silent ones."""
+        observed, given = await self.ask_endpoints()
+        is_patience_spent = self.within > scaled(DECIDING_SECONDS - ANSWER_SECONDS)
+        mute = [each for each in given if is_patience_spent and has_said_nothing(each)]
+        ways = self.connection.endpoints
+        knocked = await asyncio.gather(*(with_knock(x, ways[x.name]) for x in mute))
+        with silent_members.without_waiting_again(knocked):
+            return await self.follow_up(observed, given)
+
+    async def follow_up(
+        self, observed: EtcdObservation, given: Sequence[MemberEvidence]
+    ) -> ClusterEvidence:
+        connection, roster, within = self.connection, self.roster, self.within
+        entries = observed.members
+        alarms = observed.unread_alarms or Known(observed.alarms)
+        entrances = await silent_members.entrances_among(given, entries, connection, roster)
+        shared = {each.url for each in entrances if each.is_shared}
+        members: Sequence[MemberEvidence] = [each for each in given if each.url not in shared]
+        ways = {
+            each.url: connection.endpoints[each.name]
+            for each in members
+            if not isinstance(each.status, OfFormerCluster)
+        }
+        if isinstance(entries, Unknown) and roster is None:
+            members, entries = await silent_members.without_quorum(members, entries, connection)
+        if isinstance(entries, Known):
+            members = assigned(members, entries.value, roster)
+            members, further_ways = await self.with_other_members(members, shared)
+            ways |= further_ways
+        members = await silent_members.with_sightings(members, entrances, connection, within)
+        members = await asyncio.gather(
+            *(with_handshake(each, ways, connection) for each in members)
+        )
+        members = await self.with_second_chances(members, ways)
+        members = [with_own_signs(each) for each in members]
+
+        now = datetime.now(UTC)
+        way_of = partial(own_way, ways=ways)
+        silent = [each for each in members if each.signs.answer is None]
+        ids = {as_hex(each.entry.id) for each in members if each.entry}
+        without_login = within - (scaled(LOGIN_SECONDS) if connection.user else 0)
+        members, hashes, lists, addresses = await asyncio.gather(
+            Inquirer(connection, roster, way_of, without_login).explain(silent, members),
+            hashes_of(connection.client(), members, ways, self.effort, alarms),
+            asyncio.gather(*(own_list(x, way_of(x), connection) for x in members)),
+            asyncio.gather(
+                *(addresses_of(x, way_of(x), self.context, within, ids) for x in members)
+            ),
+        )
+        members = await silent_members.with_peer_listeners(members, ways, connection)
+        members = [silent_members.with_connections(each, way_of(each)) for each in members]
+        return ClusterEvidence(
+            name=roster.cluster if roster else cluster_id_of(members),
+            now=now,
+            members=tuple(
+                replace(member, hash=hashed, listed=listed, addresses=tried)
+                for member, hashed, listed, tried in zip(
+                    members, hashes, lists, addresses, strict=True
+                )
+            ),
+            entries=entries,
+            alarms=alarms,
+            entrances=entrances,
+            returned=observed.returned,
+        )
+
+    async def ask_endpoints(self) -> tuple[EtcdObservation, list[MemberEvidence]]:
+        """Ask all, also those that do not listen: the errors of the calls tell why."""
+        ways, within = self.connection.endpoints, self.within
+        unasked = [MemberEvidence(name, str(way)) for name, way in ways.items()]
+        observed, with_their_pages = await asyncio.gather(
+            ask_all(self.connection, frozenset(ways), within),
+            asyncio.gather(*(with_pages(x, ways[x.name], self.context, within) for x in unasked)),
+        )
+        members = []
+        for (name, status), member in zip(observed.statuses, with_their_pages, strict=True):
+            if isinstance(status, OfFormerCluster):  # its pages say nothing about this cluster
+                members.append(MemberEvidence(name, member.url, status=status))
+            else:
+                members.append(with_status(member, status))
+        return observed, members
+
+    async def ask_member(
+        self, member: MemberEvidence, way: Endpoint, within: float
+    ) -> MemberEvidence:
+        status, member = await asyncio.gather(
+            status_at(way, member.name, self.connection, within),
+            with_pages(member, way, self.context, within),
+        )
+        return with_status(replace(member, url=str(way)), status)
+
+    async def with_other_members(
+        self, members: Sequence[MemberEvidence], shared: set[str]
+    ) -> tuple[list[MemberEvidence], Ways]:
+        """Ask those that are not among the endpoints, at client URLs that are not `shared`.
+
+        If all endpoints use https, they are asked over https as well: another program could answer
+        http there, and would get the password.
+        """
+        secure = all(endpoint.secure for endpoint in self.connection.endpoints.values())
+        ways: Ways = {}
+
+        async def ask_if_new(member: MemberEvidence) -> MemberEvidence:
+            was_asked = member.status is not NOT_ASKED
+            if member.entry is None or was_asked or member.url in ("", *shared):
+                return member
+            try:
+                way = await client_endpoint(member.entry)
+            except SpecError as error:
+                return replace(member, status=Unknown(f"{error.what} {error.why}"))
+            way = replace(way, secure=way.secure or secure)
+            ways[str(way)] = way
+            return await self.ask_member(member, way, self.within)
+
+        return await asyncio.gather(*map(ask_if_new, members)), ways
+
+    async def with_second_chances(
+        self, members: Sequence[MemberEvidence], ways: Ways
+    ) -> list[MemberEvidence]:
+        """For a port that has not even answered a handshake, the seconds of the first try count."""
+        slow = slow_members(members)
+
+        async def ask_if_slow(member: MemberEvidence) -> MemberEvidence:
+            if member.name not in slow or member.url not in ways:
+                return member
+            is_mute = member.handshake and member.handshake.outcome is HandshakeOutcome.TIMEOUT
+            seconds = scaled(DECIDING_SECONDS) - (self.within if is_mute else 0)
+            if seconds < scaled(ANSWER_SECONDS):
+                return member
+            return await self.ask_member(member, ways[member.url], seconds)
+
+        return await asyncio.gather(*map(ask_if_slow, members))
 
 
 def has_said_nothing(member: MemberEvidence) -> bool:
@@ -177,99 +303,9 @@ def has_said_nothing(member: MemberEvidence) -> bool:
 
 
 async def with_knock(member: MemberEvidence, way: Endpoint) -> MemberEvidence:
-    port = {True: Port.HANGS, False: Port.REFUSES, None: Port.NO_CONNECTION}[await knock(way)]
+    accepted = await accepts_connections(way)
+    port = {True: Port.HANGS, False: Port.REFUSES, None: Port.NO_CONNECTION}[accepted]
     return replace(member, signs=replace(member.signs, client_port=port))
-
-
-async def follow_up(
-    connection: ClusterConnection,
-    context: ssl.SSLContext | None,
-    roster: Roster | None,
-    observed: EtcdObservation,
-    given: Sequence[MemberEvidence],
-    within: float,
-    effort: Effort,
-) -> ClusterEvidence:
-    ask = partial(ask_member, connection, context)
-    entries = observed.members
-    alarms = observed.unread_alarms or Known(observed.alarms)
-    entrances = await silent_members.entrances_among(given, entries, connection, roster)
-    shared = {each.url for each in entrances if each.is_shared}
-    members: Sequence[MemberEvidence] = [each for each in given if each.url not in shared]
-    ways = {
-        each.url: connection.endpoints[each.name]
-        for each in members
-        if not isinstance(each.status, OfFormerCluster)
-    }
-    if isinstance(entries, Unknown) and roster is None:
-        members, entries = await silent_members.without_quorum(members, entries, connection)
-    if isinstance(entries, Known):
-        members = assigned(members, entries.value, roster)
-        members, further_ways = await with_other_members(members, shared, connection, ask, within)
-        ways |= further_ways
-    members = await silent_members.with_sightings(members, entrances, connection, within)
-    members = await asyncio.gather(*(with_handshake(each, ways, connection) for each in members))
-    members = await with_second_chances(members, ways, ask, within)
-    members = [with_own_signs(each) for each in members]
-
-    now = datetime.now(UTC)
-    way_of = partial(own_way, ways=ways)
-    silent = [each for each in members if each.signs.answer is None]
-    ids = {as_hex(each.entry.id) for each in members if each.entry}
-    without_login = within - (scaled(LOGIN_SECONDS) if connection.user else 0)
-    members, hashes, lists, addresses = await asyncio.gather(
-        Inquirer(connection, roster, way_of, without_login).explain(silent, members),
-        hashes_of(connection.client(), members, ways, effort, alarms),
-        asyncio.gather(*(own_list(x, way_of(x), connection) for x in members)),
-        asyncio.gather(*(addresses_of(x, way_of(x), context, knock, within, ids) for x in members)),
-    )
-    members = await silent_members.with_peer_listeners(members, ways, connection)
-    members = [silent_members.with_connections(each, way_of(each)) for each in members]
-    return ClusterEvidence(
-        name=roster.cluster if roster else cluster_id_of(members),
-        now=now,
-        members=tuple(
-            replace(member, hash=hashed, listed=listed, addresses=tried)
-            for member, hashed, listed, tried in zip(members, hashes, lists, addresses, strict=True)
-        ),
-        entries=entries,
-        alarms=alarms,
-        entrances=entrances,
-        returned=observed.returned,
-    )
-
-
-async def ask_endpoints(
-    connection: ClusterConnection, context: ssl.SSLContext | None, within: float
-) -> tuple[EtcdObservation, list[MemberEvidence]]:
-    """Ask all, also those that do not listen: the errors of the calls tell why."""
-    ways = connection.endpoints
-    unasked = [MemberEvidence(name, str(way)) for name, way in ways.items()]
-    observed, with_their_pages = await asyncio.gather(
-        ask_all(connection, frozenset(ways), within),
-        asyncio.gather(*(with_pages(each, ways[each.name], context, within) for each in unasked)),
-    )
-    members = []
-    for (name, status), member in zip(observed.statuses, with_their_pages, strict=True):
-        if isinstance(status, OfFormerCluster):  # its pages say nothing about this cluster
-            members.append(MemberEvidence(name, member.url, status=status))
-        else:
-            members.append(with_status(member, status))
-    return observed, members
-
-
-async def ask_member(
-    connection: ClusterConnection,
-    context: ssl.SSLContext | None,
-    member: MemberEvidence,
-    way: Endpoint,
-    within: float,
-) -> MemberEvidence:
-    status, member = await asyncio.gather(
-        status_at(way, member.name, connection, within),
-        with_pages(member, way, context, within),
-    )
-    return with_status(replace(member, url=str(way)), status)
 
 
 async def own_list(
@@ -297,7 +333,7 @@ async def with_handshake(
     way = ways.get(member.url)  # None if its URL cannot be used from here, such as unix://…
     if member.answers or member.denied:
         return member
-    accepted = await knock(way) if way else None
+    accepted = await accepts_connections(way) if way else None
     port = Port.HANGS if accepted else Port.NO_CONNECTION  # `with_own_signs` refines it
     member = replace(member, signs=replace(member.signs, client_port=port))
     if way is None or accepted is None:
@@ -317,17 +353,6 @@ async def with_handshake(
     return replace(member, handshake=met)
 
 
-async def knock(endpoint: Endpoint) -> bool | None:
-    """Whether its port accepts connections; None if nothing comes back. A busy machine may not have
-    seen in time that the call before was refused."""
-    from etcdpilot.observing.probes import ports
-
-    port = await ports.knock(endpoint, scaled(ACCEPT_SECONDS))
-    if not port.accepts:
-        return False if port.is_closed else None
-    return not endpoint.behind or await listens_behind(endpoint, scaled(ACCEPT_SECONDS))
-
-
 def slow_members(members: Sequence[MemberEvidence]) -> frozenset[str]:
     """Those that are asked again with more time. This machine or a member may only be slow, and one
     that is called dead by mistake may be replaced; and an election may be under way, if enough
@@ -338,24 +363,6 @@ def slow_members(members: Sequence[MemberEvidence]) -> frozenset[str]:
     if len(answering) >= majority(len(voters)):
         slow |= {member.name for member in answering if isinstance(member.read, Unknown)}
     return frozenset(slow - {member.name for member in members if member.is_indirect})
-
-
-async def with_second_chances(
-    members: Sequence[MemberEvidence], ways: Ways, ask: Ask, first: float
-) -> list[MemberEvidence]:
-    """For a port that has not even answered a handshake, the seconds of the `first` one count."""
-    slow = slow_members(members)
-
-    async def ask_if_slow(member: MemberEvidence) -> MemberEvidence:
-        if member.name not in slow or member.url not in ways:
-            return member
-        is_mute = member.handshake and member.handshake.outcome is HandshakeOutcome.TIMEOUT
-        seconds = scaled(DECIDING_SECONDS) - (first if is_mute else 0)
-        if seconds < scaled(ANSWER_SECONDS):
-            return member
-        return await ask(member, ways[member.url], seconds)
-
-    return await asyncio.gather(*map(ask_if_slow, members))
 
 
 def assigned(
@@ -397,44 +404,9 @@ def entry_of(
     return next(iter(by_id or owners_of(Endpoint.parse(member.url), entries)), None)
 
 
-async def with_other_members(
-    members: Sequence[MemberEvidence],
-    shared: set[str],
-    connection: ClusterConnection,
-    ask: Ask,
-    within: float,
-) -> tuple[list[MemberEvidence], Ways]:
-    """Ask those that were not among the endpoints at their client URLs, unless these are `shared`.
-
-    If all endpoints use https, they are asked over https as well: another program could answer
-    http there, and would get the password.
-    """
-    secure = all(endpoint.secure for endpoint in connection.endpoints.values())
-    ways: Ways = {}
-
-    async def ask_if_new(member: MemberEvidence) -> MemberEvidence:
-        if member.entry is None or member.status is not NOT_ASKED or member.url in ("", *shared):
-            return member
-        try:
-            way = await client_endpoint(member.entry)
-        except SpecError as error:
-            return replace(member, status=Unknown(f"{error.what} {error.why}"))
-        way = replace(way, secure=way.secure or secure)
-        ways[str(way)] = way
-        return await ask(member, way, within)
-
-    return await asyncio.gather(*map(ask_if_new, members)), ways
-
-
 def cluster_id_of(members: Sequence[MemberEvidence]) -> str:
-    return next(
-        (
-            as_hex(each.status.value.cluster_id)
-            for each in members
-            if isinstance(each.status, Known)
-        ),
-        "The cluster",
-    )
+    statuses = (each.status.value for each in members if isinstance(each.status, Known))
+    return next((as_hex(each.cluster_id) for each in statuses), "The cluster")
 
 
 async def quota_in_metrics(connection: ClusterConnection, name: str) -> int:
@@ -446,11 +418,8 @@ async def quota_in_metrics(connection: ClusterConnection, name: str) -> int:
         return found.value.quota
     variables = await page(endpoint, "/debug/vars", context, scaled(LONGEST_SECONDS))
     words = read_page(variables, read_arguments)
-    given = (
-        command_line_options(words.value).get("quota-backend-bytes", "")
-        if isinstance(words, Known)
-        else ""
-    )
+    options = command_line_options(words.value) if isinstance(words, Known) else {}
+    given = options.get("quota-backend-bytes", "")
     return int(given) if given.isdecimal() else 0
 
 

@@ -25,8 +25,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.etcd.answers import MemberEntry
     from etcdpilot.model.spec.cluster import Roster
     from etcdpilot.model.state.entrances import Entrance, Sighting
-
-    Entries = Known[tuple[MemberEntry, ...]] | Unknown
+    from etcdpilot.observing.members.entrances import Entries
 
 NOT_ONE_BY_ONE = Unknown("the members cannot be reached one by one from here")
 

@@ -9,9 +9,10 @@ import ssl
 from contextlib import suppress
 from dataclasses import replace
 
-from etcdpilot.etcd.cluster_connection import TlsCredentials, connect_once
+from etcdpilot.etcd.cluster_connection import TlsCredentials, connect_once, listens_behind
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.http_session import HttpResponse, context_for, get
+from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.answers import MemberEntry
@@ -20,6 +21,7 @@ from etcdpilot.model.state.locks import printable
 from etcdpilot.model.state.member_state import Port
 from etcdpilot.observing.probes.metrics import HEX_ID
 
+ACCEPT_SECONDS = 0.5
 NO_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")  # OpenSSL's names
 
 
@@ -49,6 +51,15 @@ async def knock(endpoint: Endpoint, seconds: float) -> Port:
     except OSError:
         return Port.NO_CONNECTION
     return Port.HANGS
+
+
+async def accepts_connections(endpoint: Endpoint) -> bool | None:
+    """Whether its port accepts connections; None if nothing comes back. A busy machine may not have
+    seen in time that the call before was refused."""
+    port = await knock(endpoint, scaled(ACCEPT_SECONDS))
+    if not port.accepts:
+        return False if port.is_closed else None
+    return not endpoint.behind or await listens_behind(endpoint, scaled(ACCEPT_SECONDS))
 
 
 async def ask_peer(url: str, own: TlsCredentials | None, within: float) -> PeerAnswer:
