@@ -18,7 +18,7 @@ from etcdpilot.files.user_files import digest_of
 from etcdpilot.hosts.labels import LABEL
 from etcdpilot.hosts.programs import OF_ROOT, VERSION_OF
 from etcdpilot.hosts.write import GO_TO, KEEP
-from etcdpilot.releases.local_binaries import ARCHITECTURES, PROGRAMS
+from etcdpilot.releases.local_binaries import PROGRAMS
 
 if TYPE_CHECKING:
     from etcdpilot.hosts.interface import Binaries
@@ -272,7 +272,3 @@ def architecture_of(path: Path) -> str:
         return ""
     (machine,) = struct.unpack_from("<H" if head[5] == 1 else ">H", head, 18)
     return MACHINES.get(machine, f"machine {machine}")
-
-
-def architecture_named(machine: str) -> str:
-    return ARCHITECTURES.get(machine, machine)

@@ -22,7 +22,7 @@ from etcdpilot.files.atomic_writes import NO_ROOM, no_room, write_private, writi
 from etcdpilot.files.environment import ETCD_PREFIXES, child_environment
 from etcdpilot.files.file_locks import try_lock
 from etcdpilot.files.permissions import make_directory
-from etcdpilot.files.sudo import caller_in
+from etcdpilot.files.sudo import caller_in, existing_part
 from etcdpilot.hosts.data import look_at_data
 from etcdpilot.hosts.interface import STACK, Binaries, HostFacts, HostQuery, Restoration
 from etcdpilot.hosts.lock import HostLock
@@ -399,14 +399,8 @@ def this_machine(data: str) -> Machine:
         clock=time.time(),
         rotating_disk=False,
         shares_disk_with=(),
-        free_bytes=free_bytes(Path(data)),
+        free_bytes=shutil.disk_usage(existing_part(Path(data))).free,
     )
-
-
-def free_bytes(path: Path) -> int:
-    while not path.exists() and path != path.parent:
-        path = path.parent
-    return shutil.disk_usage(path).free
 
 
 def last_lines(log: Path) -> tuple[str, ...]:

@@ -33,6 +33,7 @@ from etcdpilot.model.reports.progress import DownloadProgress, reported
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.files import FileToWrite
 from etcdpilot.model.state.locks import LockState
+from etcdpilot.releases.local_binaries import ARCHITECTURES
 
 LOOK_SECONDS = 30.0
 RELEASE_SECONDS = 5.0  # a lock that cannot be released expires by itself
@@ -217,7 +218,8 @@ class SshHost:
     async def architecture(self) -> str:
         if not self._architecture:
             output = await self.shell.run("asking for its architecture", "uname -m", changes=False)
-            self._architecture = install.architecture_named(output.decode().strip())
+            machine = output.decode().strip()
+            self._architecture = ARCHITECTURES.get(machine, machine)
         return self._architecture
 
     async def install(self, binaries: Binaries) -> None:
