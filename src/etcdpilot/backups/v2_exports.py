@@ -18,8 +18,7 @@ def lines_of_v2(content: V2Content) -> Iterator[Line]:
         seconds[node.key] = min(filter(None, both), default=0)
     index = max((node.index for node in content.nodes), default=0)
     yield Head(b"", index, len(content.keys), "v2")
-    if content.logins not in (None, V2Logins()):
-        assert content.logins is not None
+    if content.logins is not None and content.logins != V2Logins():
         yield content.logins
     yield from (LeaseLine(each, each) for each in sorted(set(seconds.values()) - {0}))
     for node in content.nodes:

@@ -382,6 +382,5 @@ def cluster_with(
     file = CurrentFile(
         chosen.file, read_text(chosen.file), chosen.wanted, StateFolder(chosen.state)
     )
-    return cluster_file.interpret(with_member(file, name, host, client_port, peer_port), file.path)[
-        0
-    ]
+    text = with_member(file, name, host, client_port, peer_port)
+    return cluster_file.interpret(text, file.path)[0]

@@ -184,7 +184,6 @@ class SignedLeaf:
     """A signed certificate with its request and its key."""
 
     name: str
-    file: str
     certificate: x509.Certificate
     key: bytes
 
@@ -284,7 +283,7 @@ def match(
                 pair is not None
                 and public_key_digest(load_key(pair[1], source=name).public_key()) == digest
             ):
-                return SignedLeaf(name, file, leaf, pair[1])
+                return SignedLeaf(name, leaf, pair[1])
     raise SpecError(
         f"{file} does not belong to a certificate request of {wanted.name}.",
         why=f"Its common name is {facts(leaf).common_name or 'empty'}, and its key was not created here.",

@@ -159,11 +159,10 @@ async def claim(wanted: ClusterSpec, root: Path, tell: Callable[[Advice], None])
             await renew_state_copy(wanted, state)  # a third machine would continue from here
 
 
-def begin_generation(state: LockedState, after: int, now: datetime) -> Controller:
+def begin_generation(state: LockedState, after: int, now: datetime) -> None:
     """This machine manages the cluster from now on. The generation is the time, which is later than
     that of every machine before, whether or not it has left a copy of its state. Hosts refuse the
     lock to all earlier ones."""
     name = f"{socket.gethostname()}, since {now.isoformat(timespec='seconds')}"
     controller = Controller(max(after + 1, int(now.timestamp())), secrets.token_hex(8), name)
     state.write(CONTROLLER, controller)
-    return controller
