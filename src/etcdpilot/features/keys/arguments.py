@@ -14,7 +14,7 @@ import click
 from etcdpilot.console.backup_stores import Finder
 from etcdpilot.console.cluster_selection import Callback
 from etcdpilot.console.completion import complete_backups
-from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, logged_in
+from etcdpilot.console.endpoints import ExternalCluster, logged_in
 from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import printable
@@ -40,33 +40,30 @@ PREFIX = flag("--prefix", help="Include all keys that begin with KEY.")
 class KeyCluster:
     """The cluster of a cluster file, or one that is reached by its endpoints."""
 
-    file: str | None
-    state: str | None
-    external: ExternalCluster
-    yes: bool = False
-    store: str | None = None  # of its backups, if the user names one
+    call: Invocation
+    store: str | None  # of its backups, if the user names one
 
     @property
     def has_endpoints(self) -> bool:
         """Whether the command line names the cluster without a file."""
-        return bool(self.external.endpoints or self.external.hosts.hosts)
+        return bool(self.call.external.endpoints or self.call.external.hosts.hosts)
 
     @property
     def finder(self) -> Finder:
-        return Finder(self.file, self.state, self.store)
+        return Finder(self.call.file, self.call.state, self.store)
 
     @asynccontextmanager
     async def connection(self) -> AsyncIterator[ClusterConnection]:
         from etcdpilot.observing.members.member_status import reconsider_avoided
 
-        chosen = choose_cluster(self.file, self.state, self.external)
+        chosen = self.call.choose_cluster()
         if isinstance(chosen, ExternalCluster):
             from etcdpilot.workflows.context.external import open_endpoints
 
             async with open_endpoints(chosen.config()) as connection:
                 yield connection
         else:
-            async with logged_in(chosen, self.external) as context:
+            async with logged_in(chosen, self.call.external) as context:
                 await reconsider_avoided(context.connection)
                 yield context.connection
 
@@ -77,13 +74,12 @@ class KeyCluster:
 
 
 def of_cluster(command: Callback) -> Callback:
-    """-f, --state, -o, --endpoints and certificates; the command gets `where` and `output`."""
+    """-f, --state, -o, --endpoints and certificates; the command gets them as `where`."""
 
     @functools.wraps(command)
     def wrapped(call: Invocation, url: str | None = None, **arguments: Any) -> Any:
         try:
-            where = KeyCluster(call.file, call.state, call.external, call.yes, url)
-            return command(where=where, output="json" if call.wants_json else "human", **arguments)
+            return command(KeyCluster(call, url), **arguments)
         except Denied as error:
             words = arguments.get("names") or arguments.get("words", ())
             key = next((each for each in words if not Path(each).is_file()), "")

@@ -9,7 +9,7 @@ from contextlib import AbstractAsyncContextManager
 from datetime import UTC, datetime
 from itertools import islice
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
 
@@ -17,7 +17,7 @@ from etcdpilot.console import documents as document
 from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import with_keys, with_store
 from etcdpilot.console.groups import Verbs, flag, renamed_option
-from etcdpilot.console.invocation import DRY_RUN
+from etcdpilot.console.invocation import DRY_RUN, Invocation
 from etcdpilot.console.moments import IGNORE_HASH, at_option, one_moment
 from etcdpilot.console.text import columns, printable
 from etcdpilot.features.keys.arguments import PREFIX, SECRETS, KeyCluster, of_cluster, only, surplus
@@ -30,6 +30,9 @@ from etcdpilot.model.inputs import FLANNEL_NETWORK, FLANNEL_PREFIX, KEY_VALUE
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.units import size, time_text
 from etcdpilot.workflows.context.dry_run import end_if_dry
+
+if TYPE_CHECKING:
+    from etcdpilot.model.etcd.answers import Header
 
 
 @click.group(cls=Verbs, commands=[export, import_, diff, undo])
@@ -54,7 +57,6 @@ def kv() -> None:
 @SECRETS
 def get(
     where: KeyCluster,
-    output: str,
     names: tuple[str, ...],
     prefix: bool,
     keys_only: bool,
@@ -79,24 +81,24 @@ def get(
 
         reading = keys_then(PastState(where, at, None, ignore_hash), wanted)
     if count_only:
-        asyncio.run(show_count(reading, output))
+        asyncio.run(show_count(reading, where.call))
         return
     value_end = b"\n" if print_value_only else b"" if raw else None
-    count = asyncio.run(show_keys(reading, wanted, output, value_end, secrets=secrets))
-    if not count and output != "json" and not prefix:
+    count = asyncio.run(show_keys(reading, wanted, where.call, value_end, secrets=secrets))
+    if not count and where.call.prints_text and not prefix:
         click.echo(f"The key {printable(wanted.key)} does not exist.", err=True)
     sys.exit(0 if count or prefix else 1)
 
 
-async def show_count(reading: AbstractAsyncContextManager[Any], output: str) -> None:
+async def show_count(reading: AbstractAsyncContextManager[Any], call: Invocation) -> None:
     async with reading as page:
-        click.echo(document.dump({"count": page.count}) if output == "json" else page.count)
+        call.print_report({"count": page.count}, str(page.count))
 
 
 async def show_keys(
     reading: AbstractAsyncContextManager[Any],
     wanted: Any,
-    output: str,
+    call: Invocation,
     value_end: bytes | None,
     *,
     secrets: bool,
@@ -111,7 +113,7 @@ async def show_keys(
             count += 1
             if value_end is not None:
                 sys.stdout.buffer.write(kv.value + value_end)
-            elif output == "json":
+            elif call.wants_json:
                 documents.append(
                     views.key_document(kv, secrets=secrets, keys_only=wanted.keys_only)
                 )
@@ -121,16 +123,20 @@ async def show_keys(
                 )
     if value_end is not None:
         sys.stdout.buffer.flush()
-    elif output == "json":
+    elif call.wants_json:
         more = {"more": True} if count < found.count else {}
         answer = {
-            "header": views.header_document(found.header),
+            "header": header_document(found.header),
             "kvs": documents,
             **more,
             "count": found.count,
         }
         click.echo(document.dump(answer))
     return count
+
+
+def header_document(header: Header) -> dict[str, int]:
+    return document.fields_of(header, "cluster_id", "member_id", "revision", "raft_term")
 
 
 @kv.command()
@@ -144,11 +150,7 @@ async def show_keys(
 )
 @DRY_RUN
 def put(
-    where: KeyCluster,
-    output: str,
-    words: tuple[str, ...],
-    lease: str | None,
-    if_revision: int | None,
+    where: KeyCluster, words: tuple[str, ...], lease: str | None, if_revision: int | None
 ) -> None:
     """Write a key. Without VALUE, the value is read from standard input."""
     from etcdpilot.workflows.keys.writes import put as write
@@ -166,12 +168,8 @@ def put(
             return await write(client, key, value, lease=lease_id(lease), if_revision=if_revision)
 
     header = asyncio.run(do())
-    if output == "json":
-        from etcdpilot.features.keys.views import header_document
-
-        click.echo(document.dump({"header": header_document(header)}))
-    else:
-        click.echo(f"{printable(key)}    rev {header.revision}    {size(len(value))}")
+    text = f"{printable(key)}    rev {header.revision}    {size(len(value))}"
+    where.call.print_report({"header": header_document(header)}, text)
 
 
 @kv.command(name="del")
@@ -180,17 +178,15 @@ def put(
 @PREFIX
 @flag("--dry-run", help="List the keys, and change nothing.")
 @flag("--yes", help="Do not ask. Needed for an empty prefix.")
-def delete(
-    where: KeyCluster, output: str, names: tuple[str, ...], prefix: bool, dry_run: bool
-) -> None:
+def delete(where: KeyCluster, names: tuple[str, ...], prefix: bool, dry_run: bool) -> None:
     """Delete a key. Exits with 1 if it does not exist. On a terminal, it asks before it deletes
     several keys."""
     key = only(names, "del", optional=prefix)
     if dry_run:
         from etcdpilot.features.keys.dry_delete import list_doomed
 
-        sys.exit(0 if asyncio.run(list_doomed(where, key, prefix, output == "json")) else 1)
-    if prefix and not key and not where.yes:
+        sys.exit(0 if asyncio.run(list_doomed(where, key, prefix)) else 1)
+    if prefix and not key and not where.call.yes:
         raise Refused(
             "This would delete all keys of the cluster.",
             remedy="To delete them, add --yes.",
@@ -199,30 +195,20 @@ def delete(
 
     async def do() -> Any:
         async with where.client() as client:
-            if prefix and not where.yes and sys.stdin.isatty() and sys.stdout.isatty():
+            if prefix and not where.call.yes and sys.stdin.isatty() and sys.stdout.isatty():
                 from etcdpilot.features.keys.dry_delete import confirm_deletion
 
                 await confirm_deletion(client, key)
             return await client.kv.delete(key, prefix=prefix)
 
     answer = asyncio.run(do())
-    if output == "json":
-        from etcdpilot.features.keys.views import header_document
-
-        click.echo(
-            document.dump({"header": header_document(answer.header), "deleted": answer.deleted})
-        )
-    else:
-        click.echo(f"{answer.deleted} deleted    rev {answer.header.revision}")
-        if answer.deleted:
-            before = answer.header.revision - 1
-            say(
-                Remedy(
-                    f"To bring {'them' if prefix else 'it'} back:",
-                    Command("kv undo {} --revision {} --only-missing", key, before),
-                ),
-                err=True,
-            )
+    where.call.print_report(
+        {"header": header_document(answer.header), "deleted": answer.deleted},
+        f"{answer.deleted} deleted    rev {answer.header.revision}",
+    )
+    if answer.deleted and where.call.prints_text:
+        back = Command("kv undo {} --revision {} --only-missing", key, answer.header.revision - 1)
+        say(Remedy(f"To bring {'them' if prefix else 'it'} back:", back), err=True)
     sys.exit(0 if answer.deleted else 1)
 
 
@@ -237,7 +223,7 @@ def delete(
     help="Levels of the tree.",
 )
 @flag("--sizes", help="Show how much space each prefix takes.")
-def ls(where: KeyCluster, output: str, names: tuple[str, ...], depth: int, sizes: bool) -> None:
+def ls(where: KeyCluster, names: tuple[str, ...], depth: int, sizes: bool) -> None:
     """Show keys as a tree. With --sizes, show what fills the database."""
     from etcdpilot.features.keys import views
     from etcdpilot.features.keys.queries import tree
@@ -246,7 +232,7 @@ def ls(where: KeyCluster, output: str, names: tuple[str, ...], depth: int, sizes
     if sizes and prefix:
         raise click.UsageError("--sizes covers the whole database, so it takes no PREFIX.")
     if sizes:
-        asyncio.run(show_sizes(where, output))
+        asyncio.run(show_sizes(where))
         return
 
     async def look() -> Any:
@@ -254,7 +240,7 @@ def ls(where: KeyCluster, output: str, names: tuple[str, ...], depth: int, sizes
             return await tree(client, prefix, depth)
 
     root = asyncio.run(look())
-    if output == "json":
+    if where.call.wants_json:
         click.echo(document.dump(views.tree_document(root, prefix)))
     else:
         lines = views.tree_lines(root, prefix)
@@ -262,7 +248,7 @@ def ls(where: KeyCluster, output: str, names: tuple[str, ...], depth: int, sizes
             click.echo("\n".join(some))
 
 
-async def show_sizes(where: KeyCluster, output: str) -> None:
+async def show_sizes(where: KeyCluster) -> None:
     from etcdpilot.console.space import PREFIX_COLUMNS, prefix_document, prefix_rows
     from etcdpilot.observing.keys.contents import scan
 
@@ -270,7 +256,7 @@ async def show_sizes(where: KeyCluster, output: str) -> None:
         contents = await scan(client, only_sizes=True)
         status = await client.maintenance.status()
     total, in_use = status.db_size, status.db_size_in_use or status.db_size
-    if output == "json":
+    if where.call.wants_json:
         prefixes = [prefix_document(each) for each in contents.prefixes]
         click.echo(document.dump({"size": total, "in_use": in_use, "prefixes": prefixes}))
         return
@@ -290,7 +276,6 @@ async def show_sizes(where: KeyCluster, output: str) -> None:
 @SECRETS
 def watch(
     where: KeyCluster,
-    output: str,
     names: tuple[str, ...],
     prefix: bool,
     revision: int,
@@ -302,12 +287,10 @@ def watch(
     from etcdpilot.features.keys.queries import KeySelection
 
     wanted = KeySelection(only(names, "watch", optional=prefix), prefix, revision)
-    asyncio.run(follow(where, wanted, output, previous=prev, secrets=secrets))
+    asyncio.run(follow(where, wanted, previous=prev, secrets=secrets))
 
 
-async def follow(
-    where: KeyCluster, wanted: Any, output: str, *, previous: bool, secrets: bool
-) -> None:
+async def follow(where: KeyCluster, wanted: Any, *, previous: bool, secrets: bool) -> None:
     from etcdpilot.features.keys import views
     from etcdpilot.features.keys.queries import watch as events
     from etcdpilot.model.etcd.answers import WatchEvent
@@ -315,14 +298,14 @@ async def follow(
     last = 0
 
     def begun() -> None:
-        if output != "json":
+        if where.call.prints_text:
             click.echo(f"watching {printable(wanted.key)}{'…' if wanted.prefix else ''}", err=True)
 
     try:
         async with where.client() as client:
             async for event in events(client, wanted, previous=previous, begun=begun):
                 last = event.revision if isinstance(event, WatchEvent) else last
-                if output == "json":
+                if where.call.wants_json:
                     lines = [document.line(views.event_document(event, secrets=secrets))]
                 else:
                     stamp = f"{time_text(datetime.now(UTC), local=True)}    "
@@ -330,7 +313,7 @@ async def follow(
                 click.echo("\n".join(lines))
                 sys.stdout.flush()
     except asyncio.CancelledError:
-        if last and output != "json":
+        if last and where.call.prints_text:
             click.echo(f"\nTo continue from here: --revision {last + 1}", err=True)
         raise
 
@@ -342,9 +325,7 @@ async def follow(
 @with_keys
 @flag("--only-etcd", help="Read no recorded changes. It is faster.")
 @SECRETS
-def history(
-    where: KeyCluster, output: str, names: tuple[str, ...], only_etcd: bool, secrets: bool
-) -> None:
+def history(where: KeyCluster, names: tuple[str, ...], only_etcd: bool, secrets: bool) -> None:
     """Show the revisions of a key, oldest first, as far back as etcd has them or `backup stream`
     has recorded them. Exits with 1 if there are none."""
     from etcdpilot.features.keys import views
@@ -359,7 +340,7 @@ def history(
             return live if only_etcd else await with_recorded(where, client, key, live)
 
     events = asyncio.run(look())
-    if output == "json":
+    if where.call.wants_json:
         click.echo(
             document.dump([views.event_document(event, secrets=secrets) for event in events])
         )
@@ -392,7 +373,7 @@ def history(
     help="As the option of flannel.",
 )
 @DRY_RUN
-def flannel(where: KeyCluster, output: str, source: Path, prefix: str) -> None:
+def flannel(where: KeyCluster, source: Path, prefix: str) -> None:
     """Check flannel's network configuration in a file, and write it to the key PREFIX/config."""
     from etcdpilot.features.keys.flannel import read_network
 
@@ -401,7 +382,7 @@ def flannel(where: KeyCluster, output: str, source: Path, prefix: str) -> None:
     key = prefix.rstrip("/") + "/config"
     end_if_dry(f"Would write the network {network.network} to {key}.")
     revision, second = asyncio.run(put_network(where, key, raw))
-    if output == "json":
+    if where.call.wants_json:
         settings = {name: getattr(network, name) for name in type(network).__dataclass_fields__}
         click.echo(
             document.dump({"key": key, "revision": revision, "v2": second, "network": settings})

@@ -11,7 +11,7 @@ from etcdpilot.features.keys.arguments import KeyCluster
 from etcdpilot.features.keys.views import key_document
 
 
-async def list_doomed(where: KeyCluster, key: bytes, prefix: bool, as_json: bool) -> int:
+async def list_doomed(where: KeyCluster, key: bytes, prefix: bool) -> int:
     """Print the keys that would be deleted, and return their number. Reads no values."""
     async with where.client() as client:
         first = await client.kv.range(key, prefix=prefix, keys_only=True, limit=1)
@@ -19,7 +19,7 @@ async def list_doomed(where: KeyCluster, key: bytes, prefix: bool, as_json: bool
         if first.more:
             revision = first.header.revision
             found = [x async for x in client.kv.scan(key, revision=revision, keys_only=True)]
-    if as_json:
+    if where.call.wants_json:
         keys = [key_document(each, secrets=False, keys_only=True) for each in found]
         click.echo(documents.dump({"deleted": 0, "would_delete": len(keys), "kvs": keys}))
     else:

@@ -45,7 +45,6 @@ API = partial(click.option, "--api", type=click.Choice(("v2", "v3")), default="v
 @with_keys
 def export(
     where: KeyCluster,
-    output: str,
     names: tuple[str, ...],
     revision: int,
     at: PastMoment | None,
@@ -118,13 +117,7 @@ async def print_export(lines: AsyncIterator[Line]) -> None:
 @API(help="With v2, write the keys to etcd's old API, with their directories and TTLs.")
 @DRY_RUN
 def import_(
-    where: KeyCluster,
-    output: str,
-    source: str,
-    resume: bool,
-    only_missing: bool,
-    leases: bool,
-    api: str,
+    where: KeyCluster, source: str, resume: bool, only_missing: bool, leases: bool, api: str
 ) -> None:
     """Write the keys of an export, or of several that were joined. To bring back deleted keys, use
     --only-missing. Without it, all keys get their old values again, even if they were changed
@@ -139,14 +132,14 @@ def import_(
         done = asyncio.run(import_to_v2(where, source, only_missing=only_missing))
     else:
         begin = partial(KeyImport, resume=resume, only_missing=only_missing, with_leases=leases)
-        done = asyncio.run(write_import(where, source, begin, quiet=output == "json"))
+        done = asyncio.run(write_import(where, source, begin))
     if done.v2_users:
         names = clean(", ".join(done.v2_users))
         warn(
             f"The users of the v2 API were not imported, because etcd shows no passwords: {names}. "
             "The export lists their roles."
         )
-    if output == "json":
+    if where.call.wants_json:
         counts = {"written": done.written, "same": done.same, "without_lease": done.leaseless}
         click.echo(document.dump(counts))
         return
@@ -167,13 +160,11 @@ async def count_keys(source: str) -> int:
     return sum([isinstance(each, Pair) async for each in lines_of(source, Exports())])
 
 
-async def write_import(
-    where: KeyCluster, source: str, begin: Callable[..., KeyImport], *, quiet: bool
-) -> Imported:
+async def write_import(where: KeyCluster, source: str, begin: Callable[..., KeyImport]) -> Imported:
     from etcdpilot.features.keys.export_files import Exports, lines_of
     from etcdpilot.features.keys.views import Counter
 
-    counter, exports = Counter(quiet), Exports()
+    counter, exports = Counter(where.call.wants_json), Exports()
     async with where.client() as client:
         work = begin(client, progress=counter.imported)
         try:
@@ -203,18 +194,18 @@ async def write_import(
 @of_cluster
 @click.argument("names", metavar="PREFIX|FILE PREFIX|FILE", nargs=-1, type=click.UNPROCESSED)
 @flag("--exit-code", help="Exit with 1 if they differ.")
-def diff(where: KeyCluster, output: str, names: tuple[str, ...], exit_code: bool) -> None:
+def diff(where: KeyCluster, names: tuple[str, ...], exit_code: bool) -> None:
     """Compare two prefixes, or a prefix and an export: + added, - removed, ~ changed."""
     if len(names) != 2:
         raise SpecError(
             "Two arguments are needed: prefixes, or files with exports.",
             remedy=Remedy(Command("kv diff /a /b")),
         )
-    differ = asyncio.run(show_diff(where, names[0], names[1], output))
+    differ = asyncio.run(show_diff(where, names[0], names[1]))
     sys.exit(1 if exit_code and differ else 0)
 
 
-async def show_diff(where: KeyCluster, before: str, after: str, output: str) -> bool:
+async def show_diff(where: KeyCluster, before: str, after: str) -> bool:
     from etcdpilot.features.keys import views
     from etcdpilot.features.keys.export_files import is_export, pairs_of
     from etcdpilot.features.keys.queries import pairs_below
@@ -228,8 +219,8 @@ async def show_diff(where: KeyCluster, before: str, after: str, output: str) -> 
         ]
         async for found in differences(*sides):
             counts[found.change] += 1
-            one = views.difference_document(found) if output == "json" else None
+            one = views.difference_document(found) if where.call.wants_json else None
             click.echo(document.line(one) if one else views.difference_text(found))
     totals = {"counts": {change.value: count for change, count in counts.items()}}
-    click.echo(document.line(totals) if output == "json" else views.counts_text(counts))
+    click.echo(document.line(totals) if where.call.wants_json else views.counts_text(counts))
     return any(counts.values())

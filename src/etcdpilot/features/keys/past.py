@@ -76,7 +76,7 @@ class PastState:
 def has_cluster_file(where: KeyCluster) -> bool:
     """With --endpoints, a cluster file that lies here may be that of another cluster."""
     try:
-        return not where.has_endpoints and bool(where.file or find_file())
+        return not where.has_endpoints and bool(where.call.file or find_file())
     except NoClusterFile:
         return False
 

@@ -47,7 +47,6 @@ EFFECTS = {"added": "to bring back", "changed": "to change back", "removed": "to
 @flag("--yes", help="Do not ask.")
 def undo(
     where: KeyCluster,
-    output: str,
     names: tuple[str, ...],
     at: PastMoment | None,
     revision: int | None,
@@ -76,11 +75,8 @@ def undo(
     if at is not None:
         one_moment(at, revision, backup)
     past = PastState(where, at, backup, ignore_hash)
-    as_json = output == "json"
-    work = asyncio.run(
-        carry_out(past, only(names, "undo"), revision or 0, options, dry_run, as_json)
-    )
-    if as_json:
+    work = asyncio.run(carry_out(past, only(names, "undo"), revision or 0, options, dry_run))
+    if where.call.wants_json:
         click.echo(documents.dump(undo_document(work, dry_run)))
     elif work.plan.reversals and not dry_run:
         show_result(work)
@@ -88,12 +84,7 @@ def undo(
 
 
 async def carry_out(
-    past: PastState,
-    prefix: bytes,
-    revision: int,
-    options: dict[str, bool],
-    dry_run: bool,
-    as_json: bool,
+    past: PastState, prefix: bytes, revision: int, options: dict[str, bool], dry_run: bool
 ) -> KeyUndo:
     from etcdpilot.console.dialog import confirm, wait_for_answer
     from etcdpilot.features.keys import views
@@ -101,11 +92,11 @@ async def carry_out(
     from etcdpilot.features.keys.queries import KeySelection
     from etcdpilot.workflows.keys.undo import KeyUndo, plan_undo
 
-    is_agreed = False
+    call, is_agreed = past.where.call, False
 
     async def agree() -> None:
         nonlocal is_agreed
-        if not past.where.yes:
+        if not call.yes:
             await wait_for_answer(lambda: confirm(f"Change {plural(len(plan.reversals), 'key')}?"))
         is_agreed = True
 
@@ -121,13 +112,14 @@ async def carry_out(
         done = f"{len(work.undone)} of {plural(len(plan.reversals), 'key')} were changed."
         return Remedy(f"{done} To continue:", again.plus("{}", [*flags, *key_options()]))
 
-    counter = views.Counter(as_json)
+    counter = views.Counter(call.wants_json)
     async with past.where.client() as client:
         await past.limit_to_cluster(client, prefix)
         async with keys_then(past, KeySelection(prefix, True, revision)) as earlier:
             plan = await plan_undo(client, prefix, earlier.kvs, **options)
-        if not as_json or not (dry_run or past.where.yes):
-            click.echo("\n".join(plan_lines(plan, None if dry_run else MOST_SHOWN)), err=as_json)
+        if call.prints_text or not (dry_run or call.yes):
+            lines = plan_lines(plan, None if dry_run else MOST_SHOWN)
+            click.echo("\n".join(lines), err=call.wants_json)
         work = KeyUndo(client, plan, lambda done: counter.show(done, len(plan.reversals)))
         try:
             if plan.reversals and not dry_run:

@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator
 from etcdpilot.backups.export_lines import Line, read_line
 from etcdpilot.backups.v2_exports import below, lines_of_v2, nodes_of
 from etcdpilot.console.advice import warn
-from etcdpilot.console.endpoints import choose_cluster, opened
+from etcdpilot.console.endpoints import opened
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.features.keys.arguments import KeyCluster
 from etcdpilot.features.keys.export_files import Exports, lines_of
@@ -25,8 +25,7 @@ async def v2_lines(where: KeyCluster, prefix: bytes, backup: str | None) -> Asyn
 
 
 async def of_cluster(where: KeyCluster) -> list[Line]:
-    chosen = choose_cluster(where.file, where.state, where.external)
-    async with opened(chosen, where.external) as context:
+    async with opened(where.call.choose_cluster(), where.call.external) as context:
         hidden = v2_store.hidden_on_hosts(context.wanted, context.hosts)
         content = await v2_store.read_v2_store(context.connection, hidden)
         if content is None:

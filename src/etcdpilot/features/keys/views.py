@@ -17,7 +17,7 @@ from etcdpilot.console.text import printable
 from etcdpilot.console.values import HIDDEN, read, value_lines
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.kubernetes import KubernetesObject
-from etcdpilot.model.etcd.answers import EventType, Header, WatchEvent
+from etcdpilot.model.etcd.answers import EventType, WatchEvent
 from etcdpilot.model.sentences import text_or_none
 from etcdpilot.model.units import plural, size
 
@@ -75,10 +75,6 @@ def _object_document(found: KubernetesObject) -> dict[str, Any]:
         **fields_of(found, "kind", "name", "namespace", "stored_as", "whole", "note"),
         "object": found.body,
     }
-
-
-def header_document(header: Header) -> dict[str, int]:
-    return fields_of(header, "cluster_id", "member_id", "revision", "raft_term")
 
 
 def event_text(event: WatchEvent | CompactedGap, *, secrets: bool, stamp: str) -> Iterator[str]:
