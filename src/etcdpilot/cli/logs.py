@@ -13,12 +13,11 @@ import click
 
 from etcdpilot.console import documents
 from etcdpilot.console.completion import complete_members
-from etcdpilot.console.endpoints import ExternalCluster, opened, print_note
+from etcdpilot.console.endpoints import AnyCluster, ExternalCluster, opened, print_note
 from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.moments import moment_of
 from etcdpilot.model.sentences import clean
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.drivers.log_readers import LogReader
@@ -96,9 +95,7 @@ def parse_time(since: str) -> datetime | None:
 
 
 @asynccontextmanager
-async def reader_for(
-    chosen: SelectedCluster | ExternalCluster, member: str
-) -> AsyncIterator[LogReader]:
+async def reader_for(chosen: AnyCluster, member: str) -> AsyncIterator[LogReader]:
     """Asks no etcd: logs matter most when none answers."""
     from etcdpilot.workflows.doctor.logs import installed_reader, reader_of
 

@@ -18,7 +18,7 @@ from etcdpilot.console.changes import change_cluster, confirm_removals, maintain
 from etcdpilot.console.cluster_queries import look_at_status
 from etcdpilot.console.completion import complete_members
 from etcdpilot.console.dialog import Terminal, confirm_steps
-from etcdpilot.console.endpoints import ExternalCluster, execute_on, if_managed
+from etcdpilot.console.endpoints import AnyCluster, ExternalCluster, execute_on, if_managed
 from etcdpilot.console.groups import Verbs, renamed_option
 from etcdpilot.console.invocation import (
     CHANGES,
@@ -284,7 +284,7 @@ def managed_cluster(call: Invocation, command: str) -> SelectedCluster:
     raise Refused("etcdpilot does not manage these hosts.", remedy=remedy, code="REF-010")
 
 
-def choose_member(call: Invocation, name: str) -> tuple[SelectedCluster | ExternalCluster, str]:
+def choose_member(call: Invocation, name: str) -> tuple[AnyCluster, str]:
     """The cluster, and the name of the member, which the user may have given by its ID."""
     from etcdpilot.workflows.members.membership import name_of
 
@@ -297,7 +297,7 @@ def choose_member(call: Invocation, name: str) -> tuple[SelectedCluster | Extern
 
 def change_members(
     call: Invocation,
-    chosen: SelectedCluster | ExternalCluster,
+    chosen: AnyCluster,
     change: Change,
     left_to_do: Callable[[Status, int], str],
     removes: tuple[str, ...] = (),

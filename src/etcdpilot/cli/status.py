@@ -9,7 +9,7 @@ import click
 from etcdpilot.console import status as looks
 from etcdpilot.console.advice import say
 from etcdpilot.console.cluster_queries import judge_status, run_check
-from etcdpilot.console.endpoints import ExternalCluster
+from etcdpilot.console.endpoints import AnyCluster
 from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.reports.status import Status
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
@@ -40,7 +40,7 @@ def status(call: Invocation) -> None:
     sys.exit(1 if found.is_bad else 0)
 
 
-def say_what_to_do(found: Status, chosen: SelectedCluster | ExternalCluster) -> None:
+def say_what_to_do(found: Status, chosen: AnyCluster) -> None:
     from etcdpilot.workflows.change.status import unfinished_work
 
     for text in filter(None, (looks.findings_text(found), looks.reminders_text(found))):

@@ -11,7 +11,7 @@ import click
 from etcdpilot.console import documents, plans, status
 from etcdpilot.console.advice import say, shown
 from etcdpilot.console.dialog import Question, Terminal, confirm_steps, require_named_removals
-from etcdpilot.console.endpoints import ExternalCluster, execute_on
+from etcdpilot.console.endpoints import AnyCluster, execute_on
 from etcdpilot.console.invocation import Format, Invocation, wants_details
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.plans.plans import Plan
@@ -61,10 +61,7 @@ def confirm_removals(named: tuple[str, ...], *, yes: bool) -> Question:
 
 
 def maintain(
-    call: Invocation,
-    chosen: SelectedCluster | ExternalCluster,
-    change: Change,
-    nothing: str = "Nothing to do.",
+    call: Invocation, chosen: AnyCluster, change: Change, nothing: str = "Nothing to do."
 ) -> None:
     """Carry out a change that is not in the cluster file, and show the cluster's health."""
     terminal = Terminal(confirm_steps(yes=call.yes), call.format, nothing)

@@ -8,9 +8,8 @@ from collections.abc import Callable, Coroutine
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, logged_in
+from etcdpilot.console.endpoints import AnyCluster, ExternalCluster, choose_cluster, logged_in
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.diagnosis import Diagnosis
@@ -34,9 +33,7 @@ def run_check(looking: Coroutine[Any, Any, Seen]) -> Seen:
         sys.exit(1)
 
 
-async def look_at_status(
-    chosen: SelectedCluster | ExternalCluster, external: ExternalCluster
-) -> Status:
+async def look_at_status(chosen: AnyCluster, external: ExternalCluster) -> Status:
     from etcdpilot.workflows.change.status import status_of_cluster, status_of_external_cluster
 
     if isinstance(chosen, ExternalCluster):
@@ -46,9 +43,7 @@ async def look_at_status(
 
 
 async def judge_status(
-    chosen: SelectedCluster | ExternalCluster,
-    external: ExternalCluster,
-    meanwhile: Callable[[Status], None],
+    chosen: AnyCluster, external: ExternalCluster, meanwhile: Callable[[Status], None]
 ) -> Status:
     from etcdpilot.workflows.doctor import status_verdict
     from etcdpilot.workflows.repair.advice import advised_status, with_external_step
@@ -62,9 +57,7 @@ async def judge_status(
         return await advised_status(chosen, context, meanwhile)
 
 
-async def look_at_health(
-    chosen: SelectedCluster | ExternalCluster, external: ExternalCluster
-) -> Health:
+async def look_at_health(chosen: AnyCluster, external: ExternalCluster) -> Health:
     from etcdpilot.workflows.change.status import health_of_cluster, health_of_external_cluster
 
     if isinstance(chosen, ExternalCluster):

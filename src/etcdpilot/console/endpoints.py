@@ -148,6 +148,9 @@ class ExternalCluster:
         )
 
 
+AnyCluster = SelectedCluster | ExternalCluster
+
+
 def from_variables(variables: Mapping[str, str]) -> ExternalCluster:
     """The cluster that ETCDCTL_ENDPOINTS and etcdctl's other variables describe."""
 
@@ -170,9 +173,7 @@ def hosts_of(endpoints: Iterable[str]) -> set[str]:
     return {each.rpartition("//")[2] for each in endpoints}
 
 
-def choose_cluster(
-    file: str | None, state: str | None, external: ExternalCluster
-) -> SelectedCluster | ExternalCluster:
+def choose_cluster(file: str | None, state: str | None, external: ExternalCluster) -> AnyCluster:
     """The first of these that exists: the cluster of --pods, of --host, of --endpoints, of a
     cluster file, of etcdctl's variables, or one that has a member on this machine."""
     chosen = first_cluster(file, state, external)
@@ -182,9 +183,7 @@ def choose_cluster(
     return chosen
 
 
-def first_cluster(
-    file: str | None, state: str | None, external: ExternalCluster
-) -> SelectedCluster | ExternalCluster:
+def first_cluster(file: str | None, state: str | None, external: ExternalCluster) -> AnyCluster:
     variables = from_variables(os.environ)
     if external.pods.pods:
         select(external.selection(Selection()))
@@ -213,9 +212,7 @@ def first_cluster(
     return from_file(file, state, external)
 
 
-def from_file(
-    file: str, state: str | None, external: ExternalCluster
-) -> SelectedCluster | ExternalCluster:
+def from_file(file: str, state: str | None, external: ExternalCluster) -> AnyCluster:
     """The cluster of a cluster file. For an external cluster, options override the file."""
     chosen = cluster_selection.select_cluster(file, state, needs_hosts=False)
     select(external.selection(selection()))
@@ -350,7 +347,7 @@ def on_this_machine(missing: cluster_selection.NoClusterFile) -> ExternalCluster
     raise missing
 
 
-def from_anywhere(chosen: SelectedCluster | ExternalCluster) -> Selection:
+def from_anywhere(chosen: AnyCluster) -> Selection:
     """Selects this cluster in every directory and shell, for readers of alerts and mails."""
     if isinstance(chosen, SelectedCluster):
         if resource := cluster_selection.resource_of(chosen.wanted):
@@ -389,9 +386,7 @@ async def logged_in(
 
 
 @asynccontextmanager
-async def opened(
-    chosen: SelectedCluster | ExternalCluster, external: ExternalCluster
-) -> AsyncIterator[ClusterContext]:
+async def opened(chosen: AnyCluster, external: ExternalCluster) -> AsyncIterator[ClusterContext]:
     """Open the chosen cluster. `external` has the command's options; --user also applies to a
     cluster of a cluster file."""
     from etcdpilot.workflows.context import cluster_context
@@ -407,14 +402,12 @@ async def opened(
             yield context
 
 
-def if_managed(cluster: SelectedCluster | ExternalCluster) -> SelectedCluster | None:
+def if_managed(cluster: AnyCluster) -> SelectedCluster | None:
     """Return the cluster if etcdpilot manages its hosts."""
     return None if isinstance(cluster, ExternalCluster) else cluster
 
 
-async def execute_on(
-    chosen: SelectedCluster | ExternalCluster, change: Change, dialog: Dialog
-) -> ChangeOutcome:
+async def execute_on(chosen: AnyCluster, change: Change, dialog: Dialog) -> ChangeOutcome:
     from etcdpilot.workflows.change.execute import execute, execute_external
 
     if isinstance(chosen, ExternalCluster):
@@ -422,7 +415,7 @@ async def execute_on(
     return await execute(chosen.file, chosen.state, change, dialog)
 
 
-async def preview_on(chosen: SelectedCluster | ExternalCluster, change: Change) -> Plan:
+async def preview_on(chosen: AnyCluster, change: Change) -> Plan:
     from etcdpilot.workflows.change.execute import preview
     from etcdpilot.workflows.change.plan_loop import plan_if_allowed
 

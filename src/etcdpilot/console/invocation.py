@@ -13,7 +13,7 @@ import click
 
 from etcdpilot.console.advice import FOR_PROGRAM, say, shown
 from etcdpilot.console.cluster_selection import select_cluster
-from etcdpilot.console.endpoints import PASSWORD, ExternalCluster, choose_cluster, split
+from etcdpilot.console.endpoints import PASSWORD, AnyCluster, ExternalCluster, choose_cluster, split
 from etcdpilot.console.groups import flag
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
@@ -73,7 +73,7 @@ class Invocation:
     def select_cluster(self, *, needs_hosts: bool = True) -> SelectedCluster:
         return select_cluster(self.file, self.state, needs_hosts=needs_hosts)
 
-    def choose_cluster(self) -> SelectedCluster | ExternalCluster:
+    def choose_cluster(self) -> AnyCluster:
         return choose_cluster(self.file, self.state, self.external)
 
 

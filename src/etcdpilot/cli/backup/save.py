@@ -11,7 +11,7 @@ import click
 from etcdpilot.console import backups as views
 from etcdpilot.console.advice import warn
 from etcdpilot.console.backup_stores import find_where, with_store
-from etcdpilot.console.endpoints import ExternalCluster, opened
+from etcdpilot.console.endpoints import AnyCluster, opened
 from etcdpilot.console.groups import flag, renamed_option
 from etcdpilot.console.invocation import DRY_RUN, ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
@@ -84,7 +84,7 @@ def save(
 
 
 def store_for(
-    chosen: SelectedCluster | ExternalCluster, file: str | None, state: str | None, url: str | None
+    chosen: AnyCluster, file: str | None, state: str | None, url: str | None
 ) -> SnapshotStore:
     from etcdpilot.backups.store_urls import open_store
 

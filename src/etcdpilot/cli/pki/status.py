@@ -6,10 +6,9 @@ import sys
 import click
 
 from etcdpilot.console.certificates import report_document, report_text
-from etcdpilot.console.endpoints import ExternalCluster, opened
+from etcdpilot.console.endpoints import AnyCluster, ExternalCluster, opened
 from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.reports.certificate_rows import CertificateReport
-from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 
 @click.command()
@@ -26,9 +25,7 @@ def status(call: Invocation) -> None:
     sys.exit(1 if found.is_due else 0)
 
 
-async def make_report(
-    chosen: SelectedCluster | ExternalCluster, external: ExternalCluster
-) -> CertificateReport:
+async def make_report(chosen: AnyCluster, external: ExternalCluster) -> CertificateReport:
     from etcdpilot.etcd.errors import Unavailable
     from etcdpilot.workflows.context.expiry import report_without_members
     from etcdpilot.workflows.pki import certificates

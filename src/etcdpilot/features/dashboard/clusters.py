@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
 from etcdpilot.console.backup_stores import find_where
-from etcdpilot.console.endpoints import ExternalCluster, opened
+from etcdpilot.console.endpoints import AnyCluster, ExternalCluster, opened
 from etcdpilot.console.errors import unforeseen
 from etcdpilot.features.dashboard.changes import of_backup, of_certificates
 from etcdpilot.features.dashboard.history import STEP
@@ -44,8 +44,6 @@ REPORT_SECONDS = 300.0
 OLDEST_DIAGNOSIS = 180.0  # none is made while no page is open
 AGAIN_SECONDS = 2.0  # after a cluster could not be opened
 
-Chosen = SelectedCluster | ExternalCluster
-
 
 class StartedRepair(Protocol):
     doing: str  # empty when it has ended
@@ -56,7 +54,7 @@ class WatchedCluster:
     """One cluster, and what the last looks at it brought."""
 
     slug: str  # in addresses of pages
-    choose: Callable[[], Chosen]  # reads the cluster file again
+    choose: Callable[[], AnyCluster]  # reads the cluster file again
     external: ExternalCluster  # options of the command line
     selection: Selection  # for commands to copy
     news: News
@@ -77,7 +75,7 @@ class WatchedCluster:
     store_warnings: tuple[str, ...] = ()
     writer: HistoryWriter = field(default_factory=HistoryWriter)
     questions: Questions = field(init=False)
-    chosen: Chosen | None = None
+    chosen: AnyCluster | None = None
     context: ClusterContext | None = None  # while the cluster is open
     root: Path | None = None  # the state directory
     repair: StartedRepair | None = None  # the last one that a page has started
@@ -189,7 +187,7 @@ class WatchedCluster:
                 continue
             await asyncio.sleep(AGAIN_SECONDS)
 
-    def _read_file(self) -> Chosen:
+    def _read_file(self) -> AnyCluster:
         """A mistake in it must not blind the dashboard: files are edited during incidents."""
         self._told = None
         try:
@@ -200,7 +198,7 @@ class WatchedCluster:
             chosen, self.bad_file = self.chosen, error
         return chosen
 
-    def _note_names(self, chosen: Chosen) -> None:
+    def _note_names(self, chosen: AnyCluster) -> None:
         """Known even if the cluster cannot be opened."""
         if isinstance(chosen, SelectedCluster):
             self.name, self.root = chosen.wanted.name, chosen.state

@@ -15,7 +15,7 @@ import click
 
 from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import decrypt_with
-from etcdpilot.console.endpoints import ExternalCluster, choose_cluster
+from etcdpilot.console.endpoints import AnyCluster, ExternalCluster, choose_cluster
 from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import ENDPOINTS_ONLY, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
@@ -152,7 +152,7 @@ def watched(
         )
 
 
-def identity_of(chosen: SelectedCluster | ExternalCluster) -> str:
+def identity_of(chosen: AnyCluster) -> str:
     """Not the cluster ID: a restore changes it, and it is not known during an outage."""
     if isinstance(chosen, SelectedCluster):
         return str(chosen.state.absolute())
@@ -160,8 +160,8 @@ def identity_of(chosen: SelectedCluster | ExternalCluster) -> str:
 
 
 def chooser(
-    chosen: SelectedCluster | ExternalCluster, state: str | None, options: ExternalCluster
-) -> Callable[[], SelectedCluster | ExternalCluster]:
+    chosen: AnyCluster, state: str | None, options: ExternalCluster
+) -> Callable[[], AnyCluster]:
     """Reads the cluster file each time, because it may change. A password is asked for once."""
     if isinstance(chosen, SelectedCluster):
         file = str(chosen.file)

@@ -11,7 +11,7 @@ import click
 
 from etcdpilot.console.advice import warn
 from etcdpilot.console.endpoints import (
-    ExternalCluster,
+    AnyCluster,
     absolute,
     from_anywhere,
     opened,
@@ -24,8 +24,6 @@ from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 if TYPE_CHECKING:
     from etcdpilot.features.monitor.scrape_config import ClientFiles
     from etcdpilot.features.monitor.targets import MonitoredCluster
-
-    Chosen = SelectedCluster | ExternalCluster
 
 LISTEN = "127.0.0.1:2378"
 
@@ -170,7 +168,7 @@ def export(call: Invocation, listen: str, textfile: str | None, every: float) ->
         asyncio.run(serve(looks, listen, every, lambda url: announce(url=url)))
 
 
-def monitored_cluster(call: Invocation) -> tuple[Chosen, MonitoredCluster]:
+def monitored_cluster(call: Invocation) -> tuple[AnyCluster, MonitoredCluster]:
     from etcdpilot.features.monitor.targets import of_cluster_file, of_external_cluster
 
     chosen = call.choose_cluster()
@@ -189,7 +187,7 @@ def monitored_cluster(call: Invocation) -> tuple[Chosen, MonitoredCluster]:
 
 
 def files_for(
-    chosen: Chosen, cluster: MonitoredCluster, certificates: Path | None, owner: str | None
+    chosen: AnyCluster, cluster: MonitoredCluster, certificates: Path | None, owner: str | None
 ) -> ClientFiles:
     from etcdpilot.features.monitor.scrape_config import ClientFiles
 

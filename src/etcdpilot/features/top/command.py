@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console.cluster_selection import select_cluster
-from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, opened
+from etcdpilot.console.endpoints import AnyCluster, ExternalCluster, choose_cluster, opened
 from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import printable
@@ -32,7 +32,6 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.live.rates import View
     from etcdpilot.workflows.live.sampler import TopSample
 
-Chosen = SelectedCluster | ExternalCluster
 SECONDS = 2.0  # between two samples
 SAMPLES = 6  # rates are those of the time that they cover
 LOOK_AT_MEMBERS = 5  # samples between two looks whether members were added or removed
@@ -119,7 +118,7 @@ class Watching:
 
 @asynccontextmanager
 async def watching(
-    chosen: Chosen, external: ExternalCluster, *, no_writes: bool
+    chosen: AnyCluster, external: ExternalCluster, *, no_writes: bool
 ) -> AsyncIterator[Watching]:
     async with opened(chosen, external) as context:
         found = Watching(context, no_writes=no_writes)
@@ -129,7 +128,7 @@ async def watching(
             await found.close()
 
 
-async def one_view(chosen: Chosen, external: ExternalCluster, *, no_writes: bool) -> View:
+async def one_view(chosen: AnyCluster, external: ExternalCluster, *, no_writes: bool) -> View:
     """Of the next seconds: a rate needs two samples."""
     async with watching(chosen, external, no_writes=no_writes) as found:
         await found.view()
@@ -137,7 +136,7 @@ async def one_view(chosen: Chosen, external: ExternalCluster, *, no_writes: bool
         return await found.view()
 
 
-async def live(chosen: Chosen, external: ExternalCluster, *, no_writes: bool) -> None:
+async def live(chosen: AnyCluster, external: ExternalCluster, *, no_writes: bool) -> None:
     """Until q is pressed. The cluster is opened again when members were added or removed."""
     from rich.live import Live
 
