@@ -6,7 +6,6 @@ from pathlib import Path
 
 import click
 
-from etcdpilot.console.advice import say
 from etcdpilot.console.cluster_queries import find_diagnosis
 from etcdpilot.console.groups import flag, renamed_option
 from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
@@ -43,7 +42,6 @@ def doctor(
     Works with every etcd cluster. Without a cluster file, pass --host or --endpoints, except on a
     machine that has a member. Exits with 1 if a finding has the severity `error` or `critical`."""
     from etcdpilot.console import diagnosis as texts
-    from etcdpilot.console import documents
 
     if report is not None and report.suffix not in (".html", ".md"):
         raise SpecError(f"{report} must end with .html or .md.")
@@ -52,9 +50,7 @@ def doctor(
             f"--watch and {'--deep' if deep else '--compare-data'} cannot be combined.",
             why="Each check would read all keys from every member.",
         )
-    look = find_diagnosis(
-        call.file, call.state, call.external, compare_data=compare_data, deep=deep
-    )
+    look = find_diagnosis(call, compare_data=compare_data, deep=deep)
     if watch:
         asyncio.run(texts.watch(look, as_json=call.wants_json))
     found = asyncio.run(look(None))
@@ -62,8 +58,5 @@ def doctor(
         from etcdpilot.console.diagnosis_report import write_report
 
         write_report(found, report)
-    if call.wants_json:
-        click.echo(documents.dump(texts.diagnosis_document(found)))
-    else:
-        say(texts.diagnosis_text(found))
+    call.print_report(texts.diagnosis_document(found), texts.diagnosis_text(found))
     sys.exit(1 if found.is_bad else 0)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import dataclasses
-import json
 from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -55,9 +54,6 @@ def member() -> None:
 def list_(call: Invocation) -> None:
     """List the members with their IDs and URLs, and show which one leads."""
     status = asyncio.run(look_at_status(call.choose_cluster(), call.external))
-    if call.wants_json:
-        click.echo(json.dumps(documents.status_document(status)["members"], indent=2))
-        return
     rows = [
         (
             row.name,
@@ -68,7 +64,8 @@ def list_(call: Invocation) -> None:
         )
         for row in status.members
     ]
-    click.echo(columns(("name", "id", "state", "peer URLs", "client URLs"), rows))
+    table = columns(("name", "id", "state", "peer URLs", "client URLs"), rows)
+    call.print_report([documents.member_document(row) for row in status.members], table)
 
 
 @member.command()

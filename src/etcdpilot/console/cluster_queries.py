@@ -8,7 +8,8 @@ from collections.abc import Callable, Coroutine
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from etcdpilot.console.endpoints import AnyCluster, ExternalCluster, choose_cluster, logged_in
+from etcdpilot.console.endpoints import AnyCluster, ExternalCluster, logged_in
+from etcdpilot.console.invocation import Invocation
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed
 
 if TYPE_CHECKING:
@@ -66,19 +67,12 @@ async def look_at_health(chosen: AnyCluster, external: ExternalCluster) -> Healt
         return await health_of_cluster(context)
 
 
-def find_diagnosis(
-    file: str | None,
-    state: str | None,
-    external: ExternalCluster,
-    *,
-    compare_data: bool = False,
-    deep: bool = False,
-) -> Look:
+def find_diagnosis(call: Invocation, *, compare_data: bool = False, deep: bool = False) -> Look:
     """The function that examines the cluster. The password is asked for once, even with --watch."""
     from etcdpilot.model.etcd.comparison import Effort
 
     effort = Effort.COMPLETE if compare_data or deep else None
-    chosen = choose_cluster(file, state, external)
+    chosen = call.choose_cluster()
     if isinstance(chosen, ExternalCluster):
         config, name = chosen.config(), chosen.name
 
@@ -96,7 +90,7 @@ def find_diagnosis(
         from etcdpilot.workflows.repair.advice import with_next_step
 
         try:
-            async with logged_in(chosen, external) as context:
+            async with logged_in(chosen, call.external) as context:
                 found = await diagnose.diagnose_cluster(context, earlier, effort=effort, deep=deep)
                 return await with_next_step(chosen, context, found)
         except (EtcdpilotError, OSError) as error:

@@ -53,7 +53,7 @@ def save(
     from etcdpilot.workflows.backup.backups import begin_new_stores, take_backup
 
     chosen = call.choose_cluster()
-    place = target or store_for(chosen, call.file, call.state, url)
+    place = target or store_for(call, chosen, url)
     pruning = ", and apply `backup.keep`" if scheduled and target is None else ""
     end_if_dry(f"Would save a backup to {getattr(place, 'url', place)}{pruning}.")
 
@@ -83,13 +83,11 @@ def save(
             click.echo("\n".join(lines) or "  no old backups to delete")
 
 
-def store_for(
-    chosen: AnyCluster, file: str | None, state: str | None, url: str | None
-) -> SnapshotStore:
+def store_for(call: Invocation, chosen: AnyCluster, url: str | None) -> SnapshotStore:
     from etcdpilot.backups.store_urls import open_store
 
     if isinstance(chosen, SelectedCluster) or chosen.name:
-        return find_where(file, state, url).store
+        return find_where(call.file, call.state, url).store
     if url is None:
         raise SpecError(
             "The file name for the backup is missing.",

@@ -95,14 +95,10 @@ def check(call: Invocation, chosen: SelectedCluster, *, scheduled: bool) -> NoRe
     from etcdpilot.workflows.upkeep.access import check_access
 
     access = Health(asyncio.run(check_access(maintained(chosen))))
-    if call.wants_json:
-        click.echo(documents.dump(documents.health_document(access)))
-    else:
-        say(texts.access_text(access))
-        if scheduled and any(
-            each.what is ProofOf.LOG_IN and not each.holds for each in access.proofs
-        ):
-            click.echo(NO_AGENT)
+    call.print_report(documents.health_document(access), texts.access_text(access))
+    lacks_login = any(each.what is ProofOf.LOG_IN and not each.holds for each in access.proofs)
+    if scheduled and lacks_login and call.prints_text:
+        click.echo(NO_AGENT)
     sys.exit(0 if access.healthy else 1)
 
 
@@ -114,7 +110,7 @@ def maintained(chosen: SelectedCluster) -> MaintainedCluster:
     found = endpoints.from_file(file, state, external)
 
     async def diagnose() -> Any:
-        return await find_diagnosis(file, state, external)(None)
+        return await find_diagnosis(Invocation(file, state))(None)
 
     return MaintainedCluster(
         chosen.wanted,

@@ -74,25 +74,20 @@ def dashboard(
     logins = Logins(port or free_port())
     with logins.serving():
         try:
-            asyncio.run(run(named, call.state, call.external, logins, allow_changes=allow_changes))
+            asyncio.run(run(call, named, logins, allow_changes=allow_changes))
         finally:
             if port is None:
                 shutil.rmtree(logins.folder)
 
 
 async def run(
-    files: tuple[str, ...],
-    state: str | None,
-    external: ExternalCluster,
-    logins: Logins,
-    *,
-    allow_changes: bool,
+    call: Invocation, files: tuple[str, ...], logins: Logins, *, allow_changes: bool
 ) -> None:
     from etcdpilot.features.dashboard.news import News
     from etcdpilot.features.dashboard.server import Dashboard, serve
 
     news = News()
-    clusters = list(watched(files, state, external, news))
+    clusters = list(watched(files, call.state, call.external, news))
     served = Dashboard(clusters, news, logins, changes=allow_changes)
     await serve(served, logins.port, lambda: say(welcome(logins, allow_changes)))
 

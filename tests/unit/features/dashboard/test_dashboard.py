@@ -187,9 +187,7 @@ def test_a_dashboard_gets_another_port_each_time_and_new_links_are_for_the_one_t
     monkeypatch.chdir(tmp_path)
     links = []
 
-    async def run(
-        _files: object, _state: object, _external: object, logins: Logins, **_: bool
-    ) -> None:
+    async def run(_call: object, _files: object, logins: Logins, **_: bool) -> None:
         links.append(CliRunner().invoke(main, ["dashboard", "--new-link"]).output)
         assert f":{logins.port}/login/" in links[-1]
 
