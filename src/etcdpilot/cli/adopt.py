@@ -6,7 +6,7 @@ from typing import Any
 import click
 
 from etcdpilot.console.advice import warn
-from etcdpilot.console.options import SSH_LOGIN
+from etcdpilot.console.options import SSH_LOGIN, ca_key_option
 
 
 @click.command()
@@ -17,12 +17,7 @@ from etcdpilot.console.options import SSH_LOGIN
     help="Name for the cluster.  [default: prod, or the old name if etcdpilot built the cluster and its file is lost]",
 )
 @SSH_LOGIN
-@click.option(
-    "--ca-key",
-    default="",
-    metavar="FILE",
-    help="Key of the cluster's CA, if it is on this machine.",
-)
+@ca_key_option(help="Key of the cluster's CA, if it is on this machine.")
 @click.option(
     "--user",
     metavar="NAME[:PASSWORD]",

@@ -5,7 +5,7 @@ from typing import Any
 import click
 
 from etcdpilot.console.groups import renamed_option
-from etcdpilot.console.options import SSH_LOGIN
+from etcdpilot.console.options import SSH_LOGIN, etcd_image_option
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
@@ -30,13 +30,7 @@ from etcdpilot.model.spec.cluster import USUAL_NAME
 @SSH_LOGIN
 @click.option("--namespace", help="Run the members as pods in this namespace.")
 @click.option("--context", default="", help="With --namespace: the context in the kubeconfig.")
-@renamed_option(
-    "--etcd-image",
-    "--image",
-    "image",
-    default="",
-    help="With --namespace: the repository of etcd's image.",
-)
+@etcd_image_option(help="With --namespace: the repository of etcd's image.")
 def init(
     hosts: tuple[str, ...],
     name: str,

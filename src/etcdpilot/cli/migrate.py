@@ -12,8 +12,9 @@ from etcdpilot.console.advice import say
 from etcdpilot.console.changes import change_cluster
 from etcdpilot.console.cluster_selection import NoClusterFile, place_for_file, select_cluster
 from etcdpilot.console.dialog import confirm, confirm_steps, wait_for_answer
-from etcdpilot.console.groups import flag, renamed_option
+from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import CHANGES, FILE, Invocation, checked_pods, shared
+from etcdpilot.console.options import ca_key_option, etcd_image_option
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
@@ -66,13 +67,7 @@ KUBEADM = (
 )
 @click.option("--context", metavar="NAME", help="With --pods: context of the kubeconfig.")
 @click.option("--kubeconfig", metavar="FILE", help="With --pods: the kubeconfig.")
-@renamed_option(
-    "--etcd-image",
-    "--image",
-    "image",
-    default="",
-    help="With --pods: the repository of etcd's image.",
-)
+@etcd_image_option(help="With --pods: the repository of etcd's image.")
 @click.option(
     "--name",
     default=USUAL_NAME,
@@ -85,12 +80,7 @@ KUBEADM = (
     "accept_new",
     help="With --from: accept and record the keys of hosts that are not in known_hosts yet.",
 )
-@click.option(
-    "--ca-key",
-    default="",
-    metavar="FILE",
-    help="With --from: key of the cluster's CA, if it is on this machine.",
-)
+@ca_key_option(help="With --from: key of the cluster's CA, if it is on this machine.")
 @shared(FILE, CHANGES)
 def migrate(
     call: Invocation,

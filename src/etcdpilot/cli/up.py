@@ -15,8 +15,9 @@ from etcdpilot.console import cluster_selection, documents, plans, status
 from etcdpilot.console.advice import as_called
 from etcdpilot.console.changes import format_for
 from etcdpilot.console.dialog import Terminal, ignoring_closed_output
-from etcdpilot.console.groups import flag, renamed_option
+from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Format, Invocation, shared
+from etcdpilot.console.options import etcd_dir_option
 from etcdpilot.files.user_files import folder_of
 from etcdpilot.hosts.local import refuse_sudo
 from etcdpilot.model.addresses import MemberUrl
@@ -57,12 +58,7 @@ class UpOptions:
 @click.argument("name", required=False)
 @shared(FILE)
 @click.option("--members", type=click.IntRange(1, 7), help="Number of members.  [default: 3]")
-@renamed_option(
-    "--etcd-dir",
-    "--etcd",
-    "etcd",
-    help="Directory that contains etcd.  [default: the newest one found]",
-)
+@etcd_dir_option(help="Directory that contains etcd.  [default: the newest one found]")
 @click.option(
     "--dir", "directory", help="Directory of the new cluster.  [default: .etcdpilot/NAME]"
 )

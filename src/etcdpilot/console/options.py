@@ -1,5 +1,7 @@
 """Options that several commands have."""
 
+from functools import partial
+
 import click
 
 from etcdpilot.console.groups import flag, renamed_option
@@ -33,6 +35,11 @@ SSH_LOGIN = together(
     ),
 )
 
+# Each command says in its help what it uses these for.
+etcd_dir_option = partial(renamed_option, "--etcd-dir", "--etcd", "etcd")
+etcd_image_option = partial(renamed_option, "--etcd-image", "--image", "image", default="")
+ca_key_option = partial(click.option, "--ca-key", default="", metavar="FILE")
+
 
 def yes_i_mean(text: str) -> Decorator:
     return click.option("--yes-i-mean", "meant", metavar="NAME", help=text)
@@ -43,4 +50,25 @@ MEANT = yes_i_mean(
 )
 KEY_PREFIX = renamed_option(
     "--key-prefix", "--prefix", "prefix", default="", help="Only keys with this prefix."
+)
+
+# By their keys below `backup.keep`, in the order of `RetentionPolicy`.
+KEEP_RULES = {
+    "last": "of the newest backups",
+    "hourly": "hourly backups: the newest one of each hour",
+    "daily": "daily backups: the newest one of each day",
+    "weekly": "weekly backups: the newest one of each week",
+    "monthly": "monthly backups: the newest one of each month",
+}
+KEEP = together(
+    *(
+        click.option(
+            f"--keep-{rule}",
+            rule,
+            default=0,
+            type=click.IntRange(0),
+            help=f"Keep this many {what}.",
+        )
+        for rule, what in KEEP_RULES.items()
+    )
 )

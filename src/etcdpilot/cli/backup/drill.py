@@ -15,7 +15,6 @@ from etcdpilot.console.advice import warn
 from etcdpilot.console.backup_stores import Finder, is_path, with_keys, with_store
 from etcdpilot.console.cluster_selection import select_cluster
 from etcdpilot.console.documents import fields_of
-from etcdpilot.console.groups import renamed_option
 from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.moments import (
     IGNORE_HASH,
@@ -24,6 +23,7 @@ from etcdpilot.console.moments import (
     revision_option,
     snapshot_or_moment,
 )
+from etcdpilot.console.options import etcd_dir_option
 from etcdpilot.console.text import clean, mark, marked, wrapped
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.errors import SpecError
@@ -45,12 +45,7 @@ if TYPE_CHECKING:
 @at_option("Restore the cluster as it was at")
 @revision_option("Restore the cluster as it was at")
 @IGNORE_HASH
-@renamed_option(
-    "--etcd-dir",
-    "--etcd",
-    "etcd",
-    help="Directory that contains etcd.  [default: that of the cluster file]",
-)
+@etcd_dir_option(help="Directory that contains etcd.  [default: that of the cluster file]")
 @click.option(
     "--members",
     default=1,

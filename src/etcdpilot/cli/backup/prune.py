@@ -11,7 +11,7 @@ from etcdpilot.console.backup_stores import find_where, with_lineage, with_store
 from etcdpilot.console.dialog import confirm
 from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
-from etcdpilot.console.retention import KEEP, RULES
+from etcdpilot.console.options import KEEP, KEEP_RULES
 from etcdpilot.libs.snapshot.values import RetentionPolicy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.workflows.context.dry_run import end_if_dry
@@ -37,7 +37,7 @@ def prune(call: Invocation, url: str | None, old_cluster_ended: bool, **keep: in
     from etcdpilot.workflows.backup.prune import Pruned, end_old_cluster, prune_store
 
     where = find_where(call.file, call.state, url)
-    numbers = [keep[each] for each in RULES]
+    numbers = [keep[each] for each in KEEP_RULES]
     policy = RetentionPolicy(*numbers) if any(numbers) else None
     deletes = call.yes and not call.dry_run
     if old_cluster_ended:

@@ -12,7 +12,7 @@ from etcdpilot.console.changes import maintain
 from etcdpilot.console.cluster_selection import read
 from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import CHANGES, FILE, Invocation, shared
-from etcdpilot.console.retention import KEEP
+from etcdpilot.console.options import KEEP
 from etcdpilot.console.timers import print_installed, print_removed
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster, require_records
