@@ -3,6 +3,7 @@
 import json
 from collections.abc import Iterator
 from datetime import datetime
+from pathlib import Path
 from typing import Any
 
 import click
@@ -25,9 +26,9 @@ CLIENTS_READY = {
 }
 
 
-def question_about_clients(state: StateFolder) -> str:
+def question_about_clients(state: Path) -> str:
     """Whether programs are ready for the next phase of a rotation. Empty before the first phase."""
-    rotation = state.rotation()
+    rotation = StateFolder(state).rotation()
     return CLIENTS_READY.get(rotation.phase, "") if rotation else ""
 
 

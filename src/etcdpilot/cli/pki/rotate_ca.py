@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import click
 
 from etcdpilot.console.advice import say
-from etcdpilot.console.certificates import CLIENTS_READY
+from etcdpilot.console.certificates import question_about_clients
 from etcdpilot.console.dialog import Terminal, confirm_steps
 from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
@@ -71,11 +72,7 @@ def rotate_ca(call: Invocation, until: str | None, **allowed: Any) -> None:
             "certificates.\n"
         )
 
-    def are_clients_ready() -> str:
-        phase = phase_of(chosen.state)
-        return CLIENTS_READY.get(phase, "") if phase else ""
-
-    question = confirm_steps(yes=call.yes, first=are_clients_ready)
+    question = confirm_steps(yes=call.yes, first=partial(question_about_clients, chosen.state))
     terminal = Terminal(question, call.format)
     asyncio.run(execute(chosen.file, chosen.state, change, terminal))
 

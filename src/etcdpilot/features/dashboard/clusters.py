@@ -18,6 +18,7 @@ from etcdpilot.features.dashboard.history import STEP
 from etcdpilot.features.dashboard.history_recorder import HistoryWriter
 from etcdpilot.features.dashboard.news import News
 from etcdpilot.features.dashboard.questions import Questions
+from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, SpecError
 from etcdpilot.model.selection import Selection
 from etcdpilot.state.directory import StateFolder
@@ -107,9 +108,7 @@ class WatchedCluster:
         ]
 
     async def stop(self) -> None:
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await cancel_all(*self._tasks)
         await self.writer.flush()
 
     @property

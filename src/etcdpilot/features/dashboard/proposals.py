@@ -18,6 +18,7 @@ from etcdpilot.console.dialog import require_named_removals
 from etcdpilot.console.endpoints import execute_on, preview_on
 from etcdpilot.console.errors import unforeseen
 from etcdpilot.features.dashboard.actions import DashboardAction, change_for
+from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.model.codec import encode
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, StalePlanError
 from etcdpilot.model.plans.runs import PlanOutline, outline
@@ -142,9 +143,7 @@ class Planner:
         return self._newest() if dialog.begun.is_set() else None
 
     async def stop(self) -> None:
-        for task in self._tasks:
-            task.cancel()
-        await asyncio.gather(*self._tasks, return_exceptions=True)
+        await cancel_all(*self._tasks)
 
     def _in_background(self, doing: object) -> asyncio.Task[None]:
         task: asyncio.Task[None] = asyncio.create_task(doing)  # type: ignore[arg-type]

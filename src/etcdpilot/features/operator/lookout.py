@@ -6,6 +6,7 @@ from contextlib import suppress
 
 from etcdpilot.features.operator import conditions
 from etcdpilot.features.operator.status_writer import ResourceReport
+from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.kube.errors import KubeFailed
 from etcdpilot.model.errors import Busy
 from etcdpilot.observing.clock import SystemClock
@@ -28,8 +29,7 @@ async def run_with_status_updates(
     except TimeoutError:
         raise Busy("A wait was ended, because the resource has changed.") from None
     finally:
-        polling.cancel()
-        await asyncio.gather(polling, return_exceptions=True)
+        await cancel_all(polling)
 
 
 async def poll_status(

@@ -49,7 +49,6 @@ from etcdpilot.model.plans.runs import (
     StepProgress,
 )
 from etcdpilot.model.units import briefly, plural
-from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.runs import read_run
 
 if TYPE_CHECKING:
@@ -235,7 +234,7 @@ def approval(cluster: WatchedCluster, proposal: PlanForAction, plan: PlanOutline
     if action.do == "restore":
         confirm = text_field("name", f"Type {cluster.name} to confirm", required=True)
     elif action.do == "rotate-ca" and cluster.root is not None:
-        question = question_about_clients(StateFolder(cluster.root)).replace("`", "")
+        question = question_about_clients(cluster.root).replace("`", "")
         confirm = notice("warn", question) if question else None
     text = f"Approve and carry out {plural(len(plan.steps), 'step')}"
     return post_form(
