@@ -62,16 +62,13 @@ def check(call: Invocation, domain: str | None) -> None:
 
     chosen = call.select_cluster()
     observed, found = asyncio.run(check_records(chosen, domain))
-    if call.wants_json:
-        click.echo(json.dumps(findings_document(observed, found), indent=2))
-    else:
-        for each in found:
-            click.echo(clean(f"{each}. {each.why}" if each.why else f"{each}"))
-        result = plural(len(found), "problem") if found else "correct"
-        asked = ", ".join(observed.resolvers) or "the resolver of this machine"
-        click.echo(
-            f"{len(observed.targets)} records of members below {observed.domain}, according to {asked}: {result}"
-        )
+    lines = [clean(f"{each}. {each.why}" if each.why else f"{each}") for each in found]
+    result = plural(len(found), "problem") if found else "correct"
+    asked = ", ".join(observed.resolvers) or "the resolver of this machine"
+    lines.append(
+        f"{len(observed.targets)} records of members below {observed.domain}, according to {asked}: {result}"
+    )
+    call.print_report(findings_document(observed, found), "\n".join(lines))
     sys.exit(1 if found else 0)
 
 

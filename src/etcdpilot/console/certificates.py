@@ -1,6 +1,5 @@
 """Shows the certificates of a cluster, as text and as JSON."""
 
-import json
 from collections.abc import Iterator
 from datetime import datetime
 from pathlib import Path
@@ -102,8 +101,8 @@ def finding_lines(finding: Finding) -> Iterator[str]:
     yield from (f"    {clean(shown(part))}" for part in (finding.why, finding.remedy) if part)
 
 
-def report_document(report: CertificateReport, cluster: Selection | None = None) -> str:
-    document = {
+def report_document(report: CertificateReport, cluster: Selection | None = None) -> dict[str, Any]:
+    return {
         "cluster": report.cluster,
         "due": report.is_due,
         "rotation": {
@@ -118,7 +117,6 @@ def report_document(report: CertificateReport, cluster: Selection | None = None)
         ],
         "errors": [{"member": name, "why": why} for name, why in report.unseen],
     }
-    return json.dumps(document, indent=2)
 
 
 def row_document(row: CertificateRow, now: datetime, cluster: Selection) -> dict[str, Any]:

@@ -21,7 +21,7 @@ def status(call: Invocation) -> None:
     Exits with 1 if one has a problem or expires within 30 days, or if a rotation is unfinished.
     """
     found = asyncio.run(make_report(call.choose_cluster(), call.external))
-    click.echo(report_document(found) if call.wants_json else report_text(found))
+    call.print_report(report_document(found), report_text(found))
     sys.exit(1 if found.is_due else 0)
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from datetime import datetime
 from typing import TYPE_CHECKING
 
@@ -49,7 +48,7 @@ def certificates_page(visit: Visit) -> Page:
         ("certificates", report_view(cluster, report)),
         ("rotation", rotation_view(cluster, report, changes=visit.changes) if is_ours else NOTHING),
     ]
-    page.document = json.loads(report_document(report, cluster.selection))
+    page.document = report_document(report, cluster.selection)
     return page
 
 
