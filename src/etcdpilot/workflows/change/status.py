@@ -157,24 +157,21 @@ def known_backups(context: ClusterContext) -> Backups:
 async def health_of_cluster(context: ClusterContext) -> Health:
     """Verify that every voter answers reads, that a write works, and that all members have the same
     data."""
+    wanted, recorded = context.wanted, remember_identity(context.identity)
+    return await health_of(wanted.roster, context.connection, recorded, wanted.former_names)
+
+
+async def health_of(
+    roster: Roster, connection: ClusterConnection, recorded: RecordedState, former: frozenset[str]
+) -> Health:
+    """Run the checks. A read that failed gets the state of its member. Members that cannot be
+    reached one by one fail no check, but are named."""
     import secrets
 
     from etcdpilot.applying.health import prove
-
-    health = await prove(
-        context.connection, nonce=secrets.token_hex(8), former=context.wanted.former_names
-    )
-    recorded = remember_identity(context.identity)
-    return await with_states(health, context.wanted.roster, context.connection, recorded)
-
-
-async def with_states(
-    health: Health, roster: Roster, connection: ClusterConnection, recorded: RecordedState
-) -> Health:
-    """A read that failed gets the state of its member. Members that cannot be reached one by one
-    fail no check, but are named."""
     from etcdpilot.model.reports.health import Health, Proof, ProofOf
 
+    health = await prove(connection, nonce=secrets.token_hex(8), former=former)
     failed = any(each.what is ProofOf.READ and not each.holds for each in health.proofs)
     if not failed and not any(each.is_entrance for each in connection.endpoints.values()):
         return health
@@ -230,14 +227,10 @@ async def manager_shown_at(status: Status, connection: ClusterConnection) -> Man
 
 
 async def health_of_external_cluster(config: ClientConfig) -> Health:
-    import secrets
-
-    from etcdpilot.applying.health import prove
     from etcdpilot.workflows.context.external import open_members
 
     async with open_members(config) as (found, connection):
-        health = await prove(connection, nonce=secrets.token_hex(8))
-        return await with_states(health, found.roster, connection, NOTHING_RECORDED)
+        return await health_of(found.roster, connection, NOTHING_RECORDED, frozenset())
 
 
 @dataclass(frozen=True, slots=True)
