@@ -27,7 +27,6 @@ from etcdpilot.planning.checks.files import all_changes
 from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
 from etcdpilot.planning.checks.ownership import unseen_warnings
 from etcdpilot.planning.checks.signers import no_other_signer
-from etcdpilot.planning.commands.restore import answers
 from etcdpilot.planning.commands.rotation import (
     LEAF,
     as_found_refusal,
@@ -37,6 +36,7 @@ from etcdpilot.planning.commands.rotation import (
 )
 from etcdpilot.planning.converge.consumers import consumer_warnings, updates_due
 from etcdpilot.planning.converge.last_certificates import has_last_certificates, last_renewal_plan
+from etcdpilot.planning.converge.members import voting
 from etcdpilot.planning.converge.services import newer_bundle
 
 DARK = "certificates are not valid any more"
@@ -132,7 +132,7 @@ def rescue_steps(inputs: PlanningInput, *, new_authority: bool) -> Iterator[Step
     silent = tuple(
         name
         for name in rescued(inputs)
-        if name not in lost and (name in stopping or not answers(name, observed))
+        if name not in lost and (name in stopping or name not in voting(observed))
     )
     if silent:
         yield StartMembers(silent)

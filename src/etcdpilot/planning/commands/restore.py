@@ -35,7 +35,6 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.consumers import Program
 from etcdpilot.model.spec.files import Files
 from etcdpilot.model.spec.upgrade_first import UPGRADE_FIRST
-from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation, Observation
 from etcdpilot.model.state.restore_record import (
     DEFAULT_QUOTA,
@@ -69,7 +68,7 @@ from etcdpilot.planning.checks.scattered import moved_members
 from etcdpilot.planning.checks.suspects import suspect_restore_refusals
 from etcdpilot.planning.checks.v2_api import serving_v2
 from etcdpilot.planning.commands.recover_quorum import nothing_to_recover
-from etcdpilot.planning.converge.members import is_used_again, needs_binary
+from etcdpilot.planning.converge.members import is_used_again, needs_binary, voting
 from etcdpilot.planning.converge.returned import returned_warnings, set_aside_steps
 from etcdpilot.platforms.member_files import wanted_files
 from etcdpilot.platforms.registry import platform_of
@@ -189,7 +188,7 @@ def starting(inputs: RestoreInput, unplaced: tuple[str, ...]) -> Iterator[Step]:
     silent = tuple(
         name
         for name in restore.members
-        if not (inputs.has_restored_data(name) and answers(name, observed))
+        if not (inputs.has_restored_data(name) and name in voting(observed))
         and (inputs.has_restored_data(name) or not restore.started)
     )
     if silent:
@@ -203,10 +202,6 @@ def starting(inputs: RestoreInput, unplaced: tuple[str, ...]) -> Iterator[Step]:
     if disabled and abilities.starts_at_boot and not abilities.stays_stopped:
         yield EnableServices(disabled)
     yield ProveRestored(restore.members, restore.source.name)
-
-
-def answers(name: str, observed: Observation) -> bool:
-    return observed.membership.state_of(name) is MemberState.VOTING
 
 
 def changed_files(unplaced: tuple[str, ...], inputs: RestoreInput) -> Files:
@@ -223,7 +218,7 @@ def changed_files(unplaced: tuple[str, ...], inputs: RestoreInput) -> Files:
     files = {
         member.name: wanted_files(wanted, member, recorded, initial=initial)
         for member in members
-        if member.name in unplaced or not answers(member.name, inputs.observed)
+        if member.name in unplaced or member.name not in voting(inputs.observed)
     }
     return all_changes(replace(inputs, recorded=recorded), files)
 

@@ -130,12 +130,7 @@ def refused(
         if isinstance(host.marker, Unknown):
             yield unreadable_marker(wanted, member, host.marker.why)
         marker = host.marker.value if isinstance(host.marker, Known) else None
-        if (
-            marker
-            and recorded.formed
-            and marker.cluster == wanted.name
-            and is_a_strangers(marker, recorded)
-        ):
+        if marker and marker.cluster == wanted.name and not is_ours(wanted, member, host, recorded):
             yield Refusal(
                 f"{member.host} belongs to another cluster that is also called {wanted.name}.",
                 f"Its token differs from the one in the state directory. Its ID is {marker.cluster_id or 'not known yet'}.",

@@ -15,7 +15,7 @@ from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.spec.certificates import CertificateSpec, KeyKind, Purpose, split_hosts
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.pki.authority import load_authority, sign, with_chain
-from etcdpilot.pki.certificate_parser import chain, key_matches
+from etcdpilot.pki.certificate_parser import chain, chain_or_nothing, key_matches
 from etcdpilot.pki.checks import CertificateContext, check_certificate
 from etcdpilot.pki.keys import load_key
 from etcdpilot.pki.remedies import IssuedBy
@@ -66,9 +66,8 @@ class MemberLeaf(NamedTuple):
         authority = load_authority(trusted, read_signer_file(ca_key, is_key=True).encode())
         name = self.member.name
         hosts = (*self.hosts(Purpose.SERVER), *self.hosts(Purpose.PEER), "localhost", "127.0.0.1")
-        with suppress(SpecError):
-            for old in chain(before, trusted)[:1]:
-                name, hosts = old.common_name or name, (*old.hosts, *hosts)
+        for old in chain_or_nothing(before, trusted)[:1]:
+            name, hosts = old.common_name or name, (*old.hosts, *hosts)
         key = load_key(self.read("key-file"), source=self.path("key-file"))
         kind = KeyKind.RSA_2048 if isinstance(key, RSAPrivateKey) else KeyKind.ECDSA_P256
         names, addresses = split_hosts(hosts)
