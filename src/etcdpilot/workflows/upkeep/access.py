@@ -14,7 +14,6 @@ from etcdpilot.backups.interface import FileLocked
 from etcdpilot.backups.source import choose_source
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.health import Proof, ProofOf
-from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.change.plan_loop import require_no_refusals
 from etcdpilot.workflows.context.backup_stores import stores_of
 from etcdpilot.workflows.context.cluster_context import ClusterContext
@@ -65,7 +64,7 @@ async def write_to_store(cluster: MaintainedCluster) -> None:
 async def read_keys(cluster: MaintainedCluster) -> None:
     """SpecError if they are encrypted, and their passphrase is not there or wrong, or if an
     outside signer does not work."""
-    state = StateFolder(cluster.root)
+    state = cluster.state
     for name in state.authorities():
         load(name, state)
     await asyncio.to_thread(try_outside_signers, cluster.wanted)

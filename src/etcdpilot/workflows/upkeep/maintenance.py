@@ -17,12 +17,11 @@ from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.next_step import ending_with_repair
 from etcdpilot.model.reports.backups import repair_advice
 from etcdpilot.model.reports.health import ProofOf
-from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult, Trouble, UpkeepRecord
+from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult, Trouble
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange
 from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
 from etcdpilot.planning.commands.maintenance import due_tasks, intervals
-from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.last_backup import predates_restore
 from etcdpilot.state.schedules import note_scheduled_run
 from etcdpilot.state.upkeep import TASKS, only_run
@@ -44,9 +43,9 @@ async def run(
     cluster: MaintainedCluster,
     only: frozenset[Task],
     show: Callable[[TaskResult], None],
-) -> UpkeepRecord:
+) -> None:
     """Carry out the tasks that are due, or those in `only`, and record each result at once."""
-    state = StateFolder(cluster.root)
+    state = cluster.state
     record = state.read(TASKS)
     tasks = tuple(only) or due_tasks(intervals(cluster.wanted), record, now())
     if not only and predates_restore(state):
@@ -58,7 +57,6 @@ async def run(
         record = record.with_result(result, now())
         state.note(TASKS, record)
         show(result)
-    return record
 
 
 async def result_of(task: Task, cluster: MaintainedCluster) -> TaskResult:
@@ -114,7 +112,7 @@ async def renew_own_certificates(cluster: MaintainedCluster) -> list[str]:
     Returns what was done."""
     wanted, renewed = cluster.wanted, []
     # With `mode: off`, members use certificates until all of them have changed to http.
-    may_have_some = wanted.encrypted or bool(StateFolder(cluster.root).authorities())
+    may_have_some = wanted.encrypted or bool(cluster.state.authorities())
     can_renew = wanted.tls.issuer.issues_here or wanted.tls.issuer.renews_on_hosts
     if not (wanted.has_hosts and can_renew and may_have_some):
         return []
@@ -263,7 +261,7 @@ async def run_alone(
     scheduled: bool,
 ) -> bool:
     """False if another run is at work: then nothing is done."""
-    state = StateFolder(cluster.root)
+    state = cluster.state
     if IS_DRY_RUN.get():
         tasks = only or due_tasks(intervals(cluster.wanted), state.read(TASKS), now())
         raise DryRunEnded(f"Would run: {', '.join(each.value for each in Task if each in tasks)}.")
