@@ -7,7 +7,7 @@ import os
 import sys
 from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import asynccontextmanager
-from dataclasses import replace
+from dataclasses import field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -58,6 +58,13 @@ class ExternalCluster:
     on_hosts: ClientConfig | None = None  # what was found there
     pods: PodsAsked = PodsAsked()
     in_pods: FoundPods | None = None
+    # By user. Commands that keep running log in again and again, but ask only once.
+    typed_passwords: dict[str, str] = field(default_factory=dict, compare=False, repr=False)
+
+    @property
+    def is_named(self) -> bool:
+        """Whether these options select a cluster, in place of a cluster file."""
+        return bool(self.endpoints or self.hosts.hosts or self.pods.pods)
 
     @property
     def urls(self) -> tuple[str, ...]:
@@ -122,7 +129,10 @@ class ExternalCluster:
             if variable in os.environ:
                 return name, os.environ[variable]
         if sys.stdin.isatty():
-            return name, click.prompt(f"Password of {name}", hide_input=True, err=True)
+            if name not in self.typed_passwords:
+                typed = click.prompt(f"Password of {name}", hide_input=True, err=True)
+                self.typed_passwords[name] = typed
+            return name, self.typed_passwords[name]
         raise SpecError(
             f"The password for {name} is missing.",
             remedy=Remedy("Export it:", Command.shell("export ETCDPILOT_PASSWORD=…")),

@@ -14,6 +14,7 @@ import pytest
 from click.testing import CliRunner
 
 from etcdpilot.console.dialog import confirm, confirm_name
+from etcdpilot.console.endpoints import ExternalCluster
 
 
 def test_an_invalid_answer_to_a_question_is_explained(
@@ -64,3 +65,16 @@ def test_after_ctrl_c_at_a_passphrase_the_terminal_shows_again_what_is_typed() -
     assert termios.tcgetattr(terminal)[3] & termios.ECHO
     os.close(terminal)
     os.close(screen)
+
+
+def test_a_command_that_logs_in_again_asks_for_the_password_once(monkeypatch) -> None:
+    for variable in ("ETCDPILOT_PASSWORD", "ETCDCTL_PASSWORD"):
+        monkeypatch.delenv(variable, raising=False)
+
+    @click.command()
+    def watch() -> None:
+        monkeypatch.setattr(sys.stdin, "isatty", lambda: True)
+        options = ExternalCluster(user="root")
+        click.echo([options.login()[1] for _ in range(2)])
+
+    assert CliRunner().invoke(watch, input="one\ntwo\n").stdout.endswith("['one', 'one']\n")

@@ -86,3 +86,15 @@ def test_the_command_that_continues_an_import_still_grants_leases() -> None:
         "--only-missing",
         "--leases",
     ]
+
+
+@pytest.mark.parametrize(
+    "option", [("--endpoints", "http://h:1"), ("--host", "h"), ("--pods", "other/etcd")]
+)
+def test_another_cluster_is_not_read_from_the_recording_of_the_file_here(
+    option, tmp_path, monkeypatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "cluster.yaml").write_text(CliRunner().invoke(main, ["init", "192.0.2.1"]).stdout)
+    ended = CliRunner().invoke(main, ["kv", "get", "/key", "--at", "10m", *option])
+    assert "found through the cluster file" in str(ended.exception)

@@ -126,11 +126,10 @@ def watched(
 
     slugs: set[str] = set()
     sources: list[str | None] = [*files]
-    is_named = bool(external.endpoints or external.pods.pods)
-    if is_named or not files:
+    if external.is_named or not files:
         sources.append(None)
     for file in sources:
-        options = external if file is None or not is_named else ExternalCluster()
+        options = external if file is None or not external.is_named else ExternalCluster()
         chosen = choose_cluster(file, state, options)
         name = chosen.wanted.name if isinstance(chosen, SelectedCluster) else chosen.name
         slug = free_slug(name or "cluster", slugs)

@@ -44,11 +44,6 @@ class KeyCluster:
     store: str | None  # of its backups, if the user names one
 
     @property
-    def has_endpoints(self) -> bool:
-        """Whether the command line names the cluster without a file."""
-        return bool(self.call.external.endpoints or self.call.external.hosts.hosts)
-
-    @property
     def finder(self) -> Finder:
         return Finder(self.call.file, self.call.state, self.store)
 

@@ -61,9 +61,9 @@ class PastState:
 
     @asynccontextmanager
     async def database(self) -> AsyncIterator[BoltFile]:
-        if self.moment is not None and self.where.has_endpoints:
+        if self.moment is not None and self.where.call.external.is_named:
             raise SpecError(
-                "Recorded changes are found through the cluster file, not through --endpoints or --host.",
+                "Recorded changes are found through the cluster file, not through --endpoints, --host or --pods.",
                 remedy="Name the cluster with -f, or name a revision that etcd still has, or a backup.",
             )
         finder, backup = self.where.finder, self.backup or ""
@@ -74,9 +74,9 @@ class PastState:
 
 
 def has_cluster_file(where: KeyCluster) -> bool:
-    """With --endpoints, a cluster file that lies here may be that of another cluster."""
+    """If options name a cluster, the cluster file that lies here may be that of another."""
     try:
-        return not where.has_endpoints and bool(where.call.file or find_file())
+        return not where.call.external.is_named and bool(where.call.file or find_file())
     except NoClusterFile:
         return False
 
