@@ -54,6 +54,7 @@ from etcdpilot.workflows.backup.prune import Pruned
 from etcdpilot.workflows.backup.store_checks import StoreCheck
 from etcdpilot.workflows.change.status import known_backups
 from etcdpilot.workflows.timers import systemd_timer
+from etcdpilot.workflows.upkeep import maintenance
 from tests.doubles.simulated_cluster import SimulatedCluster
 from tests.doubles.simulated_host import SimulatedHost
 from tests.states import writing
@@ -468,3 +469,11 @@ def test_cron_gets_one_line_whichever_command_comes_first(
     assert f"delete that:\n    {first}" in upkeep.stderr
     assert run_schedule(tmp_path, "daily", "--cron").stdout == upkeep.stdout
     assert "*/10 " in run_schedule(tmp_path, "10m", "--cron").stdout
+
+
+def test_a_dry_run_of_upkeep_names_the_backup_that_follows_a_restore(tmp_path, monkeypatch) -> None:
+    write_built_cluster(tmp_path)
+    monkeypatch.setattr(maintenance, "due_tasks", lambda *_: ())
+    assert "backup" not in run(tmp_path, "upkeep", "run", "--dry-run").output
+    monkeypatch.setattr(maintenance, "predates_restore", lambda _: True)
+    assert "backup" in run(tmp_path, "upkeep", "run", "--dry-run").output

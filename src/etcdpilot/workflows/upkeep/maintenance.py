@@ -47,16 +47,17 @@ async def run(
     """Carry out the tasks that are due, or those in `only`, and record each result at once."""
     state = cluster.state
     record = state.read(TASKS)
-    tasks = tuple(only) or due_tasks(intervals(cluster.wanted), record, now())
-    if not only and predates_restore(state):
-        tasks += (Task.BACKUP,)
-    for task in Task:
-        if task not in tasks:
-            continue
+    for task in tasks_to_run(cluster, only):
         result = with_verdict(await result_of(task, cluster), cluster)
         record = record.with_result(result, now())
         state.note(TASKS, record)
         show(result)
+
+
+def tasks_to_run(cluster: MaintainedCluster, only: frozenset[Task]) -> list[Task]:
+    tasks = only or due_tasks(intervals(cluster.wanted), cluster.state.read(TASKS), now())
+    needs_backup = not only and predates_restore(cluster.state)
+    return [each for each in Task if each in tasks or (each is Task.BACKUP and needs_backup)]
 
 
 async def result_of(task: Task, cluster: MaintainedCluster) -> TaskResult:
@@ -263,8 +264,8 @@ async def run_alone(
     """False if another run is at work: then nothing is done."""
     state = cluster.state
     if IS_DRY_RUN.get():
-        tasks = only or due_tasks(intervals(cluster.wanted), state.read(TASKS), now())
-        raise DryRunEnded(f"Would run: {', '.join(each.value for each in Task if each in tasks)}.")
+        names = (each.value for each in tasks_to_run(cluster, only))
+        raise DryRunEnded(f"Would run: {', '.join(names)}.")
     with only_run(state) as alone:
         if alone:
             await run(cluster, only, show)
