@@ -22,7 +22,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.backups import FORK_ADVICE, MISSING_STORE_ADVICE, repair_advice
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.steps.steps import StartMembers
-from etcdpilot.model.units import plural, time_text
+from etcdpilot.model.units import plural, roughly, time_text
 
 # Promises that a plan breaks only because something else is wrong.
 FOLLOWING = ("I2", "I5", "I7", "I8", "I9", "I18", "I22", "REF-060")
@@ -141,9 +141,11 @@ def backups(evidence: ClusterEvidence) -> Iterator[Finding]:
         why = "If the data is lost now, it cannot be restored."
         yield Finding.warning("BAK-001", CLUSTER, "There is no verified backup yet.", why, save)
     elif found.overdue and found.age is not None:
-        hours = in_words(found.age)
-        every = in_words(found.wanted_every or found.age).removeprefix("1 ")
-        what = f"The newest verified backup is {hours} old. The cluster file asks for one every {every}."
+        age = roughly(found.age)
+        every = exactly(found.wanted_every or found.age).removeprefix("1 ")
+        what = (
+            f"The newest verified backup is {age} old. The cluster file asks for one every {every}."
+        )
         why = "What was written after it cannot be restored."
         collect = "Fetch and verify the backups that the members took: " + Command("backup collect")
         yield Finding.error("BAK-001", CLUSTER, what, why, collect if found.on_members else save)
@@ -231,10 +233,10 @@ def backup_stores(evidence: ClusterEvidence) -> Iterator[Finding]:
         )
 
 
-def in_words(time: timedelta) -> str:
-    """`6 hours`, or minutes if it is shorter than one."""
-    seconds = round(time.total_seconds())
-    return plural(seconds // 3600, "hour") if seconds >= 3600 else plural(seconds // 60, "minute")
+def exactly(time: timedelta) -> str:
+    """`6 hours`, or `90 minutes`."""
+    minutes = round(time.total_seconds()) // 60
+    return plural(minutes, "minute") if minutes % 60 else plural(minutes // 60, "hour")
 
 
 BEFORE_THE_FIRST_START = (not_built, refused, weak_hardware)

@@ -782,6 +782,12 @@ def test_a_backup_that_is_not_ahead_in_this_cluster_is_no_finding(other) -> None
     assert not diagnose(cluster_evidence(**desired(backups=backups)))
 
 
+def test_an_overdue_backup_is_reported_with_the_exact_schedule() -> None:
+    backups = Backups(None, timedelta(hours=5), timedelta(minutes=90))
+    (finding,) = diagnose(cluster_evidence(**desired(backups=backups)))
+    assert finding.what.endswith("5 hours old. The cluster file asks for one every 90 minutes.")
+
+
 def test_members_that_work_with_certificates_of_two_cas_are_not_reported() -> None:
     assert diagnose(cluster_evidence(*signed_by("aa", "aa", "bb"))) == ()
 
