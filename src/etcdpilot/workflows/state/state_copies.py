@@ -37,9 +37,12 @@ def export_to(chosen: SelectedCluster, path: Path, passphrase: Callable[[], str]
         )
     need_credentials(chosen, "state export")
     end_if_dry(f"Would write the encrypted state of {chosen.wanted.name} to {path}.")
-    sealed = export_state(StateFolder(chosen.state), passphrase())
+    write_for_user(path, export_state(StateFolder(chosen.state), passphrase()))
+
+
+def write_for_user(path: Path, secret: bytes) -> None:
     try:
-        write_private(path, sealed)
+        write_private(path, secret)
     except OSError as error:
         raise SpecError(f"{path} cannot be written.", why=f"{error.strerror}.") from error
 
@@ -62,7 +65,7 @@ def new_recovery_key(path: Path | None, passphrase: Callable[[], str]) -> str:
         raise SpecError(f"{path} is already there.", remedy="Choose another file name.")
     end_if_dry(f"Would write a new private key to {path}.")
     private, public = sealed_copy.new_key()
-    write_private(path, private.encode())
+    write_for_user(path, private.encode())
     return public
 
 
