@@ -6,6 +6,7 @@ from pathlib import Path
 
 import click
 
+from etcdpilot.console.advice import say
 from etcdpilot.console.cluster_queries import find_diagnosis
 from etcdpilot.console.groups import flag, renamed_option
 from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
@@ -42,6 +43,7 @@ def doctor(
     Works with every etcd cluster. Without a cluster file, pass --host or --endpoints, except on a
     machine that has a member. Exits with 1 if a finding has the severity `error` or `critical`."""
     from etcdpilot.console import diagnosis as texts
+    from etcdpilot.console import documents
 
     if report is not None and report.suffix not in (".html", ".md"):
         raise SpecError(f"{report} must end with .html or .md.")
@@ -58,5 +60,8 @@ def doctor(
         from etcdpilot.console.diagnosis_report import write_report
 
         write_report(found, report)
-    call.print_report(texts.diagnosis_document(found), texts.diagnosis_text(found))
+    if call.wants_json:
+        click.echo(documents.dump(texts.diagnosis_document(found)))
+    else:
+        say(texts.diagnosis_text(found))
     sys.exit(1 if found.is_bad else 0)
