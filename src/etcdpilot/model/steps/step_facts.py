@@ -125,7 +125,10 @@ class OfMembers(StepFacts):
     """Changes the hosts of its members."""
 
     __slots__ = ()
-    members: tuple[str, ...]
+
+    @property
+    @abstractmethod
+    def members(self) -> tuple[str, ...]: ...
 
     @property
     def hosts(self) -> tuple[str, ...]:

@@ -60,7 +60,7 @@ class InstallBinaries(OfMembers, KeepsMembership):
 
 
 @dataclass(frozen=True, slots=True)
-class WriteFiles(KeepsMembership, HasReason):
+class WriteFiles(OfMembers, KeepsMembership, HasReason):
     """Replaces files of one or several members. Each is written under another name and then
     renamed. Starts and stops nothing."""
 
@@ -78,10 +78,6 @@ class WriteFiles(KeepsMembership, HasReason):
     @property
     def signs(self) -> bool:
         return bool(self.certified)
-
-    @property
-    def hosts(self) -> tuple[str, ...]:
-        return self.members
 
     @property
     def members(self) -> tuple[str, ...]:
@@ -221,7 +217,7 @@ class StopAndDisable(OfMembers, HasReason):
 
 
 @dataclass(frozen=True, slots=True)
-class RenameData(KeepsMembership):
+class RenameData(OfMembers, KeepsMembership):
     """`data`: members and their directories, whose names get the ending `suffix`."""
 
     data: tuple[tuple[str, str], ...]
@@ -229,10 +225,6 @@ class RenameData(KeepsMembership):
     wording: Wording = field(default=FOR_HOSTS, compare=False)
 
     traits = Trait.NEEDS_NO_MEMBERS | Trait.ENDS_CLUSTER
-
-    @property
-    def hosts(self) -> tuple[str, ...]:
-        return self.members
 
     @property
     def members(self) -> tuple[str, ...]:
@@ -243,7 +235,7 @@ class RenameData(KeepsMembership):
 
 
 @dataclass(frozen=True, slots=True)
-class FreeHosts(KeepsMembership):
+class FreeHosts(OfMembers, KeepsMembership):
     """Removes what etcdpilot has installed on the hosts: `files` by member, and programs that are
     not used any more."""
 
@@ -251,10 +243,6 @@ class FreeHosts(KeepsMembership):
     wording: Wording = field(default=FOR_HOSTS, compare=False)
 
     traits = Trait.NEEDS_NO_MEMBERS
-
-    @property
-    def hosts(self) -> tuple[str, ...]:
-        return self.members
 
     @property
     def members(self) -> tuple[str, ...]:
