@@ -13,7 +13,6 @@ from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.model.steps.steps import Step
 
 TIMERS = {"heartbeat-interval": "20", "election-timeout": "200"}  # of `timers: loopback`
 
@@ -37,20 +36,15 @@ def with_its_timers(wanted: ClusterSpec, names: Collection[str]) -> ClusterSpec:
 def with_present_guard(plan: Plan) -> Plan:
     """Its saved plan, with today's guard.sh in place of its own."""
     from etcdpilot.model.spec.files import FileSpec, Text  # `status` needs none of these
-    from etcdpilot.model.steps.steps import WriteFiles
+    from etcdpilot.model.steps.steps import with_each_file
     from etcdpilot.rendering.guard import GUARD
 
     def renewed(file: FileSpec) -> FileSpec:
         is_guard = isinstance(file.content, Text) and file.content.sha256 == GUARD_SHA256
         return replace(file, content=Text(GUARD)) if is_guard else file
 
-    def in_step(step: Step) -> Step:
-        if not isinstance(step, WriteFiles):
-            return step
-        files = tuple((name, tuple(map(renewed, each))) for name, each in step.files)
-        return replace(step, files=files)
-
-    return replace(plan, steps=tuple(replace(each, step=in_step(each.step)) for each in plan.steps))
+    steps = tuple(replace(each, step=with_each_file(each.step, renewed)) for each in plan.steps)
+    return replace(plan, steps=steps)
 
 
 def spec_as_in_first_release(wanted: ClusterSpec) -> ClusterSpec:

@@ -16,7 +16,7 @@ from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.plans.plans import Plan, PlannedStep
 from etcdpilot.model.spec.files import AuthorityBundle, FileSpec, Text
 from etcdpilot.model.spec.upkeep_policy import AutomaticChange
-from etcdpilot.model.steps.steps import KeepCopy, Step, WriteFiles
+from etcdpilot.model.steps.steps import KeepCopy, Step, WriteFiles, with_each_file
 
 VERSION = 1
 FORMAT = "etcdpilot plan"
@@ -95,18 +95,9 @@ def without_secrets(plan: Plan) -> Plan:
     """Its advice becomes text, which is how all releases store it."""
     return replace(
         plan,
-        steps=tuple(replace(each, step=withheld(each.step)) for each in plan.steps),
+        steps=tuple(replace(each, step=with_each_file(each.step, public)) for each in plan.steps),
         refusals=tuple(replace(each, remedy=str(each.remedy)) for each in plan.refusals),
         warnings=tuple(map(str, plan.warnings)),
-    )
-
-
-def withheld(step: Step) -> Step:
-    if not isinstance(step, WriteFiles):
-        return step
-    return replace(
-        step,
-        files=tuple((name, tuple(public(file) for file in files)) for name, files in step.files),
     )
 
 

@@ -4,7 +4,8 @@ Each kind has its properties, the membership after it, the sentence that plans s
 `applying/` that carries it out, and a test.
 """
 
-from dataclasses import field
+from collections.abc import Callable
+from dataclasses import field, replace
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.member_refs import retired
@@ -363,6 +364,13 @@ Step = (
     | StopTimers
     | UserStep
 )
+
+
+def with_each_file(step: Step, change: Callable[[FileSpec], FileSpec]) -> Step:
+    """Apply `change` to each file that the step writes on members."""
+    if not isinstance(step, WriteFiles):
+        return step
+    return replace(step, files=tuple((name, tuple(map(change, own))) for name, own in step.files))
 
 
 def changes_running_member(step: Step) -> bool:
