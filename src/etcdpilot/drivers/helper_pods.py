@@ -15,7 +15,6 @@ from etcdpilot.kube.errors import KubeFailed, KubeForbidden, KubeUnreachable
 from etcdpilot.kube.interface import POD, ExecOutcome, KubeObject
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.pods import CONTAINER, object_name, peer_service
 from etcdpilot.rendering.helper_pods import helper_pod, helper_selector, secret_of_pod
@@ -36,7 +35,7 @@ class HelperPods(InNamespace):
 
     def new_name(self, job: str) -> str:
         """So none has to wait until an earlier one is gone."""
-        own = object_name(self.wanted.name, plain_name(self.member.name))
+        own = object_name(self.wanted.name, self.member.name)
         return f"{own.replace('_', '-')}-{job}-{secrets.token_hex(2)}"
 
     def host_of(self, pod: KubeObject) -> str:

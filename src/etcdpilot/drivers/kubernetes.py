@@ -62,7 +62,7 @@ class KubernetesDriver(PodData):
 
     @property
     def own_name(self) -> str:
-        return object_name(self.wanted.name, plain_name(self.member.name))
+        return object_name(self.wanted.name, self.member.name)
 
     @property
     def is_leaving(self) -> bool:
@@ -202,7 +202,7 @@ class KubernetesDriver(PodData):
     async def _write_secret(self, found: MemberObjects, keys: Mapping[str, bytes]) -> None:
         """The kubelet copies it into a pod within a minute or two, or when the pod changes."""
         data = data_of(found.secret) | {k: base64.b64encode(v).decode() for k, v in keys.items()}
-        name = secret_name(self.wanted.name, plain_name(self.member.name))
+        name = secret_name(self.wanted.name, self.member.name)
         await self.api.apply(self._head(SECRET, name) | {"data": data})
         if found.pod is not None:
             await self._patch_pod({"annotations": {REFRESH_ANNOTATION: f"{time.time():.3f}"}})

@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from etcdpilot.drivers.pod_namespace import InNamespace
 from etcdpilot.kube.errors import KubeForbidden, KubeRejected
 from etcdpilot.kube.interface import CLAIM, STATEFUL_SET, KubeObject
+from etcdpilot.kube.objects import annotations_of
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.pods import (
     DATA_LABEL,
@@ -56,7 +56,7 @@ class Claim:
         return next((each for each in ClaimState if each.value == label), ClaimState.ASIDE)
 
     def noted(self, annotation: str) -> str:
-        return str((self.document["metadata"].get("annotations") or {}).get(annotation, ""))
+        return annotations_of(self.document).get(annotation, "")
 
     @property
     def directory(self) -> str:
@@ -113,7 +113,7 @@ class Claims(InNamespace):
 
     async def all(self) -> tuple[Claim, ...]:
         """The oldest first."""
-        own = member_selector(self.wanted.name, plain_name(self.member.name))
+        own = member_selector(self.wanted.name, self.member.name)
         found = await self.api.list(CLAIM, self.namespace, labels=own)
         return tuple(sorted(map(Claim, found), key=lambda each: each.generation))
 
@@ -122,7 +122,7 @@ class Claims(InNamespace):
 
     async def create(self, state: ClaimState, *, mark: str = "", dry_run: bool = False) -> Claim:
         """Never with the name of a deleted claim for which a pod still waits."""
-        cluster, member = self.wanted.name, plain_name(self.member.name)
+        cluster, member = self.wanted.name, self.member.name
         running = await self.api.get(STATEFUL_SET, self.namespace, object_name(cluster, member))
         used = [each.name for each in await self.all()]
         used += claims_in(running["spec"]["template"]) if running else ()

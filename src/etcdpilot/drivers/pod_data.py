@@ -39,7 +39,6 @@ from etcdpilot.kube.interface import CLAIM, POD, KubeObject
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed, VolumeIsEmpty
 from etcdpilot.model.knowledge import Absent, Known, Unknown
-from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.spec import pods
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.state.restore_record import RestoreSource, identity_in_flags
@@ -85,7 +84,7 @@ class PodData(InNamespace, Driver):
 
     @property
     def pod_name(self) -> str:
-        return pods.pod_name(self.wanted.name, plain_name(self.member.name))
+        return pods.pod_name(self.wanted.name, self.member.name)
 
     async def own_pod(self) -> KubeObject | None:
         return await self.api.get(POD, self.namespace, self.pod_name)

@@ -13,7 +13,7 @@ from etcdpilot.drivers.pod_claims import claims_in
 from etcdpilot.drivers.pod_delays import PodDelay
 from etcdpilot.drivers.pod_objects import MemberObjects
 from etcdpilot.kube.interface import KubeObject
-from etcdpilot.kube.objects import annotations_of
+from etcdpilot.kube.objects import annotations_of, items
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known, Unknown
@@ -46,13 +46,12 @@ def container_of(pod: KubeObject) -> KubeObject:
 
 def status_of(pod: KubeObject | None) -> KubeObject:
     """Of the container of etcd; empty before the kubelet has seen it."""
-    statuses = (pod or {}).get("status", {}).get("containerStatuses") or ()
+    statuses = items(pod, "status", "containerStatuses")
     return next((each for each in statuses if each["name"] == CONTAINER), {})
 
 
 def condition(pod: KubeObject, kind: str) -> KubeObject:
-    conditions = pod.get("status", {}).get("conditions") or ()
-    return next((each for each in conditions if each["type"] == kind), {})
+    return next((each for each in items(pod, "status", "conditions") if each["type"] == kind), {})
 
 
 def is_ending(pod: KubeObject) -> bool:

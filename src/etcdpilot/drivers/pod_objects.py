@@ -12,7 +12,7 @@ from etcdpilot.drivers.pod_claims import Claim, Claims
 from etcdpilot.hosts.secret_host import contents_of
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.interface import CONFIG_MAP, POD, SECRET, STATEFUL_SET, KubeObject
-from etcdpilot.kube.objects import annotations_of
+from etcdpilot.kube.objects import annotations_of, part
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.spec import pods
@@ -73,7 +73,7 @@ class MemberObjects:
         try:
             document: KubeObject = json.loads(data_of(self.settings)[name])
         except (KeyError, ValueError):
-            place = pods.object_name(self.wanted.name, plain_name(self.member.name))
+            place = pods.object_name(self.wanted.name, self.member.name)
             raise HostFailed(
                 self.member.name, f"{name} in configmap/{place} is missing or damaged."
             ) from None
@@ -139,11 +139,11 @@ class MemberObjects:
 
 
 def data_of(document: KubeObject | None) -> dict[str, str]:
-    return dict((document or {}).get("data") or {})
+    return dict(part(document, "data"))
 
 
 def has_labels(document: KubeObject, labels: dict[str, str]) -> bool:
-    return labels.items() <= (document["metadata"].get("labels") or {}).items()
+    return labels.items() <= part(document, "metadata", "labels").items()
 
 
 def reference(document: KubeObject) -> str:

@@ -4,7 +4,6 @@ import posixpath
 from collections.abc import Iterator, Sequence
 
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.files import FileSpec, Text
@@ -62,7 +61,7 @@ class MemberPods(Platform):
         return f"configmap/{self.name_of(member)}"
 
     def name_of(self, member: MemberSpec) -> str:
-        return object_name(self.wanted.name, plain_name(member.name))
+        return object_name(self.wanted.name, member.name)
 
     def outdated_service(
         self, member: MemberSpec, host: HostObservation, changed: Sequence[FileSpec]
@@ -141,7 +140,7 @@ class MemberPods(Platform):
             )
 
     def log_command(self, member: MemberSpec) -> Command:
-        pod = pod_name(self.wanted.name, plain_name(member.name))
+        pod = pod_name(self.wanted.name, member.name)
         return pods.pods_of(self.wanted).kubectl("logs {}", pod)
 
     def stop_command(self, member: MemberSpec, host: HostObservation) -> Command:
@@ -149,7 +148,7 @@ class MemberPods(Platform):
         return kubectl("scale statefulset {} --replicas 0", self.name_of(member))
 
     def way_to_set_aside(self, member: MemberSpec) -> Remedy:
-        own = member_selector(self.wanted.name, plain_name(member.name))
+        own = member_selector(self.wanted.name, member.name)
         aside = f"{DATA_LABEL}={ClaimState.ASIDE.value}"
         command = pods.pods_of(self.wanted).kubectl("label pvc -l {} {} --overwrite", own, aside)
         return Remedy("set its volume aside:", command)

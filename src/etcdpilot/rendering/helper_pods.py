@@ -46,7 +46,7 @@ RECEIVER_URL, RECEIVER_TOKEN = f"http://127.0.0.1:{PEER_PORT}", "receiver"
 
 
 def helper_selector(cluster: str, member: str) -> str:
-    return f"{member_selector(cluster, plain_name(member))},{COMPONENT_LABEL}={HELPER}"
+    return f"{member_selector(cluster, member)},{COMPONENT_LABEL}={HELPER}"
 
 
 def helper_pod(
@@ -166,7 +166,7 @@ def standing_in(
     """With the image and on the node of the `running` pod. `volume`: its claim and directory."""
     secrets = {"stand-in": (name, STAND_IN_FILES)}
     if any(each["name"] == "tls" for each in running["spec"]["volumes"]):
-        secrets["tls"] = (secret_name(wanted.name, plain_name(member.name)), member.paths.tls)
+        secrets["tls"] = (secret_name(wanted.name, member.name), member.paths.tls)
     if token_mounts(options):
         secrets["token"] = (token_secret(wanted.name), TOKEN_PATH)
     image = next(x["image"] for x in running["spec"]["containers"] if x["name"] == CONTAINER)

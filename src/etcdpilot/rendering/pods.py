@@ -175,7 +175,7 @@ def member_resources(wanted: ClusterSpec) -> Document:
 def member_container(wanted: ClusterSpec, member: MemberSpec, options: Options) -> Document:
     """It has no liveness probe and no hook: a restart repairs nothing, and can cost the quorum."""
     assert wanted.version is not None
-    settings = object_name(wanted.name, plain_name(member.name))
+    settings = object_name(wanted.name, member.name)
     ports = {"client": CLIENT_PORT, "peer": PEER_PORT, "metrics": METRICS_PORT}
     certificates = {"name": "tls", "mountPath": member.paths.tls, "readOnly": True}
     container = etcd_container(wanted, wanted.version)

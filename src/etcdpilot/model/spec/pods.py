@@ -6,6 +6,7 @@ from enum import Enum
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.spec.managers import Manager
 
 GROUP = "etcdpilot.invalid"  # of labels, annotations and resources; nobody can own this domain
@@ -123,8 +124,8 @@ class PodsSpec:
 
 
 def object_name(cluster: str, member: str) -> str:
-    """Of the member's StatefulSet and its ConfigMap. Pass the plain name of the member."""
-    return f"{cluster}-{member}"
+    """Of the member's StatefulSet and its ConfigMap. A replaced member has its successor's."""
+    return f"{cluster}-{plain_name(member)}"
 
 
 def pod_name(cluster: str, member: str) -> str:
@@ -149,7 +150,7 @@ def client_service(cluster: str) -> str:
 
 def member_selector(cluster: str, member: str) -> str:
     """For all objects of a member, as kubectl takes it."""
-    return f"{CLUSTER_LABEL}={cluster},{MEMBER_LABEL}={member}"
+    return f"{CLUSTER_LABEL}={cluster},{MEMBER_LABEL}={plain_name(member)}"
 
 
 def numbered_members(count: int) -> list[str]:
