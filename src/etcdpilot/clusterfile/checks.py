@@ -47,8 +47,8 @@ def check(
     check_count(draft, report)
     check_loopback(file, draft, report)
     check_keys_shared(file, draft, report)
-    for place, member in enumerate(draft.members):
-        check_member(file.members[place], draft, place, member, report)
+    for place, section in enumerate(file.members):
+        check_member(section, draft, place, report)
     check_members_differ(draft, valid_members, report)
 
 
@@ -166,7 +166,6 @@ def check_tls(file: schema.ClusterFile, draft: ClusterDraft, report: Report) -> 
 
 
 def check_keys_shared(file: schema.ClusterFile, draft: ClusterDraft, report: Report) -> None:
-    """Warnings about shared keys."""
     tls = draft.tls
     if not draft.encrypted or tls.issuer.provided_files or draft.kind is HostKind.KUBEADM:
         return

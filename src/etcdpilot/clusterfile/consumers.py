@@ -28,7 +28,7 @@ from etcdpilot.clusterfile.sections import (
     optional,
 )
 from etcdpilot.model.spec.client_secrets import WORKLOAD_KINDS, ClientSecret, usual_secret_name
-from etcdpilot.model.spec.consumers import DEFAULTS, ConsumerSpec, Program
+from etcdpilot.model.spec.consumers import DEFAULTS, ConsumerSpec, Program, ProgramDefaults
 from etcdpilot.model.spec.pods import PodsSpec
 
 PATRONI = Program.PATRONI.value
@@ -131,20 +131,19 @@ def fill_consumers(
     """Return one entry for each host of each program. `with_users`: the file has `auth`."""
     entries = []
     for consumer in consumers:
-        usual = DEFAULTS.get(Program(consumer.program))
-        name = consumer.name or consumer.program
+        name, program = consumer.name or consumer.program, Program(consumer.program)
+        usual = DEFAULTS.get(program, ProgramDefaults("", "", f"/etc/etcd-clients/{name}"))
         ssh = fill_ssh(consumer.ssh, shared, folder)
         entries += [
             ConsumerSpec(
                 name=name,
-                program=Program(consumer.program),
+                program=program,
                 host=host,
                 ssh=ssh,
-                unit=consumer.unit or (usual.unit if usual else ""),
-                file=consumer.file or (usual.file if usual else ""),
+                unit=consumer.unit or usual.unit,
+                file=consumer.file or usual.file,
                 template=absolute_path(folder, consumer.template),
-                certificates=consumer.certificates
-                or (usual.certificates if usual else f"/etc/etcd-clients/{name}"),
+                certificates=consumer.certificates or usual.certificates,
                 user=consumer.user or "",
                 reload=consumer.reload or "",
                 restart=consumer.restart or "",

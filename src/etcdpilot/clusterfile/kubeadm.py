@@ -1,16 +1,11 @@
 """The cluster file of kubeadm's static pods: its defaults, and what it cannot decide."""
 
-from typing import TypeVar
-
 from etcdpilot.clusterfile import schema
 from etcdpilot.clusterfile.draft import ClusterDraft
 from etcdpilot.clusterfile.report import Path, Report
-from etcdpilot.clusterfile.sections import Section
 from etcdpilot.model.advice import mention
 from etcdpilot.model.spec.kubeadm import USUAL_DIRECTORY
 from etcdpilot.model.spec.managers import MANIFESTS
-
-Kind = TypeVar("Kind", bound=Section)
 
 TLS_DIRECTORY = f"{USUAL_DIRECTORY}/etcd"
 # For etcdutl, etcdctl and the script for backups. They are not on the PATH, because they are
@@ -22,23 +17,16 @@ def with_kubeadm_defaults(file: schema.ClusterFile) -> schema.ClusterFile:
     """Any other file stays as it is."""
     if file.hosts is None or file.hosts.kind != "kubeadm":
         return file
-    paths, service = file.hosts.paths or schema.PathsSection(), schema.ServiceSection()
+    paths = schema.PathsSection(config=OWN_DIRECTORY, bin=f"{OWN_DIRECTORY}/bin")
     hosts = {
-        "paths": filled(paths, config=OWN_DIRECTORY, bin=f"{OWN_DIRECTORY}/bin"),
-        "service": filled(service, unit=f"{MANIFESTS}/etcd.yaml", user="root"),
+        "paths": schema.PathsSection.merged(paths, file.hosts.paths),
+        "service": schema.ServiceSection(unit=f"{MANIFESTS}/etcd.yaml", user="root"),
     }
-    tls = filled(
-        file.tls or schema.TlsSection(),
-        certificates="installed",
-        authorities="single",
-        directory=TLS_DIRECTORY,
+    usual = schema.TlsSection(
+        certificates="installed", authorities="single", directory=TLS_DIRECTORY
     )
+    tls = schema.TlsSection.merged(usual, file.tls)
     return file.model_copy(update={"hosts": file.hosts.model_copy(update=hosts), "tls": tls})
-
-
-def filled(section: Kind, **defaults: str) -> Kind:
-    missing = {key: value for key, value in defaults.items() if getattr(section, key) is None}
-    return section.model_copy(update=missing)
 
 
 def check_kubeadm(file: schema.ClusterFile, draft: ClusterDraft, report: Report) -> None:

@@ -21,12 +21,9 @@ TEMPORARY_DIRECTORIES = ("/tmp/", "/var/tmp/", "/run/", "/dev/shm/")
 
 
 def check_member(
-    section: schema.MemberSection,
-    draft: ClusterDraft,
-    place: int,
-    member: MemberSpec,
-    report: Report,
+    section: schema.MemberSection, draft: ClusterDraft, place: int, report: Report
 ) -> None:
+    member = draft.members[place]
     path, local = ("members", place), draft.kind is HostKind.LOCAL
     if draft.kind not in (HostKind.LOCAL, HostKind.KUBERNETES) and not section.host:
         report.error(
