@@ -34,7 +34,7 @@ def fill_options(file: schema.ClusterFile, draft: ClusterDraft, report: Report) 
         path = ("members", place, "options")
         own = checked(file.members[place].options or {}, path, version, report)
         given = shared | own
-        options = our_defaults(draft, version, given) | given
+        options = our_defaults(draft, given) | given
         draft.members[place] = replace(member, options=tuple(options.items()))
         unset -= set(given)
     draft.unset_timers = tuple(sorted(unset))
@@ -42,16 +42,16 @@ def fill_options(file: schema.ClusterFile, draft: ClusterDraft, report: Report) 
     check_combinations(file, draft, report)
 
 
-def our_defaults(draft: ClusterDraft, version: Version | None, given: Options) -> Options:
+def our_defaults(draft: ClusterDraft, given: Options) -> Options:
     ours = dict(LOOPBACK_TIMERS) if draft.timers == "loopback" else {}
     if ours and int(given.get("election-timeout", 1000)) < 5 * int(ours["heartbeat-interval"]):
         ours["heartbeat-interval"] = SHORTEST_HEARTBEAT
     if draft.kind is HostKind.KUBERNETES:
-        ours |= pod_options(draft, version, given)
+        ours |= pod_options(draft, given)
     # Without pre-vote, a disconnected member of etcd 3.4 raises the term with every election that
     # it tries. When it is connected again, this interrupts the others (2.7 to 3.0 s without a
     # leader, measured). Since etcd 3.5, pre-vote is the default.
-    return ours | ({"pre-vote": "true"} if version and version.line == (3, 4) else {})
+    return ours | ({"pre-vote": "true"} if draft.version and draft.version.line == (3, 4) else {})
 
 
 def checked(options: Options, path: Path, version: Version | None, report: Report) -> Options:

@@ -10,7 +10,6 @@ from etcdpilot.clusterfile.draft import ClusterDraft
 from etcdpilot.clusterfile.pods import DNS_LABEL, PodsSection, pods_spec
 from etcdpilot.clusterfile.report import Path, Report
 from etcdpilot.model.etcd.etcd_options import translated
-from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.given import SECRET_COPIES, secret_files
 from etcdpilot.model.spec.issuers import given_issuer
@@ -64,17 +63,15 @@ def in_pod(member: MemberSpec, draft: ClusterDraft, pods: PodsSpec) -> MemberSpe
     )
 
 
-def pod_options(
-    draft: ClusterDraft, version: Version | None, given: dict[str, str]
-) -> dict[str, str]:
+def pod_options(draft: ClusterDraft, given: dict[str, str]) -> dict[str, str]:
     """Our defaults. etcd would compare the address of a peer with the names in its certificate,
     but DNS learns the address of a new pod late. The CA of the peers decides who is one."""
     ours = {"listen-metrics-urls": f"http://0.0.0.0:{METRICS_PORT}"}
     if not any(name.startswith("auto-compaction") for name in given):
         ours["auto-compaction-retention"] = "1h"
     is_decided = any(name.endswith(SKIP_NAMES) for name in given)
-    if draft.encrypted and version and not is_decided:
-        ours |= translated({SKIP_NAMES: "true"}, version)
+    if draft.encrypted and draft.version and not is_decided:
+        ours |= translated({SKIP_NAMES: "true"}, draft.version)
     return ours
 
 

@@ -39,7 +39,7 @@ def certificate_files(spec: ClusterSpec, member: MemberSpec) -> tuple[FileSpec, 
     if not spec.encrypted:
         return ()
     if provided := spec.tls.issuer.provided_files:
-        return given_files(spec, member, provided, files_owner(spec, member))
+        return given_files(spec, member, provided)
     if not spec.tls.issuer.installs_files:
         return installed_files(spec, member)
     return (*authority_files(spec, member), *leaf_files(spec, member), *client_files(spec, member))
@@ -186,12 +186,10 @@ def files_owner(spec: ClusterSpec, member: MemberSpec) -> str:
 ROLES = ("peer_ca", "client_ca", "server_cert", "server_key", "peer_cert", "peer_key")
 
 
-def given_files(
-    spec: ClusterSpec, member: MemberSpec, given: GivenFiles, owner: str
-) -> tuple[FileSpec, ...]:
+def given_files(spec: ClusterSpec, member: MemberSpec, given: GivenFiles) -> tuple[FileSpec, ...]:
     """Authorities first, then each certificate with its key. Roles with the same file name share
     one file."""
-    own = spec.certificate_paths(member)
+    own, owner = spec.certificate_paths(member), files_owner(spec, member)
     wanted = [(role, getattr(own, role)) for role in ROLES]
     if spec.tls.client_file:
         wanted += zip(("operator_cert", "operator_key"), client_pair(spec, member), strict=True)
