@@ -10,15 +10,7 @@ from yaml import Node
 from etcdpilot.files.user_files import json_mistake
 from etcdpilot.lint.cluster_rules import host
 from etcdpilot.lint.fragments import Fragment, FragmentKind
-from etcdpilot.lint.manifests import (
-    BrokenYamlError,
-    child,
-    elements,
-    items,
-    parse,
-    place_of,
-    scalar,
-)
+from etcdpilot.lint.manifests import child, elements, items, place_of, scalar
 from etcdpilot.lint.settings import EtcdStart, known
 from etcdpilot.lint.starts import Texts
 from etcdpilot.lint.texts import Edit, LintFinding, Place
@@ -59,10 +51,8 @@ def certificate_findings(texts: Texts) -> Iterator[LintFinding]:
     for fragment in texts.fragments:
         if fragment.kind is not FragmentKind.CFSSL:
             continue
-        try:
-            nodes = parse(fragment)
-        except BrokenYamlError as error:
-            texts.broken.append(error)
+        nodes = texts.trees(fragment)
+        if nodes is None:
             continue
         yield from json_syntax(fragment)
         for node in nodes:

@@ -6,6 +6,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import dropwhile
 
+from yaml import Node
+
 from etcdpilot.lint.containers import Container, container_run, containers, script_of
 from etcdpilot.lint.fragments import Fragment, FragmentKind, fragments
 from etcdpilot.lint.manifests import BrokenYamlError, config_settings, parse, with_separator
@@ -66,6 +68,14 @@ class Texts:
         """By name, for documents that are one thing as a whole."""
         return {each.document.name: each.kind for each in self.fragments if each.is_whole_file}
 
+    def trees(self, fragment: Fragment) -> list[Node] | None:
+        """Parse its YAML. If that fails, note it in `broken`, and return None."""
+        try:
+            return parse(fragment)
+        except BrokenYamlError as error:
+            self.broken.append(error)
+            return None
+
 
 def read(documents: Sequence[Document], kinds: Mapping[str, FragmentKind] | None = None) -> Texts:
     """Read all documents together: a unit and its environment file make one start. `kinds`: what
@@ -91,7 +101,7 @@ def read(documents: Sequence[Document], kinds: Mapping[str, FragmentKind] | None
             case FragmentKind.ENVIRONMENT:
                 note_file(fragment, tuple(variables_in(fragment)), found)
             case FragmentKind.CONFIG:
-                found.starts += configured_starts(fragment, found.broken)
+                read_configuration(fragment, found)
             case FragmentKind.CFSSL:
                 pass  # see certificate_rules
     return found
@@ -250,11 +260,8 @@ def starts_member(words: Sequence[Word]) -> bool:
 
 
 def read_containers(fragment: Fragment, files: EnvironmentFiles, found: Texts) -> None:
-    try:
-        every = [each for tree in parse(fragment) for each in containers(fragment, tree)]
-    except BrokenYamlError as error:
-        found.broken.append(error)
-        return
+    trees = found.trees(fragment) or []
+    every = [each for tree in trees for each in containers(fragment, tree)]
     is_pod = fragment.kind is FragmentKind.POD
     for container in every:
         from_files, has_all = files.variables(container.files, fragment)
@@ -283,16 +290,12 @@ def as_list_item(setting: Setting) -> Setting:
     return replace(setting, whole=with_separator(setting.place))
 
 
-def configured_starts(fragment: Fragment, broken: list[BrokenYamlError]) -> Iterator[EtcdStart]:
+def read_configuration(fragment: Fragment, found: Texts) -> None:
     place = fragment.place(fragment.start, fragment.start)
-    try:
-        for tree in parse(fragment):
-            settings = tuple(config_settings(fragment, tree))
-            yield EtcdStart(
-                fragment, place, settings, is_complete=not fragment.document.is_template
-            )
-    except BrokenYamlError as error:
-        broken.append(error)
+    is_complete = not fragment.document.is_template
+    for tree in found.trees(fragment) or []:
+        settings = tuple(config_settings(fragment, tree))
+        found.starts.append(EtcdStart(fragment, place, settings, is_complete=is_complete))
 
 
 def holds_flags(variable: Setting) -> bool:
