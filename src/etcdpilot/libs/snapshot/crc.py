@@ -4,7 +4,7 @@ The checksum of `a + b` follows from those of `a` and of `b` and the length of `
 multiplied by x^(8·length) modulo the polynomial, as if that many zero bytes followed, and the
 second is added (Mark Adler's method, as in zlib's crc32_combine)."""
 
-from __future__ import annotations
+from dataclasses import dataclass
 
 from google_crc32c import extend
 
@@ -13,18 +13,12 @@ ONE = 1 << 31  # x^0
 BYTE = 1 << 23  # x^8
 
 
+@dataclass(slots=True)
 class CrcPiece:
     """The checksum of what was hashed so far, and its length."""
 
-    __slots__ = ("size", "value")
-
-    def __init__(self) -> None:
-        self.value = self.size = 0
-
-    def copy(self) -> CrcPiece:
-        made = CrcPiece()
-        made.value, made.size = self.value, self.size
-        return made
+    value: int = 0
+    size: int = 0
 
     def add(self, data: bytes) -> None:
         self.value = extend(self.value, data)

@@ -5,6 +5,7 @@ Records after the compaction are read first. If a key has one, the server's hash
 records. Then both parts are combined in their order."""
 
 from collections.abc import Iterable
+from copy import copy
 
 from google_crc32c import extend
 
@@ -49,7 +50,7 @@ class Records:
         self._read_below(below)
         for name, value in held:
             if self._counts(name, key_of(value)):
-                self._counting_below = self._counting_below or self._below.copy()
+                self._counting_below = self._counting_below or copy(self._below)
                 self._counting_below.add(name + value)
                 self._one_counts = True
 
@@ -89,7 +90,7 @@ class Records:
         for leaf in leaves:
             packed = counting = self._packed(leaf)
             if any(key in lives or is_tombstone(name) for name, key in names_and_keys(leaf)):
-                self._counting_below = self._counting_below or self._below.copy()
+                self._counting_below = self._counting_below or copy(self._below)
                 items = (item for item in leaf.items() if self._counts(item[0], key_of(item[1])))
                 counting = b"".join(name + value for name, value in items)
             if self._counting_below is not None:
