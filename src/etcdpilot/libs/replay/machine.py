@@ -8,6 +8,7 @@ release.
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 from google.protobuf.message import DecodeError
@@ -83,6 +84,13 @@ def request_in(entry: RaftEntry) -> tuple[str, Parsed, Parsed]:
         if kind.name not in ("id", "header"):
             return kind.name, request, outer.header
     raise UnknownRequest
+
+
+def known_requests(entries: Iterable[RaftEntry]) -> Iterator[tuple[int, str, Parsed, Parsed]]:
+    """Yield the index of each entry with its `request_in`. Unknown requests are left out."""
+    for entry in entries:
+        with suppress(UnknownRequest):
+            yield entry.number, *request_in(entry)
 
 
 def lease_key(lease: int) -> bytes:

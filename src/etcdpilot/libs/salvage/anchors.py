@@ -22,6 +22,7 @@ from etcdpilot.libs.replay.machine import (
     LEASES,
     UnknownRequest,
     UnsureTables,
+    known_requests,
     lease_key,
     lease_record,
     parts_of,
@@ -114,13 +115,10 @@ class GapFiller:
         ]
 
     def _read_wal(self, after: int) -> None:
-        for entry in self._wal.between(after, self._state.index):
-            try:
-                kind, request, header = request_in(entry)
-            except UnknownRequest:
-                continue
+        entries = self._wal.between(after, self._state.index)
+        for entry, kind, request, header in known_requests(entries):
             if kind in (*KEY_REQUESTS, "lease_revoke"):
-                self._writes.append(entry.number)
+                self._writes.append(entry)
             if kind in KEY_REQUESTS:
                 marks = {
                     hash((x.key, x.value))
@@ -128,10 +126,10 @@ class GapFiller:
                     if name == "put"
                 }
                 for mark in marks & self._entries.keys():
-                    self._entries[mark].append(entry.number)
+                    self._entries[mark].append(entry)
             elif kind in ("lease_grant", "lease_revoke", "alarm", "compaction", *AUTH_CHANGES):
                 self._changes.append(
-                    TableChange(entry.number, kind, request, header.auth_revision, header.user)
+                    TableChange(entry, kind, request, header.auth_revision, header.user)
                 )
 
     def _anchors(self, gap: Gap, puts: list[tuple[int, int]]) -> Iterator[Anchor]:

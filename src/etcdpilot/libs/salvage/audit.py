@@ -118,8 +118,7 @@ def side_by_side(
 def readable_records(database: Path, index: int) -> Iterator[NamedRecord]:
     """Yield the records in the intact leaves of the state with this raft index, or a newer one."""
     with closing(DamagedFile(database)) as file:
-        metas = sorted(filter(None, file.metas), key=lambda each: -each.transaction)
-        roots = chain((root_at(file, each.root) for each in metas), loose_roots(file))
+        roots = chain((root_at(file, each.root) for each in file.metas), loose_roots(file))
         root = next((each for each in roots if each and each.number(INDEX) >= index), None)
         for leaf in file.bucket_leaves(root.buckets[KEYS]) if root else ():
             items = leaf.items() if isinstance(leaf, PlacedLeaf) else []

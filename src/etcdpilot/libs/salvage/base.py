@@ -99,7 +99,7 @@ class BaseSnapshot:
 
 
 def read_base(path: Path, file: DamagedFile, history: RecordHistory) -> SalvagedState:
-    root = root_at(file, max(filter(None, file.metas), key=lambda each: each.transaction).root)
+    root = root_at(file, file.metas[0].root)
     if root is None:
         raise Unsalvageable(f"the base {path} is not a snapshot of etcd")
     read_tables_of(file, root)

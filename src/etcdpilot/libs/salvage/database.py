@@ -102,8 +102,7 @@ class DatabaseRemains:
 
     def _newest_root(self) -> RootState | None:
         """The one that the newer meta page names. Without it, the newest that is left."""
-        file = self._file
-        metas = sorted(filter(None, file.metas), key=lambda each: -each.transaction)
+        file, metas = self._file, self._file.metas
         roots = [root_at(file, each.root) for each in metas]
         self._report_metas()
         if metas and roots[0] is None:
@@ -123,23 +122,22 @@ class DatabaseRemains:
         is_more_damaged = not state.is_whole or not self._file.kind_of(2)
         state.is_newest = not (has_later or is_more_damaged or self._has_lost_root)
         # A commit does not touch the pages of the state before it.
-        is_named = any(each and each.root == root.page for each in self._file.metas)
+        is_named = any(each.root == root.page for each in self._file.metas)
         state.may_be_overwritten = not (state.is_newest or is_named)
         if state.may_be_overwritten and state.finished < state.scheduled:
             state.gaps = joined([*state.gaps, Gap((0, 0), (state.scheduled + 1, 0))])
 
     def _report_metas(self) -> None:
         file = self._file
-        valid = [each for each in file.metas if each]
-        if len(valid) < 2:
-            text = "has a damaged meta page" if valid else "has no valid meta page"
-            self._report(DamageKind.META_PAGE, text)
-        newest = max(valid, key=lambda each: each.transaction, default=None)
-        if newest and newest.size > file.size:
+        if not file.metas:
+            self._report(DamageKind.META_PAGE, "has no valid meta page")
+            return
+        newest, *older = file.metas
+        if not older:
+            self._report(DamageKind.META_PAGE, "has a damaged meta page")
+        if newest.size > file.size:
             self._report(DamageKind.CUT, f"is cut off: it has {file.size} of {newest.size} bytes")
-        elif (
-            newest and newest.freelist != NO_FREELIST and file.kind_of(newest.freelist) != FREELIST
-        ):
+        elif newest.freelist != NO_FREELIST and file.kind_of(newest.freelist) != FREELIST:
             self._report(DamageKind.FREELIST, f"has a damaged freelist (page {newest.freelist})")
 
     def _report_pages(self, root: RootState) -> None:

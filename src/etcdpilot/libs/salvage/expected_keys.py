@@ -63,20 +63,16 @@ class ExpectedKeys:
         """Read these entries. Puts are judged by the users and alarms of the result, so they count
         only after the last change of those, and after the last entry that is missing."""
         self._judged_after, previous = complete_after, after
-        for entry in wal.between(after, last):
-            try:
-                kind, request, header = machine.request_in(entry)
-            except machine.UnknownRequest:
-                continue
-            if entry.number > previous + 1 or self._changes_rules(kind, request):
-                self._judged_after = max(self._judged_after, entry.number - 1)
-            previous = entry.number
+        for entry, kind, request, header in machine.known_requests(wal.between(after, last)):
+            if entry > previous + 1 or self._changes_rules(kind, request):
+                self._judged_after = max(self._judged_after, entry - 1)
+            previous = entry
             if kind in machine.KEY_REQUESTS:
-                self._note_request(entry.number, kind, request, header)
+                self._note_request(entry, kind, request, header)
             elif kind in ("lease_grant", "lease_revoke"):  # a put before its grant was rejected
                 self._forget("key IN (SELECT key FROM leased WHERE lease = ?)", request.id)
             if kind == "lease_revoke":
-                self._last_revocation = entry.number
+                self._last_revocation = entry
         if previous < last:
             self._judged_after = last
 

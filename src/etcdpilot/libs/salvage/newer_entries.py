@@ -1,7 +1,7 @@
 """Applies the entries that are newer than the database, and completes its tables."""
 
 from etcdpilot.libs.replay.auth import AUTH, ROLES, USERS
-from etcdpilot.libs.replay.machine import UnknownRequest, request_in
+from etcdpilot.libs.replay.machine import UnknownRequest, known_requests
 from etcdpilot.libs.salvage.anchors import unsure_tables
 from etcdpilot.libs.salvage.checked_replay import CheckedReplay
 from etcdpilot.libs.salvage.database import SalvagedState, joined
@@ -92,7 +92,8 @@ class WalEnding:
         if not state.may_be_overwritten or wal is None or not state.finished:
             return
         reached = max(self._history.last, state.revision)
-        if any(0 < compaction_in(each) <= reached for each in wal.between(state.index, wal.last)):
+        later = known_requests(wal.between(state.index, wal.last))
+        if any(kind == "compaction" and 0 < each.revision <= reached for _, kind, each, _ in later):
             state.gaps = joined([*state.gaps, Gap((0, 0), (state.finished + 1, 0))])
             self.is_consistent = False
 
@@ -170,12 +171,3 @@ class WalEnding:
             )
         if replay.machine.v2_writes:
             self.notes.append("The WAL has writes to v2 keys. A snapshot cannot contain those.")
-
-
-def compaction_in(entry: RaftEntry) -> int:
-    """Its revision; 0 for other entries."""
-    try:
-        kind, request, _ = request_in(entry)
-    except UnknownRequest:
-        return 0
-    return int(request.revision) if kind == "compaction" else 0

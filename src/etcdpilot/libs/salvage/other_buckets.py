@@ -1,16 +1,7 @@
 """Completes the buckets other than the keys, so that etcd can work with the result."""
 
-from contextlib import suppress
-
 from etcdpilot.libs.replay.auth import AUTH, AUTH_REVISION, ROLES, ROOT, USERS, AuthTables, Buckets
-from etcdpilot.libs.replay.machine import (
-    ALARMS,
-    LEASES,
-    UnknownRequest,
-    lease_key,
-    lease_record,
-    request_in,
-)
+from etcdpilot.libs.replay.machine import ALARMS, LEASES, known_requests, lease_key, lease_record
 from etcdpilot.libs.replay.members import CLUSTER, MEMBERS, REMOVED, MemberTables
 from etcdpilot.libs.salvage.database import SalvagedState
 from etcdpilot.libs.salvage.history import RecordHistory
@@ -30,13 +21,11 @@ def restore_leases(
     if LEASES not in state.damaged_tables or state.gaps:
         return
     table, known = state.tables[LEASES], dict(of_base.get(LEASES, {}))
-    for entry in wal.between(0, state.index) if wal else ():
-        with suppress(UnknownRequest):
-            kind, request, _ = request_in(entry)
-            if kind == "lease_grant":
-                known.setdefault(lease_key(request.id), lease_record(request.id, request.ttl))
-            elif kind == "lease_revoke":
-                known.pop(lease_key(request.id), None)
+    for _, kind, request, _ in known_requests(wal.between(0, state.index) if wal else ()):
+        if kind == "lease_grant":
+            known.setdefault(lease_key(request.id), lease_record(request.id, request.ttl))
+        elif kind == "lease_revoke":
+            known.pop(lease_key(request.id), None)
     for key in known.keys() & set(map(lease_key, history.leases_in_use())):
         table.setdefault(key, known[key])
 

@@ -53,7 +53,8 @@ class BadPage(NamedTuple):
 
 
 class DamagedFile:
-    """OSError if it cannot be opened. A block that the disk cannot read is a bad page."""
+    """OSError if it cannot be opened. A block that the disk cannot read is a bad page. `metas` has
+    the valid meta pages, the newest first."""
 
     def __init__(self, path: Path) -> None:
         self.descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK)
@@ -63,7 +64,7 @@ class DamagedFile:
             raise Unsalvageable(f"{path} is not a regular file")
         self.size = status.st_size
         self.page_size = max(PAGE_SIZES, key=self._signs_of)
-        self.metas = self._metas(self.page_size)
+        self.metas = sorted(self._metas(self.page_size), key=lambda each: -each.transaction)
 
     def close(self) -> None:
         os.close(self.descriptor)
@@ -141,15 +142,16 @@ class DamagedFile:
             raise Corrupt(f"page {number} is neither branch nor leaf")
         return self._bytes(number * size, (overflow + 1) * size), kind, count
 
-    def _metas(self, size: int) -> list[Meta | None]:
-        return [meta_in(self._bytes(number * size, size), size) for number in (0, 1)]
+    def _metas(self, size: int) -> list[Meta]:
+        metas = (meta_in(self._bytes(number * size, size), size) for number in (0, 1))
+        return list(filter(None, metas))
 
     def _signs_of(self, size: int) -> tuple[bool, int]:
         """That this is the size of a page. A meta page names it; else pages have their numbers."""
         step = max(1, self.size // size // 200)
         numbers = range(2, self.size // size, step)
         heads = sum(bool(kind_in(self._bytes(n * size, PAGE.size), 0, n)) for n in numbers)
-        return any(self._metas(size)), heads
+        return bool(self._metas(size)), heads
 
     def _bytes(self, offset: int, length: int) -> bytes:
         try:
