@@ -24,15 +24,13 @@ class InTheWay:
     shared: tuple[tuple[str, str], ...]
 
 
-def others_in_the_way(inputs: PlanningInput, member: MemberSpec) -> Iterator[InTheWay]:
+def others_in_the_way(inputs: PlanningInput) -> Iterator[InTheWay]:
     """Another etcd is not in the way if it has its own service, ports, data and program."""
-    host = inputs.observed.reachable.get(member.name)
-    if host is None:
-        return
-    for etcd in host.etcds:
-        shared = tuple(shared_things(inputs.wanted, member, host, etcd))
-        if shared and not belongs_to(inputs.wanted, etcd, inputs.recorded):
-            yield InTheWay(member, etcd, shared)
+    for member, host in inputs.observed.with_hosts(inputs.wanted.members):
+        for etcd in host.etcds:
+            shared = tuple(shared_things(inputs.wanted, member, host, etcd))
+            if shared and not belongs_to(inputs.wanted, etcd, inputs.recorded):
+                yield InTheWay(member, etcd, shared)
 
 
 def shared_things(

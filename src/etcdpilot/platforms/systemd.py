@@ -153,7 +153,7 @@ class SystemdServices(SystemdHosts):
         return (former.host, former.paths.config) not in in_use
 
     def occupation(self, inputs: PlanningInput) -> tuple[Refusal, frozenset[str]] | None:
-        found = [each for one in self.wanted.members for each in others_in_the_way(inputs, one)]
+        found = list(others_in_the_way(inputs))
         if not found:
             return None
         return of_other_etcds(self.wanted, found), frozenset(each.member.name for each in found)

@@ -69,9 +69,7 @@ def check_value(option: Option, text: str, version: Version | None = None) -> st
         case OptionKind.BYTES:
             return _within(option, _size(text))
         case OptionKind.MEGABYTES:
-            return _within(
-                option, int(text) if PLAIN.fullmatch(text) else _divided(_size(text), 2**20, "MiB")
-            )
+            return _within(option, int(text) if PLAIN.fullmatch(text) else _megabytes(text))
         case OptionKind.MILLISECONDS:
             return _within(option, _in_units(text, "ms"))
         case OptionKind.SECONDS:
@@ -199,10 +197,11 @@ def _size(text: str) -> int:
     return int(amount)
 
 
-def _divided(amount: int, unit: int, name: str) -> int:
-    if amount % unit:
-        raise ValueError(f"must be a whole number of {name}")
-    return amount // unit
+def _megabytes(text: str) -> int:
+    amount, rest = divmod(_size(text), 2**20)
+    if rest:
+        raise ValueError("must be a whole number of MiB")
+    return amount
 
 
 def _in_units(text: str, unit: str) -> int:

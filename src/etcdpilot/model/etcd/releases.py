@@ -173,11 +173,7 @@ def choices() -> tuple[Version, ...]:
 
 def warnings_when_building(version: Version) -> tuple[str, ...]:
     """About the release of a new cluster."""
-    return tuple(
-        sentence
-        for sentence in (_age(version), _badness(version), _what_was_fixed(version))
-        if sentence
-    )
+    return tuple(filter(None, (_age(version), _badness(version), _what_was_fixed(version))))
 
 
 def refusals_as_upgrade_target(version: Version, now: Line = OLDEST_LINE) -> tuple[str, ...]:
