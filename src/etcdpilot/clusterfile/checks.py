@@ -240,7 +240,7 @@ def check_service(file: schema.ClusterFile, draft: ClusterDraft, report: Report)
                     (*path, "settings", key),
                     "is not a systemd setting; write it as in a unit file, such as LimitNOFILE",
                 )
-            elif why := why_setting_is_owned(key):
+            elif why := why_setting_is_owned(key, value):
                 report.error((*path, "settings", key), why)
             elif (key, value) == ("Restart", "always"):
                 loop = "a removed member exits with status 0 and would be restarted in a loop; write on-failure"

@@ -4,6 +4,10 @@ etcd does not start if an option is set twice, and a wrong value could cost a me
 its data.
 """
 
+import re
+
+from etcdpilot.model.etcd.processors import CONSENT
+
 WHY_NOT = {
     "config-file": "etcd ignores unknown keys in that file without a warning; write the options here",
     "force-new-cluster": "it removes all other members at every start",
@@ -79,7 +83,9 @@ def why_option_is_owned(option: str) -> str:
     return f"{option} cannot be set: {WHY_NOT[option]}" if option in WHY_NOT else ""
 
 
-def why_setting_is_owned(setting: str) -> str:
+def why_setting_is_owned(setting: str, value: object) -> str:
+    if setting == "Environment" and re.fullmatch(rf"{CONSENT}=\w+", str(value)):
+        return ""  # etcd has no option for it
     if setting.startswith("Exec"):
         return f"{setting} cannot be set: the commands of the unit are written by etcdpilot"
     if setting in OTHER_SECTIONS:

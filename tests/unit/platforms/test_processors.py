@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from etcdpilot.clusterfile.load import load
 from etcdpilot.hosts.programs import VERSION_OF
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
@@ -58,6 +59,20 @@ def test_a_member_that_would_not_start_is_refused_until_the_variable_is_set(
     assert "{Environment: ETCD_UNSUPPORTED_ARCH=arm64}" in remedy
     assert not refusals("3.4.45", (("Environment", "ETCD_UNSUPPORTED_ARCH=arm64"),))
     assert not refusals("3.5.36")
+
+
+def test_the_cluster_file_accepts_that_variable_and_no_other() -> None:
+    text = """
+name: a
+etcd: {version: 3.4.45}
+members: [{name: a, host: 192.0.2.1}]
+hosts:
+  service: {settings: {Environment: ETCD_UNSUPPORTED_ARCH=arm64}}
+"""
+    settings = load(text).spec.members[0].service.settings
+    assert ("Environment", "ETCD_UNSUPPORTED_ARCH=arm64") in settings
+    with pytest.raises(SpecError, match="writes Environment itself"):
+        load(text.replace("arm64", "arm64 ETCD_NAME=b"))
 
 
 def test_an_archive_that_was_never_published_is_not_asked_for(
