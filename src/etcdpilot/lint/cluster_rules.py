@@ -238,6 +238,9 @@ def timers(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
     """etcd wants at least five heartbeats in an election timeout."""
     election, heartbeat = start.value("election-timeout"), start.value("heartbeat-interval")
     setting = start.find("election-timeout") or start.find("heartbeat-interval")
+    names = ("election-timeout", "heartbeat-interval")
+    if any(start.find(name) and start.value(name) is None for name in names):
+        return  # such as a variable that is set elsewhere
     values = (election or "1000", heartbeat or "100")
     if setting and all(re.fullmatch("[0-9]{1,18}", each) for each in values):
         least = 5 * int(values[1])

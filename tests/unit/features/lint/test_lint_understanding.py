@@ -79,6 +79,12 @@ def test_what_was_not_understood_is_named_and_the_exit_code_is_2(name, text, sai
     assert "Nothing found" not in done.output and "good.env" not in done.output
 
 
+@pytest.mark.parametrize(("election", "is_found"), [("$ELECTION", False), ("1000", True)])
+def test_an_unknown_value_is_not_taken_for_the_default(election, is_found, tmp_path):
+    text = f"etcd --data-dir=/d --election-timeout={election} --heartbeat-interval=500\n"
+    assert ("for an election" in run(saved(tmp_path, "a.sh", text)).output) == is_found
+
+
 def start(flags):
     return f"[Service]\nExecStart=/bin/etcd {flags}\n"
 
