@@ -87,11 +87,14 @@ def find_diagnosis(call: Invocation, *, compare_data: bool = False, deep: bool =
 
     async def with_hosts(earlier: Diagnosis | None) -> Diagnosis:
         from etcdpilot.workflows.doctor import diagnose
-        from etcdpilot.workflows.repair.advice import with_next_step
 
         try:
             async with logged_in(chosen, call.external) as context:
                 found = await diagnose.diagnose_cluster(context, earlier, effort=effort, deep=deep)
+                if not found.is_bad:
+                    return found
+                from etcdpilot.workflows.repair.advice import with_next_step
+
                 return await with_next_step(chosen, context, found)
         except (EtcdpilotError, OSError) as error:
             from etcdpilot.console.errors import unforeseen

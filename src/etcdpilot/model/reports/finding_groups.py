@@ -1,8 +1,9 @@
 """Folds findings for a reader, so that each cause stands once. JSON has them all."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from etcdpilot.libs.values import dataclass
 from etcdpilot.model.findings import Finding, Severity
 
 ROUTINE = ("AUTH-", "BAK-", "VER-", "HOST-004", "CLU-005")

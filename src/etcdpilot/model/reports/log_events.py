@@ -1,8 +1,8 @@
 """What the logs of the members say about the last hour."""
 
-from dataclasses import dataclass
 from datetime import datetime
 
+from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
 
 

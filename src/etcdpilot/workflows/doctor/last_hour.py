@@ -6,6 +6,7 @@ import asyncio
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
+from etcdpilot.catalog.lookup import recognise
 from etcdpilot.diagnosing.log_events import is_notable
 from etcdpilot.drivers.log_readers import LogReader
 from etcdpilot.etcd.probe_deadlines import scaled
@@ -38,7 +39,10 @@ async def read_recent_logs(
         readers = [(x, driver_of(context.wanted, x, context.hosts).log()) for x in names]
     clocks = known_values((each.name, each.clock) for each in evidence.members)
     reads = (read_recent(name, log, clocks.get(name, 0), deep=deep) for name, log in readers)
-    return tuple(await asyncio.gather(*reads))
+    reading = asyncio.gather(*reads)
+    await asyncio.sleep(0.001)  # the reads begin, and take about as long as loading the catalogue
+    recognise("")
+    return tuple(await reading)
 
 
 async def read_recent(member: str, log: LogReader, clock: float, *, deep: bool) -> RecentLog:
