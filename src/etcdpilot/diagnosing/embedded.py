@@ -5,17 +5,21 @@ from collections.abc import Iterator
 from etcdpilot.diagnosing.cluster_state import CLUSTER, quorum_of
 from etcdpilot.diagnosing.data_remedies import on_host
 from etcdpilot.diagnosing.start_faults import FailedMember, entries_of, failed_members
+from etcdpilot.diagnosing.thresholds import MANY_RESTARTS
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.room import COMPACT_ALL
+from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.embedded_etcd import Embedded, K0s
 
 OF_CLUSTER = ("CLU-003", "CLU-022")
 # k3s exits without a quorum, with a line that is not etcd's.
 OF_MEMBER = ("CLU-004", "CLU-037", "CLU-038")
+RESTARTING = ("activating", "failed")
 BETWEEN_CRASHES = Remedy(
     "From here, free the space while k0s runs etcd between two crashes. It may take several tries:",
     Command("repair"),
@@ -28,7 +32,7 @@ def with_embedded_outages(found: list[Finding], evidence: ClusterEvidence) -> li
     if not isinstance(evidence.manager, Embedded):
         return found
     idle = [each for each in failed_members(evidence) if not each.works]
-    found = [*found, *unexplained_outsiders(idle, evidence)]
+    found = [*found, *unexplained_outsiders(idle, evidence), *failing_servers(evidence)]
     causes = [*lost_voters(idle, evidence), *blocked_starts(idle, found, evidence)]
     if not causes:
         return found
@@ -48,6 +52,26 @@ def unexplained_outsiders(idle: list[FailedMember], evidence: ClusterEvidence) -
                 "Its host could not be examined, or etcd runs there without its service.",
                 Remedy("Do not start it. When its etcd has exited, look again:", Command("doctor")),
             )
+
+
+def failing_servers(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Report a service of RKE2 that crash-loops while its pod serves. At each start it gives
+    `etcd-arg` to a temporary etcd too, which then finds the ports of the pod taken."""
+    for seen in evidence.servers:
+        asked, is_down = seen.asked, seen.unit.properties.get("ActiveState") in RESTARTING
+        crash = seen.log.value.crash if isinstance(seen.log, Known) else None
+        if not (crash and is_down and seen.unit.restarts >= MANY_RESTARTS):
+            continue
+        remedy = Remedy("Leave etcd and its data as they are. Read its log:", asked.log.command)
+        if crash.fault is StartFault.PORT:
+            remedy = Remedy(
+                "If etcd has that port: the service starts a temporary etcd with the same `etcd-arg`. "
+                "Remove the `listen-` option there. For metrics, use `etcd-expose-metrics: true`.",
+                evidence.manager.options_place,
+            )
+        what = f"etcd serves, but {asked.log.unit} is crash-looping."
+        why = f"Restarts by systemd: {seen.unit.restarts}. Its log says: {crash.line}"
+        yield Finding.error("CLU-037", asked.name, what, why, remedy)
 
 
 def lost_voters(idle: list[FailedMember], evidence: ClusterEvidence) -> Iterator[Finding]:

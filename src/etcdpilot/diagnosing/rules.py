@@ -90,7 +90,7 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
     else:
         found = with_certificates(evidence.findings, found_by(RULES, evidence))
         found = with_causes_first(found, evidence)
-    if evidence.starts:
+    if evidence.starts or evidence.servers:
         from etcdpilot.diagnosing.embedded import with_embedded_outages
         from etcdpilot.diagnosing.starts import with_failed_starts
 

@@ -21,7 +21,7 @@ from etcdpilot.libs.varint import varint
 from etcdpilot.libs.wal.frames import CHECKSUM, ENTRY, METADATA, SNAPSHOT
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.reports.starts import StartFault, StartQuestion
+from etcdpilot.model.reports.starts import StartFault, StartQuestion, UnitReport
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rke2
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.member_state import Port, Signs
@@ -394,6 +394,15 @@ def test_a_stopped_member_loses_force_new_cluster_before_its_start(value) -> Non
     options = {**start.asked.options, "force-new-cluster": value}
     first, *_ = diagnose(all_down(replace(start, asked=replace(start.asked, options=options))))
     assert str(first.remedy).startswith("First remove `force-new-cluster`")
+
+
+@pytest.mark.parametrize(("state", "count"), [("activating", 1), ("active", 0), ("inactive", 0)])
+def test_a_crash_loop_of_rke2_is_reported_although_its_etcd_serves(state, count) -> None:
+    unit = UnitReport({"ActiveState": state, "NRestarts": "9"})
+    server = seen(1, LINES["CLU-034"], unit=unit)
+    findings = diagnose(cluster_evidence(servers=(server,), shown_manager=Rke2()))
+    remedies = [each.remedy for each in findings if each.rule == "CLU-037"]
+    assert len(remedies) == count and all("etcd-arg" in str(each) for each in remedies)
 
 
 def outsider(*lines: str, **data):

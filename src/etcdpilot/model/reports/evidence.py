@@ -307,6 +307,7 @@ class ClusterEvidence:
         InstalledMember, ...
     ] = ()  # members on machines that were read, without a file
     starts: tuple[StartEvidence, ...] = ()  # of members that do not work, or have just started
+    servers: tuple[StartEvidence, ...] = ()  # units of RKE2, which fail apart from etcd's pod
     shown_manager: Manager | None = None  # what the command lines of members point to
     pods: PodsEvidence | None = None  # if the members run in pods
     copies: tuple[DataCopy, ...] = ()  # only if their histories were compared

@@ -14,7 +14,7 @@ from etcdpilot.diagnosing.thresholds import JUST_STARTED, MANY_RESTARTS
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import StartEvidence, StartQuestion
-from etcdpilot.model.spec.embedded_etcd import K3s
+from etcdpilot.model.spec.embedded_etcd import Embedded, K3s
 from etcdpilot.model.state.installed import FileRole, InstalledMember, LogSource
 
 if TYPE_CHECKING:
@@ -33,13 +33,18 @@ async def with_installed_starts(
     """Of the members that something else has installed on the machines that were read."""
     if evidence.pods is not None:  # no script runs there, and Kubernetes has the logs
         return evidence
-    looks = []
+    looks, servers = [], []
     for etcd in (each for each in evidence.installed if not each.is_hidden):
         asked = question_about(etcd)
         is_alone = len(entries_of(evidence)) == 1 and "," in etcd.options.get("initial-cluster", "")
         is_due = not works(asked, evidence) or is_alone or has_just_started(asked, evidence)
         looks.append((look if is_due else glance)(etcd.machine.run, asked, evidence, earlier))
-    return replace(evidence, starts=tuple(filter(None, await asyncio.gather(*looks))))
+        if isinstance(etcd.manager, Embedded) and etcd.log.pods and works(asked, evidence):
+            of_unit = replace(asked, log=LogSource(etcd.manager.unit))
+            servers.append(glance(etcd.machine.run, of_unit, evidence, None))
+    seen = await asyncio.gather(asyncio.gather(*looks), asyncio.gather(*servers))
+    starts, of_servers = (tuple(filter(None, each)) for each in seen)
+    return replace(evidence, starts=starts, servers=of_servers)
 
 
 def question_about(etcd: InstalledMember) -> StartQuestion:
