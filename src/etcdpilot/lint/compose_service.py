@@ -60,6 +60,13 @@ class ServiceKey:
     def with_value(self, value: str) -> Files:
         return self._written(f"{self.indent}{self.name}: {value}\n") if self.file else self.files
 
+    def with_variable(self, name: str, value: str) -> Files:
+        """Add it first, to a list or a map with one item in each line."""
+        if self.file and not (self.text or self.is_merged):
+            return self._written(f"{self.indent}{self.name}:\n{self.indent}  - {name}={value}\n")
+        item = f"- {name}={value}" if " - " in self.text else f"{name}: {json.dumps(value)}"
+        return self.substituted(r"\A(.*:\n)( +)", rf"\1\2{item}\n\2")
+
     def with_mount(self, source: str, target: str) -> Files:
         """Put it in the place of any mount at that target."""
         if (

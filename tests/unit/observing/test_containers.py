@@ -16,14 +16,19 @@ from etcdpilot.lint.compose_service import ServiceKey
 from etcdpilot.lint.member_files import MemberFiles
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.reports.starts import ListedFile
+from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.state.installed import FileRole, HostView, StartFile
+from etcdpilot.observing.certificates.external_certificates import look_at_external_certificates
 from etcdpilot.observing.installed.container_views import with_container, with_inner_view
 from etcdpilot.observing.installed.containers import find_containers
 from etcdpilot.observing.installed.own_machine import members_at
+from etcdpilot.observing.probes.served_certificates import port_at
 from etcdpilot.observing.starts.container_endings import container_crash
 from etcdpilot.observing.starts.log_endings import log_report
 from etcdpilot.workflows.change.failed_starts import question_about
 from etcdpilot.workflows.repair.containers import ContainerRejoin, rebuild_of
+from tests.unit.doctor_evidence import NOW
 from tests.unit.start_evidence import LINES, all_down, fatal, one_down, seen
 
 BITNAMI = ("/opt/bitnami/scripts/etcd/entrypoint.sh", "/opt/bitnami/scripts/etcd/run.sh")
@@ -353,3 +358,55 @@ def test_a_url_with_a_published_port_is_no_mistake():
     (member,) = found(*words, env=(), PortBindings={"2380/tcp": [{"HostPort": "82"}]})
     start = replace(seen(2, fatal("nobody knows this")), asked=question_about(member))
     assert not [x for x in diagnose(all_down(start, installed=(member,))) if "peer-urls" in x.what]
+
+
+def first_finding(member, error, **changes):
+    start = replace(seen(2, fatal(error), **changes), asked=question_about(member))
+    return diagnose(all_down(start, installed=(member,)))[0]
+
+
+def test_a_container_that_listens_on_its_hosts_address_keeps_advertising_it():
+    url = "http://10.0.0.12:2379"
+    urls = (f"--listen-client-urls={url},http://127.0.0.1:2379", f"--advertise-client-urls={url}")
+    (member,) = found("etcd", "--name=m2", "--data-dir=/d", *urls, env=())
+    error = "listen tcp 10.0.0.12:2379: bind: cannot assign requested address"
+    command = str(first_finding(member, error).remedy.commands[-1])
+    assert command.endswith(f"--listen-client-urls=http://0.0.0.0:2379 {urls[1]}")
+
+
+@pytest.mark.parametrize("env", [(), ("TZ=UTC",)])
+def test_a_container_without_any_option_gets_its_first_as_a_variable(env):
+    (member,) = found("etcd", mount="/default.etcd", env=env)
+    (command,) = diagnose(all_down(installed=(member,)))[0].remedy.commands
+    assert "-e ETCD_LISTEN_CLIENT_URLS=http://0.0.0.0:2379" in str(command)
+
+
+@pytest.mark.parametrize("error", ["KeyFile and CertFile are not presented", "nobody knows this"])
+def test_a_variable_without_a_value_is_a_cause_only_if_etcd_misses_it(error):
+    env = ("ETCD_PEER_AUTO_TLS", "ETCD_LISTEN_PEER_URLS=https://0.0.0.0:2380")
+    (member,) = found("etcd", "--name=m2", "--data-dir=/d", env=env)
+    is_named = "ETCD_PEER_AUTO_TLS=true" in str(first_finding(member, error).remedy)
+    assert is_named == ("KeyFile" in error)
+
+
+def test_only_the_mounted_files_that_its_user_cannot_read_are_changed():
+    files = ("--cert-file=/d/tls/crt", "--key-file=/d/tls/key")
+    (member,) = found("etcd", "--name=m2", "--data-dir=/d/x", *files, env=())
+    modes = {"tls": 0o40700, "tls/crt": 0o100644, "tls/key": 0o100600, "x": 0o40700}
+    used = tuple(ListedFile(f"/volume/{x}", 1, 0, "root", mode, 0.0) for x, mode in modes.items())
+    error = "open /d/tls/crt: permission denied"
+    first = first_finding(replace(member, user="1001"), error, used_files=used)
+    assert list(map(str, first.remedy.commands)) == [
+        "chmod a+x /volume/tls",
+        "chown 1001 /volume/tls/key",
+        "chmod u+r /volume/tls/key",
+        "docker start store",
+    ]
+
+
+@pytest.mark.parametrize(("more", "count"), [((), 0), (("--peer-cert-file=/d/crt",), 1)])
+async def test_peer_certificates_that_nobody_verifies_are_not_judged(more, count):
+    members = found("etcd", "--peer-auto-tls", *more)
+    ports = tuple(port_at("m2", Purpose.PEER, ["https://127.0.0.1:1"]))
+    report = await look_at_external_certificates("c1", ports, None, NOW, members)
+    assert len([each for each in report.gaps if "peer port" in str(each)]) == count

@@ -176,7 +176,8 @@ def missing_ca(member: MemberViews) -> Iterator[Mistake]:
         if is_needed and not member.value(name) and not member.agreed(name):
             why = f"`{side}client-cert-auth` needs a CA"
             right = member.former(name) or member.value(f"{other}trusted-ca-file")
-            yield member.differs(name, right, why, is_guess=not member.former(name))
+            todo = f"Set `{name}` to the file of the CA that signs the certificates of its callers."
+            yield member.differs(name, right, why, is_guess=not member.former(name), todo=todo)
 
 
 def not_in_force(member: MemberViews) -> Iterator[Mistake]:

@@ -2,22 +2,27 @@
 
 import posixpath
 import re
+import stat
 from collections.abc import Iterator
 from dataclasses import replace
 from difflib import get_close_matches
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.option_edits import file_edits, target_of, with_same_data
-from etcdpilot.diagnosing.views.member import MemberViews, Mistake
+from etcdpilot.diagnosing.start_faults import denied_path
+from etcdpilot.diagnosing.views.member import LISTENING, MemberViews, Mistake
 from etcdpilot.lint.compose_service import Files, ServiceKey
 from etcdpilot.lint.member_files import Changes, MemberFiles
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.edits import SetAside
+from etcdpilot.model.edits import AccessEdit, SetAside
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.containers import OF_CONTAINER, UNUSED_DATA, Engine
+from etcdpilot.rendering.options import variable
 
 WITH_COLON = r"""(?<=["'])(ETCD_\w+): +"""
+WITHOUT_VALUE = r"""(ETCD_\w*AUTO_TLS)(?=["']? *$)"""
+LISTEN_ON_ALL = "Let it listen on 0.0.0.0. All who reach the container can then connect."
 WITHOUT_DNS = {"bridge", "podman", "none"}
 
 
@@ -32,17 +37,20 @@ class ContainerCauses:
         yield from self.missing_program()
         yield from self.shared_data()
         yield from self.variables_with_colons()
+        yield from self.variables_without_values()
         yield from self.read_only_mount()
         yield from self.unused_data()
         yield from self.wrong_image()
         yield from self.memory_limit()
         yield from self.bitnami_script()
+        yield from self.unreadable_files()
         yield from self.foreign_peer_url()
 
     def after_options(self) -> Iterator[Mistake]:
         """A wrong option can cause these too."""
         if self.engine.address is not None:
             yield from self.unknown_to_peers()
+            yield from self.outer_address()
             yield from self.only_loopback()
             yield from self.wrong_port()
 
@@ -50,8 +58,14 @@ class ContainerCauses:
         return ServiceKey(self.installed.files, name)
 
     def with_options(self, changes: Changes) -> Files:
-        changed = MemberFiles(self.installed.files).with_options(changes)
-        return tuple((changed or self.installed).files)
+        """A service without any option shows no form to follow, so it gets variables."""
+        files = self.installed.files
+        if changed := MemberFiles(files).with_options(changes):
+            return tuple(changed.files)
+        if self.member.options.keys().isdisjoint(changes):
+            for name, value in changes.items():
+                files = ServiceKey(files, "environment").with_variable(variable(name), value or "")
+        return files
 
     def editing(self, task: str, files: Files, *, is_guess: bool = False) -> Remedy:
         edits = file_edits(self.installed, files, is_guess=is_guess)
@@ -83,6 +97,17 @@ class ContainerCauses:
                 "In a list, write NAME=value. Keep its `data-dir` as it is now.", files
             )
             yield Mistake(OF_CONTAINER, what, "", is_cause=self.member.fails, todo=todo)
+
+    def variables_without_values(self) -> Iterator[Mistake]:
+        """That is also how variables are passed on, so it counts only if etcd misses them."""
+        variables = self.key("environment")
+        names = tuple(re.findall(WITHOUT_VALUE, variables.text, re.MULTILINE))
+        if names and self.crash and self.crash.entry == "https-without-certificate":
+            what = f"It has an https URL without a certificate, and no value for {listed(names)}."
+            why = "Compose takes a variable without a value from its own environment, or omits it."
+            task = "If self-signed certificates are meant, which authenticate nobody:"
+            files = variables.substituted(WITHOUT_VALUE, r"\1=true")
+            yield Mistake("CLU-035", what, why, todo=self.editing(task, files, is_guess=True))
 
     def read_only_mount(self) -> Iterator[Mistake]:
         for folder in (each for each in self.engine.folders if each.is_read_only):
@@ -182,13 +207,7 @@ class ContainerCauses:
         elif "ALLOW_NONE_AUTHENTICATION" in line:
             cause = "Bitnami's script needs ETCD_ROOT_PASSWORD or ALLOW_NONE_AUTHENTICATION"
             task = "Set ETCD_ROOT_PASSWORD. Only if all who reach it may use it without a login:"
-            variables = self.key("environment")
-            added = (
-                "- ALLOW_NONE_AUTHENTICATION=yes"
-                if " - " in variables.text
-                else 'ALLOW_NONE_AUTHENTICATION: "yes"'
-            )
-            files = variables.substituted(r"\A(.*:\n)( +)", rf"\1\2{added}\n\2")
+            files = self.key("environment").with_variable("ALLOW_NONE_AUTHENTICATION", "yes")
             todo = self.editing(task, files, is_guess=True)
         elif "Updating member" in line and self.engine.has_member_id and not self.engine.unkept:
             cause = f"Bitnami's script fails to update the member with the ID in {note}"
@@ -200,6 +219,27 @@ class ContainerCauses:
             return
         what = f"The member does not start: {self.crash.sentence}. {cause}."
         yield Mistake(OF_CONTAINER, what, f"Its log says: {line}", todo=todo)
+
+    def unreadable_files(self) -> Iterator[Mistake]:
+        """etcd names only the first. Directories above a mount do not matter in a container."""
+        failed, user, inside = self.member.failed, self.installed.user, self.engine.inside
+        paths = {path for name, path in self.member.options.items() if name.endswith("-file")}
+        denied = denied_path(self.crash) if self.crash else ""
+        if not (failed and user and denied and denied in map(inside, paths)):
+            return
+        target, folders = target_of(self.installed), set(map(posixpath.dirname, paths))
+        edits = []
+        for file in dict.fromkeys(x for x in failed.seen.used_files if inside(x.path)):
+            mode = file.mode >> 6 if str(file.uid) == user else file.mode
+            if file.path in paths and not mode & stat.S_IROTH:
+                edits.append(AccessEdit(target, file.path, user, "u+r", is_guess=True))
+            elif file.path in folders and not mode & stat.S_IXOTH:
+                edits.append(AccessEdit(target, file.path, mode="a+x", is_guess=True))
+        if edits:
+            what = f"The member does not start: its user {user} may not read {denied}."
+            task = "If other programs use these files, mount a copy that belongs to it. Otherwise:"
+            todo = Remedy(task, *edits, "Then start it:", self.engine.start)
+            yield Mistake("DATA-020", what, "A mounted file keeps its owner and mode.", todo=todo)
 
     def foreign_peer_url(self) -> Iterator[Mistake]:
         """The members list it by a name of its container, and it advertises another."""
@@ -251,6 +291,22 @@ class ContainerCauses:
             todo = self.editing("Give it that `hostname`.", self.key("hostname").with_value(name))
             yield Mistake(OF_CONTAINER, what, "", todo=todo)
 
+    def outer_address(self) -> Iterator[Mistake]:
+        """0.0.0.0 takes the place of all other addresses with the same port."""
+        if not (self.crash and self.crash.entry == "foreign-address"):
+            return
+        host, changes = self.member.unbound.rpartition(":")[0].strip("[]"), {}
+        for name in LISTENING:
+            urls = self.member.urls(name)
+            opened = {x.port: replace(x, host="0.0.0.0") for x in urls if x.host == host}
+            if opened:
+                changes[name] = ",".join(dict.fromkeys(str(opened.get(x.port, x)) for x in urls))
+        if changes:
+            what = f"The member does not start: it listens on {host}, which its container does not have."
+            why = "A container has its own addresses. Published ports lead there from the host."
+            todo = self.editing(LISTEN_ON_ALL, self.with_options(changes))
+            yield Mistake("CLU-035", what, why, todo=todo)
+
     def only_loopback(self) -> Iterator[Mistake]:
         """Without a published port that may be meant, for a container that shares its network."""
         member, urls = self.member, self.member.urls("listen-client-urls")
@@ -265,8 +321,9 @@ class ContainerCauses:
         why = "Neither other containers nor published ports reach that."
         if member.seen.keys_inside is not None:
             why += f" Inside, it serves {member.seen.keys_inside} keys."
-        task = "Let it listen on 0.0.0.0. All who reach the container can then connect."
-        todo = self.editing(task, self.with_options(changes), is_guess=not self.engine.published)
+        todo = self.editing(
+            LISTEN_ON_ALL, self.with_options(changes), is_guess=not self.engine.published
+        )
         yield Mistake(OF_CONTAINER, what, why, todo=todo)
 
     def wrong_port(self) -> Iterator[Mistake]:

@@ -7,6 +7,7 @@ from dataclasses import replace
 from datetime import datetime
 
 from etcdpilot.etcd.cluster_connection import TlsCredentials
+from etcdpilot.model.etcd.etcd_options import TRUE
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.certificate_rows import CertificateReport
 from etcdpilot.model.spec.certificates import Purpose
@@ -39,10 +40,18 @@ async def look_at_external_certificates(
     if not any(port.purpose is Purpose.PEER for port in ports):
         more = await chains_at(tuple(likely_peer_ports(chains, installed)), own, within)
         chains |= {port: chain for port, chain in more.items() if isinstance(chain, Known)}
+    if installed and all(map(has_automatic_peer_tls, installed)):
+        chains = {port: x for port, x in chains.items() if port.purpose is not Purpose.PEER}
     from etcdpilot.observing.certificates.external_report import external_report  # slow to import
 
     machines = certificates_here(installed, own)
     return external_report(name, machines, chains, own.ca if own else b"", now)
+
+
+def has_automatic_peer_tls(member: InstalledMember) -> bool:
+    """Such a member issues its own peer certificate, and verifies none."""
+    is_on = member.options.get("peer-auto-tls", "").lower() in TRUE
+    return is_on and not member.options.get("peer-cert-file")
 
 
 def likely_peer_ports(
