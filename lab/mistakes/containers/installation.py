@@ -147,6 +147,7 @@ def service_lines(service: Service) -> Iterator[str]:
         yield "environment:"
     for name, value in service.environment.items():
         item = service.assignment.format(name, value) if "ETCD_" in name else f"{name}={value}"
+        item = item if value else name
         if service.design.style == "map":
             yield f'  {name}: "{value}"'
         else:

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from lab.mistakes.containers.images import image_name
-from lab.mistakes.containers.installation import Design, Service, variable
+from lab.mistakes.containers.installation import ADDRESS, Design, Service, variable
 from lab.mistakes.installation import RELEASES
 from lab.mistakes.table import FIRST, LATER, Clue, Subjects, Table, either, literal, option
 
@@ -116,6 +116,22 @@ def address_of_host(service: Service, name: str) -> Clue:
     return Clue(either(option(name), r"10\.77\.0\.11:2379"))
 
 
+@row("port/as-on-a-host", only(lambda x: x.size == 1, "all"), moments=(FIRST,))
+def as_on_a_host(service: Service, _: str) -> Clue:
+    client, peer = service.client_url, f"http://{ADDRESS}:2380"
+    service.inner_port = service.port
+    service.options |= {"listen-client-urls": client, "advertise-client-urls": client}
+    service.options |= {"listen-peer-urls": peer, "initial-advertise-peer-urls": peer}
+    service.options["initial-cluster"] = f"default={peer}"
+    return Clue(literal(ADDRESS))
+
+
+@row("port/defaults", only(lambda x: x.size == 1 and is_plain(x), "all"), moments=(FIRST,))
+def defaults(service: Service, _: str) -> Clue:
+    service.options, service.target = {}, "/default.etcd"
+    return Clue(option("listen-client-urls"))
+
+
 @row("name/listens-on-it", lambda x: ("listen-client-urls", "listen-peer-urls")[: x.size])
 def listens_on_name(service: Service, name: str) -> Clue:
     service.options[name] = service.options[name].replace("0.0.0.0", service.name)
@@ -153,6 +169,13 @@ def colons(service: Service, _: str) -> Clue:
 def quoted(service: Service, name: str) -> Clue:
     service.options[name] = f'"{service.options[name]}"'
     return Clue(option(name))
+
+
+@row("variable/no-value", only(lambda x: has_list(x) and x.size == 1, "ETCD_PEER_AUTO_TLS"))
+def no_value(service: Service, name: str) -> Clue:
+    service.options["listen-peer-urls"] = "https://0.0.0.0:2380"
+    service.variables[name] = ""
+    return Clue(name)
 
 
 @row("variable/misspelled", only(is_plain, "listen-client-urls", "advertise-client-urls"))
