@@ -39,7 +39,7 @@ async def with_installed_starts(
         is_alone = len(entries_of(evidence)) == 1 and "," in etcd.options.get("initial-cluster", "")
         is_due = not works(asked, evidence) or is_alone or has_just_started(asked, evidence)
         looks.append((look if is_due else glance)(etcd.machine.run, asked, evidence, earlier))
-        if isinstance(etcd.manager, Embedded) and etcd.log.pods and works(asked, evidence):
+        if isinstance(etcd.manager, Embedded) and not etcd.log.unit and works(asked, evidence):
             of_unit = replace(asked, log=LogSource(etcd.manager.unit))
             servers.append(glance(etcd.machine.run, of_unit, evidence, None))
     seen = await asyncio.gather(asyncio.gather(*looks), asyncio.gather(*servers))
