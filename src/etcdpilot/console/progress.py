@@ -35,12 +35,13 @@ class ProgressDisplay:
         self.printed: dict[str, float] = {}
         self.bars: Bars | None = None
         self.tasks: dict[str, TaskID] = {}
+        self.latest = ("", 0.0)  # what has moved last, and when
 
     def __call__(self, progress: DownloadProgress | None) -> None:
         if progress is None:
             self.close()
             return
-        what, now = progress.what, time.monotonic()
+        what, now = self.latest = progress.what, time.monotonic()
         self.parts.setdefault(what, {})[progress.part] = progress
         begun = self.begun.setdefault(what, now)
         if self.terminal:

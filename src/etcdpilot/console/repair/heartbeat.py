@@ -49,10 +49,16 @@ class Heartbeat:
             if self._has_printed.wait(due - time.monotonic()):
                 self._has_printed.clear()
             elif not (Terminal.is_asking or is_reading_secret() or DISPLAY.bars):
-                line = f"… after {time.monotonic() - began:.0f} s: {self.doing}{time_left()}"
+                line = f"… after {time.monotonic() - began:.0f} s: {self._work()}{time_left()}"
                 with suppress(OSError):
                     click.echo(erase + clean(line), err=err)
             due = time.monotonic() + SILENT_SECONDS
+
+    def _work(self) -> str:
+        """Name a transfer that is under way between the steps, such as a snapshot."""
+        transfer, moved_at = DISPLAY.latest
+        is_moving = transfer and time.monotonic() - moved_at < SILENT_SECONDS
+        return transfer if is_moving and self.doing == CHECKING else self.doing
 
 
 def is_reading_secret() -> bool:
