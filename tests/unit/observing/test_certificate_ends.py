@@ -13,7 +13,9 @@ from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.tls_context import client_context, shared_context
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.observing.probes.listeners import certificate_end
+from etcdpilot.observing.probes.served_certificates import port_at
 
 
 @pytest.mark.parametrize("curve", ["prime256v1", "secp384r1"])
@@ -47,3 +49,9 @@ def test_the_cas_of_the_machine_are_parsed_again_only_after_a_change(tmp_path, m
 
     trustme.CA().cert_pem.write_to_path(tmp_path / "ca.pem")
     assert shared_context(None, None, None, "h2").get_ca_certs() != first.get_ca_certs()
+
+
+def test_no_certificate_has_to_cover_the_address_that_stands_for_all():
+    urls = ("https://192.0.2.1:2379", "https://0.0.0.0:2379", "https://[::]:2379")
+    (port,) = port_at("a", Purpose.SERVER, urls)
+    assert port.hosts == ("192.0.2.1",)

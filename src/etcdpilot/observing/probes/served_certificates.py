@@ -9,6 +9,7 @@ from etcdpilot.etcd.dialer import certified_name, opening_seconds
 from etcdpilot.etcd.endpoints import Endpoint, is_endpoint
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import MemberEvidence
 from etcdpilot.model.spec.certificates import Purpose
@@ -45,7 +46,7 @@ def port_at(member: str, purpose: Purpose, urls: Sequence[str | Endpoint]) -> It
         Endpoint.parse(url) for url in urls if str(url).startswith("https://") and is_endpoint(url)
     ]
     if secure:
-        hosts = dict.fromkeys(map(certified_name, secure))
+        hosts = dict.fromkeys(x for x in map(certified_name, secure) if x not in EVERY_ADDRESS)
         yield MemberPort(member, purpose, secure[0], tuple(hosts))
 
 
