@@ -26,6 +26,7 @@ from pathlib import Path
 
 from packaging.requirements import Requirement
 
+from etcdpilot.features.operator.manifests import FOLDER
 from lab.host import Host
 from lab.kubernetes.cluster import PATIENCE
 from lab.kubernetes.images import REPOSITORY
@@ -121,9 +122,10 @@ def of_etcdpilot() -> PodImage:
         each for each in (*python.values(), *dependencies.values()) if ".so" in each.suffixes
     ]
     libraries = _libraries([_interpreter(), *programs])
-    system = PackedLayer({**python, **libraries, "etc/passwd": _USERS})
+    files = {_in_image(name): path for name, path in (python | libraries).items()}
+    system = PackedLayer({**files, "etc/passwd": _USERS})
     config = {
-        "Env": [f"PATH=/usr/local/bin:{_interpreter().parent}", "PYTHONPATH=/app"],
+        "Env": [f"PATH=/usr/local/bin:{_in_image(_interpreter().parent)}", "PYTHONPATH=/app"],
         "Entrypoint": ["etcdpilot"],
         "User": "65532:65532",
     }
@@ -186,6 +188,11 @@ def _interpreter() -> Path:
     return Path(sys.executable).resolve()
 
 
+def _in_image(path: Path | str) -> str:
+    """The operator's volume would hide a Python that is installed below its mount point."""
+    return f"/opt{path}" if Path(path).is_relative_to(FOLDER) else str(path)
+
+
 def _python() -> dict[str, Path]:
     library = Path(sysconfig.get_path("stdlib"))
     used = {
@@ -237,7 +244,8 @@ def _dependencies() -> dict[str, Path]:
 def _own_code() -> PackedLayer:
     compileall.compile_dir(SOURCE, quiet=1)
     own = metadata.distribution("etcdpilot")
-    start = f"#!{_interpreter()}\nfrom etcdpilot.__main__ import run\nraise SystemExit(run())\n"
+    start = f"#!{_in_image(_interpreter())}\n"
+    start += "from etcdpilot.__main__ import run\nraise SystemExit(run())\n"
     return PackedLayer(
         {
             **{
