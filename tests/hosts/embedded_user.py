@@ -70,6 +70,8 @@ class User:
         if url := re.search("write `(server: .*?)`", sentence):
             address = self.working.output_of(f"sed -n 's/^node-ip: //p' {file}")
             host.run(f"echo {url[1].replace('SERVER', address)} >>{file}")
+        if quota := re.search(r"set `(quota-backend-bytes=\d+)` in `etcd-arg`", sentence):
+            host.run(f"sed -i /^etcd-arg:/d {file}; echo etcd-arg: {quota[1]} >>{file}")
         if sentence.startswith("Copy that file"):
             host.run(f"echo {self.working.read('/root/token')} >/root/token")
 

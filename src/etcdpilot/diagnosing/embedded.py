@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from etcdpilot.diagnosing.cluster_state import CLUSTER, quorum_of
+from etcdpilot.diagnosing.cluster_state import CLUSTER, quorum_of, statuses_of
 from etcdpilot.diagnosing.data_remedies import on_host
 from etcdpilot.diagnosing.start_faults import FailedMember, entries_of, failed_members
 from etcdpilot.diagnosing.thresholds import MANY_RESTARTS
@@ -14,11 +14,12 @@ from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.room import COMPACT_ALL
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.embedded_etcd import Embedded, K0s
+from etcdpilot.model.spec.embedded_etcd import Embedded, K0s, K3s
 
 OF_CLUSTER = ("CLU-003", "CLU-022")
 # k3s exits without a quorum, with a line that is not etcd's.
 OF_MEMBER = ("CLU-004", "CLU-037", "CLU-038")
+FIRST_SNAPSHOT = 10_000  # their `snapshot-count`; until then, the raft log has every write
 RESTARTING = ("activating", "failed")
 BETWEEN_CRASHES = Remedy(
     "From here, free the space while k0s runs etcd between two crashes. It may take several tries:",
@@ -115,6 +116,7 @@ def blocked_starts(
             "From here, free the space of the others. That deletes old revisions, as Kubernetes does:",
             *(Command("member remove {}", each.name) for each in blocked if each.entry),
             COMPACT_ALL,
+            *room_for_replay(blocked, evidence),
             manager.rejoining(names),
         )
         steps = manager.with_caveat(steps)
@@ -131,3 +133,16 @@ def blocked_starts(
         "With this alarm, k3s and RKE2 can hang before they start etcd, and k0s crash-loops.",
         steps,
     )
+
+
+def room_for_replay(joining: list[FailedMember], evidence: ClusterEvidence) -> Iterator[str]:
+    """A member that joins a young cluster gets the raft log, not a snapshot. It repeats the writes
+    that have filled the database, and would raise NOSPACE for all members again."""
+    manager, statuses = evidence.manager, statuses_of(evidence).values()
+    if isinstance(manager, K3s) and any(x.raft_index <= FIRST_SNAPSHOT for x in statuses):
+        quota = 2 * max(each.db_size for each in statuses)
+        for member in joining:
+            yield (
+                f"{on_host(member)}, set `quota-backend-bytes={quota}` in `etcd-arg` of {manager.config_file}. "
+                "When it joins, it replays all writes of this young cluster, and needs room for them."
+            )
