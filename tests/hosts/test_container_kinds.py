@@ -221,8 +221,8 @@ def test_of_separate_histories_the_named_side_is_kept(site, kept, given_up):
     until(
         lambda: not site.run("docker exec alone etcdctl put side etcd3", check=False).returncode, 60
     )
-    site.run("docker stop alone; docker rm alone; docker start etcd3")
     site.run("docker exec etcd1 etcdctl put side etcd1")
+    site.run("docker stop alone; docker rm alone; docker start etcd3")
     assert f"--member {given_up}" in site.pilot("repair --yes", code=3).stderr
 
     site.pilot(f"repair --yes --member {kept}")

@@ -33,7 +33,8 @@ def build(three_hosts, tmp_path):
         put(user, hosts[0], "first")
         return user
 
-    return built
+    yield built
+    three_hosts.remove_additional_addresses()
 
 
 def put(user, host, key):
