@@ -22,7 +22,7 @@ down: $(PROGRAM)        ## stop this cluster; its data stays
 	@$(BIN)/etcdpilot down
 
 # With `--dist loadfile`, one process runs all tests of a file, because they may share a cluster. `--no-loadscope-reorder` keeps
-# the order of tests/durations.py.
+# the order of tests/support/durations.py.
 PYTEST := $(BIN)/python -m pytest -q --dist loadfile --no-loadscope-reorder --record-times
 WITHOUT_HOSTS := --ignore tests/hosts --ignore tests/kubernetes
 WITHOUT_ETCD  := tests/scenarios tests/simulation tests/unit
@@ -44,17 +44,17 @@ test-all: test lab      ## run all tests but the long ones, as root also on real
 
 # Tests with real members often wait, so four files at a time keep two processors busy.
 test-local: $(STAMP)
-	@$(BIN)/python lab/require
+	@$(BIN)/python lab/bin/require
 	@$(PYTEST) -n 4 $(WITHOUT_HOSTS) $(addprefix --ignore ,$(WITHOUT_ETCD))
 
 # These run separately, because a thread that has entered the network of a host stays in it.
 test-hosts: $(STAMP)
-	@$(BIN)/python lab/require hosts
+	@$(BIN)/python lab/bin/require hosts
 	@$(PYTEST) -n 4 tests/hosts
 
 # These share a cluster, which a failed test may leave broken.
 test-kubernetes: $(STAMP)
-	@$(BIN)/python lab/require kubernetes
+	@$(BIN)/python lab/bin/require kubernetes
 	@$(PYTEST) --exitfirst tests/kubernetes --ignore tests/kubernetes/pods
 	@$(PYTEST) tests/kubernetes/pods
 
@@ -66,17 +66,17 @@ test-without-etcd: $(STAMP)
 # Gets several releases of etcd. As root on Debian or Ubuntu, also installs packages with apt-get and builds the image of the test
 # hosts. ETCDPILOT_LAB=no skips all of this. With ETCDPILOT_LAB=must, it fails if a part is missing (lab/README.md).
 lab: lab-releases lab-hosts $(VENV)/.compiled $(VENV)/.s3-test $(VENV)/.browser-test  ## prepare this machine for all tests: releases of etcd, an S3 server, and test hosts
-	@$(BIN)/python lab/require
+	@$(BIN)/python lab/bin/require
 
 lab-releases: $(STAMP)
-	@test "$$ETCDPILOT_LAB" = no || $(BIN)/python lab/binaries
+	@test "$$ETCDPILOT_LAB" = no || $(BIN)/python lab/bin/binaries
 
 lab-hosts: $(STAMP)
 	@case "$$ETCDPILOT_LAB" in \
 	no) echo "ETCDPILOT_LAB=no: no test hosts, and no other etcd than what is here" ;; \
 	*) echo "preparing real hosts for the tests (ETCDPILOT_LAB=no leaves that out)"; \
-	   $(BIN)/python lab/binaries --only-tools; \
-	   $(BIN)/python lab/prepare || echo "tests on real hosts are left out" ;; \
+	   $(BIN)/python lab/bin/binaries --only-tools; \
+	   $(BIN)/python lab/bin/prepare || echo "tests on real hosts are left out" ;; \
 	esac
 
 # Other users, test hosts and images cannot keep what they compile.
@@ -107,64 +107,64 @@ faults-tests: $(STAMP) lab
 	@ETCDPILOT_LONG=1 $(BIN)/python -m pytest -q --timeout 1800 $(WITHOUT_HOSTS)
 
 faults-tests-hosts: $(STAMP) lab
-	@$(BIN)/python lab/require hosts
+	@$(BIN)/python lab/bin/require hosts
 	@ETCDPILOT_LONG=1 $(BIN)/python -m pytest -q --timeout 1800 tests/hosts
 
 faults-kubernetes: $(STAMP) lab
-	@$(BIN)/python lab/require kubernetes
+	@$(BIN)/python lab/bin/require kubernetes
 	@ETCDPILOT_LONG=1 $(BIN)/python -m pytest -q --exitfirst tests/kubernetes --ignore tests/kubernetes/pods
 	@ETCDPILOT_LONG=1 $(BIN)/python -m pytest -q tests/kubernetes/pods
 
 faults-changes: $(STAMP) lab
-	@$(BIN)/python lab/faults --seed $(SEED) --share $(SHARE)
+	@$(BIN)/python lab/bin/faults --seed $(SEED) --share $(SHARE)
 
 faults-locks: $(STAMP) lab
-	@$(BIN)/python lab/locks --runs 1000
+	@$(BIN)/python lab/bin/locks --runs 1000
 
 faults-salvage: $(STAMP) lab
-	@$(BIN)/python lab/salvage --seed $(SEED) --runs 300
+	@$(BIN)/python lab/bin/salvage --seed $(SEED) --runs 300
 
 faults-stores: $(STAMP) lab-releases
-	@$(BIN)/python lab/stores --seed $(SEED)0000 --runs 2000
-	@$(BIN)/python lab/stores --seed $(SEED)0000 --runs 30 --etcd
+	@$(BIN)/python lab/bin/stores --seed $(SEED)0000 --runs 2000
+	@$(BIN)/python lab/bin/stores --seed $(SEED)0000 --runs 30 --etcd
 
 faults-installations: $(STAMP) lab
-	@$(BIN)/python lab/broken --seed $(SEED)000 --broken 300 --jobs 4
-	@$(BIN)/python lab/broken --seed $(SEED)500 --broken 150 --jobs 4 --kill 20 --into build/repaired.jsonl
-	@$(BIN)/python lab/broken --containers --seed $(SEED)000 --broken 100 --jobs 3 --repair --into build/containers.jsonl
+	@$(BIN)/python lab/bin/broken --seed $(SEED)000 --broken 300 --jobs 4
+	@$(BIN)/python lab/bin/broken --seed $(SEED)500 --broken 150 --jobs 4 --kill 20 --into build/repaired.jsonl
+	@$(BIN)/python lab/bin/broken --containers --seed $(SEED)000 --broken 100 --jobs 3 --repair --into build/containers.jsonl
 
 faults-power: $(STAMP) lab
-	@$(BIN)/python lab/power-cuts --seed $(SEED)
+	@$(BIN)/python lab/bin/power-cuts --seed $(SEED)
 
 faults-release: lab
 	@$(MAKE) --no-print-directory release
 
 faults-defects: $(STAMP) lab-releases
-	@$(BIN)/python lab/defects
+	@$(BIN)/python lab/bin/defects
 
 faults-table: $(STAMP)
-	@$(BIN)/python -m tests.repair_model 3 99
-	@$(BIN)/python -m tests.repair_model 5 4
+	@$(BIN)/python lab/bin/repair-table 3 99
+	@$(BIN)/python lab/bin/repair-table 5 4
 
 faults-mutants: $(VENV)/.mutants
-	@$(BIN)/python lab/mutants --seed $(SEED)
+	@$(BIN)/python lab/bin/mutants --seed $(SEED)
 
 faults-simulation: $(STAMP)
-	@$(BIN)/python lab/simulate --seed $(SEED) --runs 20000
-	@$(BIN)/python lab/simulate --seed $(SEED) --runs 2000 --operator
-	@$(BIN)/python lab/simulate --seed $(SEED) --runs 2000 --half-done
-	@$(BIN)/python lab/simulate --seed $(SEED) --runs 3000 --copies
+	@$(BIN)/python lab/bin/simulate --seed $(SEED) --runs 20000
+	@$(BIN)/python lab/bin/simulate --seed $(SEED) --runs 2000 --operator
+	@$(BIN)/python lab/bin/simulate --seed $(SEED) --runs 2000 --half-done
+	@$(BIN)/python lab/bin/simulate --seed $(SEED) --runs 3000 --copies
 
 faults-parsers: $(STAMP)
-	@$(BIN)/python -m tests.fuzzing --seed $(SEED) --runs 50000
+	@$(BIN)/python lab/bin/fuzz --seed $(SEED) --runs 50000
 
 faults-sequences: $(STAMP) lab
-	@$(BIN)/python lab/sequences --seed $(SEED) --runs 100
-	@$(BIN)/python lab/sequences --seed $(SEED) --runs 100 --copies
+	@$(BIN)/python lab/bin/sequences --seed $(SEED) --runs 100
+	@$(BIN)/python lab/bin/sequences --seed $(SEED) --runs 100 --copies
 
 faults-sequences-hosts: $(STAMP) lab
-	@$(BIN)/python lab/sequences --seed $(SEED) --runs 20 --hosts
-	@$(BIN)/python lab/sequences --seed $(SEED) --runs 20 --hosts --copies
+	@$(BIN)/python lab/bin/sequences --seed $(SEED) --runs 20 --hosts
+	@$(BIN)/python lab/bin/sequences --seed $(SEED) --runs 20 --hosts --copies
 
 # ONLY="apply up" selects benchmarks, AGAIN=yes ignores their stored results, and OPTIONS are passed to each.
 bench: bench-setup      ## measure speeds into docs/guide/speeds.md; continues an interrupted run. ROUNDS=1 is quicker
@@ -192,7 +192,7 @@ dist: $(STAMP)          ## build the wheels, the source archive and the executab
 	@cd dist && sha256sum etcdpilot* >SHA256SUMS
 
 release: dist           ## build them, and test them; after `make lab` also on real hosts
-	@ETCDPILOT_RELEASE=1 $(BIN)/python -m pytest -q tests/release
+	@ETCDPILOT_RELEASE=1 $(BIN)/python -m pytest -q tests/packaging
 
 IMAGE  ?= etcdpilot:latest
 ENGINE ?= $(shell command -v podman || echo docker)

@@ -28,8 +28,8 @@ from statistics import median
 from bench.budgets import NO_SLOWER, WITH_CHECKS, Budget
 from bench.harness import RELEASE, Report, command_line, in_turns, release, scratch, timed
 from bench.peers import by_ansible, by_mitogen, by_pyinfra, give_python, versions
-from lab import Lab
-from tests.hosts.site import Site, fingerprint
+from lab.hosts import Lab
+from lab.hosts.installations.own_cluster import Site, fingerprint
 
 FIRST = Budget(1.3, "the script, plus a login for checks")
 AGAIN = Budget(0.3, "only that login: no copy, no start")

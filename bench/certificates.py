@@ -16,7 +16,7 @@ from pathlib import Path
 
 from bench.budgets import Budget
 from bench.harness import ETCDPILOT, Report, command_line, in_turns, run, scratch, seconds
-from tests.local.pki.real_cfssl import Cfssl, find_cfssl
+from lab.support.local.real_cfssl import Cfssl, find_cfssl
 
 FOR_A_CLUSTER = Budget(1 / 28, "only signing, without cfssl's two processes each")
 RSA = Budget(1 / 3, "OpenSSL finds primes faster than Go")
@@ -59,7 +59,9 @@ def main() -> int:
     options = parser.parse_args()
     cfssl = find_cfssl()
     if cfssl is None:
-        print("no cfssl here: install golang-cfssl, or run lab/binaries --tools", file=sys.stderr)
+        print(
+            "no cfssl here: install golang-cfssl, or run lab/bin/binaries --tools", file=sys.stderr
+        )
         return 2
     with scratch() as folder:
         write_requests(folder)

@@ -23,8 +23,8 @@ from urllib.parse import urlsplit
 from bench.budgets import Budget
 from bench.harness import Report, command_line, in_turns, scratch
 from etcdpilot import Client, SyncClient
-from tests.local.etcd.helping import leader_of
-from tests.local.raw_etcd import RawCluster, found_binaries
+from lab.support.local.etcd_clients import leader_of
+from lab.support.local.raw_etcd import RawCluster, found_binaries
 
 BUDGET = Budget(1.05, "the same requests, plus noise")
 VALUE = b"x" * 100

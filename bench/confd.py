@@ -32,7 +32,7 @@ from bench.harness import (
     wait_for,
 )
 from etcdpilot import Put, SyncClient
-from tests.local.raw_etcd import RawCluster, found_binaries
+from lab.support.local.raw_etcd import RawCluster, found_binaries
 
 RENDERING = Budget(6, "a template interpreter in place of awk")
 CHANGE = Budget(10, "also reads, renders, compares and syncs")

@@ -26,10 +26,10 @@ from bench.harness import Report, command_line, in_turns, scratch, timed, wait_f
 from bench.local_cluster import Etcdctl, add_etcd_option, etcd_words
 from etcdpilot import Client, Put
 from etcdpilot.etcd.channels import Tls
-from lab.readiness import browser
-from tests.dashboard_history import fill_history
-from tests.local.changing import Cluster
-from tests.local.dashboard_server import ONLY_LOOPBACK, Server
+from lab.support.browser import browser
+from lab.support.local.changing import Cluster
+from lab.support.local.dashboard_server import ONLY_LOOPBACK, Server
+from lab.support.samples.dashboard_history import fill_history
 
 PAGE = Budget(6.5, "a page replaces about six commands", "pages")
 CHANGE = Budget(20, "about one refresh of `watch etcdctl`")

@@ -18,9 +18,9 @@ from pathlib import Path
 from bench.budgets import SAME_WORK, Budget
 from bench.harness import FLOOR, Report, command_line, in_turns, release, scratch, seconds
 from bench.local_cluster import Etcdctl, add_etcd_option, etcdpilot_seconds, running_cluster
-from lab import Lab, why_not
-from lab.probes import until
-from tests.hosts.foreign_layouts import DEBIAN, KUBEADM, build
+from lab.hosts import Lab, why_not
+from lab.hosts.installations.foreign_layouts import DEBIAN, KUBEADM, build
+from lab.support.waits import until
 
 OVER_FLOOR = Budget(3.2, "about twice the budget of `status`")
 BUDGETS = {"doctor --endpoints": OVER_FLOOR, "doctor": OVER_FLOOR}

@@ -27,7 +27,7 @@ from bench.outage_clusters import (
     platform,
 )
 from bench.outage_timeline import Timeline, until_healthy
-from lab import why_not
+from lab.hosts import why_not
 
 FOUR = (HUNG, STOPPED, LOST_DATA, LOST_MAJORITY)
 CONSENT = {LOST_MAJORITY: ["--rebuild"], NOSPACE: ["--delete-history"]}

@@ -20,8 +20,8 @@ from bench.snapshots import MEMORY, TLS_FILES
 from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.libs.envelope.keys import new_identity, public_key_of
-from tests.local.raw_etcd import Binaries, RawCluster, found_binaries
-from tests.local.snapshot_lab import fill_in_bulk
+from lab.support.local.raw_etcd import Binaries, RawCluster, found_binaries
+from lab.support.local.snapshot_lab import fill_in_bulk
 
 SAVE = Budget(1 / 0.6, "a third more each for compression and encryption")
 VALUE, KEYS_PER_MEBIBYTE = 5_000, 170  # in etcd's file, with its partly filled pages

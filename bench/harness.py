@@ -22,8 +22,8 @@ from statistics import median
 from typing import Any, TypeVar
 
 from bench.budgets import Budget
-from tests.etcd_versions import Etcd, all_versions
-from tests.released.program import unpack
+from lab.support.commits import unpack
+from lab.support.etcd_versions import Etcd, all_versions
 
 ETCDPILOT = str(Path(sys.executable).with_name("etcdpilot"))
 SOURCE = Path(__file__).parent.parent / "src"

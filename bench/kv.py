@@ -13,7 +13,7 @@ import sys
 from pathlib import Path
 
 from bench.harness import ETCDPILOT, Report, command_line, in_turns, run, scratch, seconds
-from tests.local.raw_etcd import RawCluster, found_binaries
+from lab.support.local.raw_etcd import RawCluster, found_binaries
 
 KEYS, SIZE, IN_ONE = 20_000, 100, 128
 

@@ -31,8 +31,8 @@ from bench.harness import ETCDPILOT, RELEASE, Report, command_line, cost, releas
 from etcdpilot.etcd.sync_client import SyncClient
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.testing.local_cluster import LocalCluster
-from tests.local.commands import Folder
-from tests.local.snapshot_lab import fill_in_bulk
+from lab.support.local.commands import Folder
+from lab.support.local.snapshot_lab import fill_in_bulk
 
 LONGEST_PAUSE = Budget(2, "no worse than a leader's crash", "pause of writes")
 BUDGETS = {

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from bench.harness import ETCDPILOT, scratch, seconds, wait_for
 from etcdpilot.testing.local_cluster import LocalCluster
-from tests.local.commands import Folder
+from lab.support.local.commands import Folder
 
 
 def add_etcd_option(parser: argparse.ArgumentParser) -> argparse.ArgumentParser:

@@ -26,10 +26,11 @@ from bench.budgets import MEMORY, Budget
 from bench.harness import Report, command_line, in_turns, positive, scratch, timed
 from bench.simulated_members import MEMBERS, address_of
 from etcdpilot.model.spec.pods import PodsSpec
-from lab.etcd_binaries import etcd_folder
-from lab.kubernetes.namespaces import Namespace
-from lab.kubernetes.playground import Playground
-from tests.kubernetes.pods.operated import OPERATOR, ROOT, Operated
+from lab.hosts.etcd_binaries import etcd_folder
+from lab.hosts.installations.operated import OPERATOR, Operated
+from lab.support.paths import ROOT
+from lab.hosts.kubernetes.namespaces import Namespace
+from lab.hosts.kubernetes.playground import Playground
 
 PERCENT = Budget(10, "a thousandth of a core per cluster")
 DELAY = Budget(1.5, "shares the processor, but never waits")

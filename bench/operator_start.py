@@ -15,9 +15,9 @@ from typing import Any
 
 from bench.budgets import Budget
 from bench.harness import Report, command_line, in_turns, scratch, timed
-from lab.kubernetes.namespaces import Namespace
-from lab.kubernetes.playground import Playground
-from tests.kubernetes.pods.operated import OPERATOR, Operated
+from lab.hosts.installations.operated import OPERATOR, Operated
+from lab.hosts.kubernetes.namespaces import Namespace
+from lab.hosts.kubernetes.playground import Playground
 
 BUDGET = Budget(2, "as much again for certificates and checks")
 PATIENCE = "--timeout=200s"

@@ -20,14 +20,13 @@ from typing import Any
 from bench.harness import ETCDPILOT, release, run, scratch, wait_for
 from bench.local_cluster import kill_members
 from bench.outage_timeline import MEMBERS
-from lab import Lab
-from lab.engine_image import engine_folder
-from lab.kubernetes.playground import Playground
-from tests.hosts import containers
-from tests.hosts.site import Site
-from tests.kubernetes.pods import charts
-from tests.kubernetes.pods.chart_release import ChartRelease
-from tests.local.commands import Folder
+from lab.hosts import Lab
+from lab.hosts.engine_image import engine_folder
+from lab.hosts.installations import charts, containers
+from lab.hosts.installations.chart_release import ChartRelease
+from lab.hosts.installations.own_cluster import Site
+from lab.hosts.kubernetes.playground import Playground
+from lab.support.local.commands import Folder
 
 VERSION = "3.5.30"
 PLATFORMS = ("local", "hosts", "containers", "chart")

@@ -11,8 +11,8 @@ import sys
 from pathlib import Path
 
 from bench.harness import RELEASE, run, scratch, timed
-from lab import Lab
-from lab.host import Host
+from lab.hosts import Lab
+from lab.hosts.host import Host
 
 HERE = Path(__file__).parent
 # An environment of their own, so that their dependencies do not change what etcdpilot imports.

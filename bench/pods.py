@@ -12,10 +12,10 @@ from pathlib import Path
 
 from bench.budgets import Budget
 from bench.harness import Report, command_line, cost, in_turns, positive, run, scratch
-from lab import why_not
-from lab.kubernetes.playground import Playground
-from tests.etcd_versions import all_versions
-from tests.kubernetes.pods import charts
+from lab.hosts import why_not
+from lab.hosts.installations import charts
+from lab.hosts.kubernetes.playground import Playground
+from lab.support.etcd_versions import all_versions
 
 BUDGET = Budget(3, "three jobs: forwarding, saving, verifying")
 MOST_MEBIBYTES = Budget(200, "a tenth of a 2 GiB host")

@@ -17,7 +17,7 @@ from functools import partial
 from bench.budgets import Budget
 from bench.harness import FLOOR, Report, command_line, in_turns, seconds
 from bench.local_cluster import Etcdctl, add_etcd_option, etcdpilot_seconds, running_cluster
-from tests.local.commands import Folder
+from lab.support.local.commands import Folder
 
 HELP = Budget(10, "needs only Python and click")
 HANGING = Budget(0.2, "one election timeout; etcdctl waits five")

@@ -10,9 +10,9 @@ import sys
 
 from bench.harness import Report, command_line, scratch
 from bench.writing import on_hosts, report_clients
-from lab import Lab
-from lab.site import Site as LabSite
-from tests.hosts.site import Site
+from lab.hosts import Lab
+from lab.hosts.installations.own_cluster import Site
+from lab.hosts.site import Site as LabSite
 
 
 def reboot_in_turn(site: LabSite) -> None:

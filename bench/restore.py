@@ -38,9 +38,9 @@ from bench.local_cluster import etcdpilot_command
 from etcdpilot.hosts.processes import is_running, processes_of
 from etcdpilot.model.state.observation import Process
 from etcdpilot.testing.local_cluster import LocalCluster
-from lab import Lab
-from tests.hosts.site import ETCD, Site
-from tests.local.snapshot_lab import fill_in_bulk
+from lab.hosts import Lab
+from lab.hosts.installations.own_cluster import ETCD, Site
+from lab.support.local.snapshot_lab import fill_in_bulk
 
 RECOVER_OVER_SSH = Budget(6, "also proves the loss, and compares and keeps all copies")
 OPTIONS = {"quota-backend-bytes": str(8 << 30)}

@@ -19,9 +19,9 @@ from pathlib import Path
 
 from bench.harness import RELEASE, Report, command_line, in_turns, release, scratch, wait_for
 from bench.writing import Noticed, on_hosts, report_rolling
-from lab import Lab
-from lab.host import Host
-from tests.hosts.site import Site
+from lab.hosts import Lab
+from lab.hosts.host import Host
+from lab.hosts.installations.own_cluster import Site
 
 OLD, NEW = "3.5.35", RELEASE
 

@@ -14,8 +14,8 @@ import time
 
 from bench.harness import Report, command_line, in_turns, scratch, spread
 from bench.writing import on_hosts, report_clients
-from lab import Lab
-from tests.hosts.site import Site
+from lab.hosts import Lab
+from lab.hosts.installations.own_cluster import Site
 
 
 def main() -> int:

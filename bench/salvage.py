@@ -20,8 +20,8 @@ from bench.harness import ETCDPILOT, Cost, Report, command_line, cost, in_turns,
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.libs.salvage.pages import DamagedFile, PlacedLeaf
 from etcdpilot.libs.salvage.roots import root_at
-from tests.local.raw_etcd import Binaries, RawCluster, found_binaries
-from tests.local.snapshot_lab import fill_in_bulk
+from lab.support.local.raw_etcd import Binaries, RawCluster, found_binaries
+from lab.support.local.snapshot_lab import fill_in_bulk
 
 BUDGET = Budget(10, "also decodes and rewrites each key", "recover data")
 MEMORY = Budget(190, "a tenth of a 2 GB host", "memory")  # MiB, which is 200 MB

@@ -15,8 +15,8 @@ from bench.budgets import Budget
 from bench.harness import ETCDPILOT, Report, command_line, in_turns, run, scratch, seconds
 from bench.local_cluster import add_etcd_option, running_cluster
 from etcdpilot.libs.envelope.keys import new_identity, public_key_of
-from tests.local.commands import Folder
-from tests.local.s3_server import KEY, SECRET, s3_server
+from lab.support.local.commands import Folder
+from lab.support.local.s3_server import KEY, SECRET, s3_server
 
 BUDGET = Budget(1.5, "half more for fetching and decrypting", "plan with a shared state")
 

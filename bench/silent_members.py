@@ -15,8 +15,8 @@ from bench.budgets import Budget
 from bench.harness import Report, command_line, run
 from bench.outage_clusters import PLATFORMS, OutageCluster, platform
 from bench.outage_timeline import MEMBERS, Timeline
-from lab import why_not
-from lab.frozen import frozen
+from lab.hosts import why_not
+from lab.support.frozen import frozen
 
 LIMIT = Budget(10, "two timeouts of a client")
 POD_LIMIT = Budget(15, "the same, plus port forwarding")

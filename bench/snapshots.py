@@ -18,8 +18,8 @@ from bench.budgets import Budget
 from bench.harness import ETCDPILOT, Cost, Report, Words, command_line, cost, in_turns, scratch
 from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import CoreClient
-from tests.local.raw_etcd import Binaries, RawCluster, found_binaries
-from tests.local.snapshot_lab import fill_in_bulk
+from lab.support.local.raw_etcd import Binaries, RawCluster, found_binaries
+from lab.support.local.snapshot_lab import fill_in_bulk
 
 SAVE = Budget(1 / 0.9, "the same stream; checks run beside it")
 VERIFY = Budget(1.4, "the same pages, plus a SHA-256")

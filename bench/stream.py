@@ -34,8 +34,8 @@ from bench.snapshots import TLS_FILES
 from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.txn import Put
-from tests.local.raw_etcd import RawCluster, found_binaries, kill_with_parent
-from tests.local.snapshot_lab import fill_in_bulk
+from lab.support.local.raw_etcd import RawCluster, found_binaries, kill_with_parent
+from lab.support.local.snapshot_lab import fill_in_bulk
 
 DELAY = Budget(5, "a disaster loses only seconds")
 PROCESSOR = Budget(0.5, "2,000 writes a second on one core", "processor time")

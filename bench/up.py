@@ -24,7 +24,7 @@ from bench.local_cluster import (
     kill_members,
     running_cluster,
 )
-from tests.local.commands import Folder
+from lab.support.local.commands import Folder
 
 FIRST = Budget(2, "as much again for certificates and checks")
 AGAIN = Budget(20, "also starts Python and compares all files")

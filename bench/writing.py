@@ -15,8 +15,8 @@ from typing import Any
 
 from bench.budgets import Budget
 from bench.harness import Report, scratch, timed
-from lab.load import LoadProcess
-from lab.site import Site
+from lab.hosts.site import Site
+from lab.support.load import LoadProcess
 
 RATE = 200.0  # writes a second
 LONGEST_PAUSE = Budget(100, "one heartbeat interval")  # milliseconds

@@ -12,10 +12,10 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from etcdpilot.etcd.probe_deadlines import SCALE_VARIABLE
-from lab import forking
-from tests.durations import FileTimes, put_slowest_first
-from tests.etcd_versions import usual_etcd
-from tests.extent import LONG, QUICK, examples
+from lab.support import forking
+from lab.support.etcd_versions import usual_etcd
+from lab.support.extent import LONG, QUICK, examples
+from tests.support.durations import FileTimes, put_slowest_first
 
 # No time limit for an example: on a busy machine, a slow one does not mean that the code is slow.
 # Only `make faults` draws new examples, so that a commit that has passed once passes again.

@@ -14,10 +14,10 @@ from pathlib import Path
 
 from playwright.sync_api import sync_playwright
 
-from lab.readiness import browser
-from tests.etcd_versions import all_versions
-from tests.local.changing import Cluster
-from tests.local.dashboard_server import Server
+from lab.support.browser import browser
+from lab.support.etcd_versions import all_versions
+from lab.support.local.changing import Cluster
+from lab.support.local.dashboard_server import Server
 
 WIDTH, HEIGHT = 1440, 880
 BEFORE_SECONDS, AFTER_SECONDS = 110, 40

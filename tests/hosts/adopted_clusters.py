@@ -7,13 +7,13 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any
 
-from lab.host import Host
-from lab.load import LoadProcess
-from lab.probes import until
-from tests.etcd_versions import all_versions
-from tests.extent import WRITES_PER_SECOND
-from tests.hosts.foreign_layouts import Layout
-from tests.hosts.site import Site
+from lab.hosts.host import Host
+from lab.hosts.installations.foreign_layouts import Layout
+from lab.hosts.installations.own_cluster import Site
+from lab.support.etcd_versions import all_versions
+from lab.support.extent import WRITES_PER_SECOND
+from lab.support.load import LoadProcess
+from lab.support.waits import until
 
 ETCD = {each.version: each for each in all_versions()}
 OLD, NEW = "3.5.16", "3.5.30"

@@ -12,11 +12,11 @@ from pathlib import Path
 import pytest
 import trustme
 
-from lab.names import Address, Service
-from lab.network import CONTROLLER
-from lab.probes import until
-from tests.etcd_versions import Etcd, all_versions
-from tests.hosts.site import ETCDPILOT, Site
+from lab.hosts.installations.own_cluster import ETCDPILOT, Site
+from lab.hosts.names import Address, Service
+from lab.hosts.network import CONTROLLER
+from lab.support.etcd_versions import Etcd, all_versions
+from lab.support.waits import until
 
 DOMAIN = "example.test"
 HERE = CONTROLLER.address
@@ -28,7 +28,7 @@ DEBIANS = CACHE / "tools" / "etcd-discovery" / "usr" / "bin" / "discovery.etcd.i
 
 def had(version: str) -> Etcd:
     if version not in HAD:
-        pytest.skip(f"needs etcd {version}: run lab/binaries")
+        pytest.skip(f"needs etcd {version}: run lab/bin/binaries")
     return HAD[version]
 
 
@@ -137,7 +137,7 @@ def keeper(
 def debian_discovery(site: Site) -> Iterator[str]:
     """Debian's etcd-discovery. It stores its tokens in an etcd with the v2 API."""
     if not DEBIANS.exists():
-        pytest.skip("needs Debian's etcd-discovery: run lab/binaries --tools")
+        pytest.skip("needs Debian's etcd-discovery: run lab/bin/binaries --tools")
     public = f"http://{HERE}:2381"
     etc = site.folder.parent / "etc"
     (etc / "etcd-discovery").mkdir(parents=True)

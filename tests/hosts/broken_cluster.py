@@ -2,10 +2,10 @@
 
 from dataclasses import replace
 
-from lab.probes import until
-from tests.hosts.foreign_layouts import DEBIAN
+from lab.hosts.installations.foreign_layouts import DEBIAN
+from lab.hosts.installations.own_cluster import ETCD
+from lab.support.waits import until
 from tests.hosts.host_option import selecting
-from tests.hosts.site import ETCD
 from tests.hosts.tutorial_cluster import KEYS, Tutorial
 
 USUAL = replace(DEBIAN, service=DEBIAN.service.replace("on-abnormal", "on-failure\nRestartSec=10"))

@@ -1,7 +1,7 @@
 """Changes the dates of certificates on test hosts."""
 
-from tests.hosts.foreign_layouts import write
-from tests.redating import redated
+from lab.hosts.installations.foreign_layouts import write
+from tests.support.redating import redated
 
 
 def redate(hosts, layout, paths, days, **how):

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from lab import Lab, why_not
+from lab.hosts import Lab, why_not
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

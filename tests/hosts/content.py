@@ -16,7 +16,7 @@ from typing import Any
 
 from etcdpilot.observing.keys.snapshot_comparison import compared
 from etcdpilot.workflows.context import cluster_context, cluster_file
-from tests.hosts.site import Site
+from lab.hosts.installations.own_cluster import Site
 from tests.local.restoring import fill
 
 KEYS, SIZE = 100_000, 5_000

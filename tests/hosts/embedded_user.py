@@ -5,11 +5,11 @@ import re
 import shlex
 from dataclasses import dataclass, field
 
-from lab.host import Host
-from lab.probes import until
-from tests.hosts.distributions import etcdctl
+from lab.hosts.host import Host
+from lab.hosts.installations.distributions import etcdctl
+from lab.hosts.installations.own_cluster import Site
+from lab.support.waits import until
 from tests.hosts.host_option import run_there
-from tests.hosts.site import Site
 
 PLACEHOLDERS = {"TOKEN-FILE": "/root/token", "CONFIG-FILE": "/etc/k0s/k0s.yaml"}
 

@@ -5,8 +5,8 @@ import shlex
 import sys
 from pathlib import Path
 
-from lab.forking import ETCDPILOT
-from lab.probes import until
+from lab.support.forking import ETCDPILOT
+from lab.support.waits import until
 
 ROOT = Path(__file__).parents[2]
 OF_A_BUSY_MACHINE = {"CLU-012", "CLU-013", "CLU-019", "CLU-020", "DISK-002", "HOST-001", "HOST-002"}

@@ -16,12 +16,12 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 
 from etcdpilot.pki.keys import key_pem
 from etcdpilot.rendering.consumer_commands import CHECK_API_SERVER
-from lab import Lab
-from lab.etcd_binaries import kubernetes_folder
-from lab.host import Host
+from lab.hosts import Lab
+from lab.hosts.etcd_binaries import kubernetes_folder
+from lab.hosts.host import Host
 
 PROGRAM = kubernetes_folder() / "kube-apiserver"
-NO_API_SERVER = "needs kube-apiserver: run lab/binaries --tools"
+NO_API_SERVER = "needs kube-apiserver: run lab/bin/binaries --tools"
 FOLDER = "/etc/kubernetes/api"
 # Without the other API groups and without admission plugins, it starts in half the time.
 GROUPS = (

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from lab.base import cache_folder
-from lab.host import Host
+from lab.hosts.host import Host
+from lab.support.paths import cache_folder
 
 TCSH = cache_folder() / "tools" / "tcsh" / "bin" / "tcsh"
 # One or another minimal installation of RHEL, Amazon Linux, SUSE or Flatcar lacks each of these.
@@ -33,8 +33,8 @@ for path; do [ "$path" = -R ] || realpath -s -- "$path"; done >>/run/labelled
 
 
 def make_unusual(hosts: Iterable[Host]) -> None:
-    """Without tar, with a banner, and with tcsh as login shell. That is bash until `lab/binaries
-    --tools` has run."""
+    """Without tar, with a banner, and with tcsh as login shell. That is bash until
+    `lab/bin/binaries --tools` has run."""
     for host in hosts:
         if TCSH.exists():
             host.put(TCSH, "/usr/bin/tcsh", 0o755)

@@ -9,7 +9,7 @@ from etcdpilot.hosts.interface import HostQuery
 from etcdpilot.hosts.login import SshLogin
 from etcdpilot.hosts.ssh import SshHost
 from etcdpilot.model.spec.files import FileToWrite
-from lab import Lab
+from lab.hosts import Lab
 
 UNIT = """[Service]
 ExecStart=/bin/sleep infinity

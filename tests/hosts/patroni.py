@@ -8,10 +8,10 @@ from typing import Any
 
 import yaml
 
-from lab.base import DEBIAN_12, System
-from lab.host import Host
-from lab.preparing import boot_as
-from lab.probes import until
+from lab.hosts.base import DEBIAN_12, System
+from lab.hosts.host import Host
+from lab.hosts.preparing import boot_as
+from lab.support.waits import until
 
 WITH_PATRONI = System(
     "Patroni",

@@ -2,7 +2,7 @@
 
 import shlex
 
-from lab.mistakes.containers.reader import edit_files
+from lab.generators.broken.containers.reader import edit_files
 from tests.hosts.host_option import lines_of
 
 SETTINGS = "/etc/default/etcd"

@@ -11,11 +11,11 @@ from typing import Any
 from urllib.request import Request, urlopen
 
 from etcdpilot.libs.envelope.keys import new_identity, public_key_of
-from lab import Lab
-from lab.site import CRASH_INJECTION
-from tests.hosts.site import Site
-from tests.local.s3_server import KEY, SECRET, S3Server, s3_server
-from tests.workflow_files import WorkflowRun, git
+from lab.hosts import Lab
+from lab.hosts.installations.own_cluster import Site
+from lab.hosts.site import CRASH_INJECTION
+from lab.support.local.s3_server import KEY, SECRET, S3Server, s3_server
+from tests.support.workflow_files import WorkflowRun, git
 
 BUCKET = "team"
 

@@ -4,12 +4,12 @@ works."""
 import json
 from dataclasses import replace
 
-from lab.probes import until
-from tests.extent import only_long
+from lab.hosts.installations.foreign_layouts import ALLBLUE, KUBEADM, build
+from lab.hosts.installations.own_cluster import Site
+from lab.support.extent import only_long
+from lab.support.waits import until
 from tests.hosts.adopted_clusters import ETCD, OLD, adopted
 from tests.hosts.certificate_dates import redate
-from tests.hosts.foreign_layouts import ALLBLUE, KUBEADM, build
-from tests.hosts.site import Site
 
 
 def findings(site):

@@ -13,12 +13,9 @@ from pathlib import Path
 import pytest
 import yaml
 
-from lab import Lab
-from lab.host import Host
-from lab.probes import until
-from tests.extent import LONG, only_long
-from tests.hosts.adopted_clusters import ETCD, NEW, OLD, adopted, under_load
-from tests.hosts.foreign_layouts import (
+from lab.hosts import Lab
+from lab.hosts.host import Host
+from lab.hosts.installations.foreign_layouts import (
     ALLBLUE,
     BY_HAND,
     CONF,
@@ -31,8 +28,11 @@ from tests.hosts.foreign_layouts import (
     clear,
     state_of,
 )
+from lab.hosts.installations.own_cluster import Site
+from lab.support.extent import LONG, only_long
+from lab.support.waits import until
+from tests.hosts.adopted_clusters import ETCD, NEW, OLD, adopted, under_load
 from tests.hosts.kubernetes import NO_API_SERVER, PROGRAM, in_use, is_ready, run_as_pods
-from tests.hosts.site import Site
 
 
 def is_left_alone(site: Site, layout: Layout, hosts: Sequence[Host]) -> None:

@@ -9,10 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from lab import Lab
-from lab.probes import until
-from tests.extent import LONG, only_long
-from tests.hosts.foreign_layouts import (
+from lab.hosts import Lab
+from lab.hosts.installations.foreign_layouts import (
     ALLBLUE,
     CONF,
     DEBIAN,
@@ -24,6 +22,8 @@ from tests.hosts.foreign_layouts import (
     Layout,
     clear,
 )
+from lab.support.extent import LONG, only_long
+from lab.support.waits import until
 from tests.hosts.tutorial_cluster import Tutorial
 
 long = pytest.mark.skipif(not LONG, reason="runs only with ETCDPILOT_LONG=1")

@@ -16,11 +16,11 @@ import pytest
 from etcdpilot.drivers.log_readers import HostLog
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.workflows.doctor.logs import follow
-from lab import Lab
-from lab.host import Host
-from lab.probes import until
-from tests.extent import LONG, only_long
-from tests.hosts.site import Site, fingerprint, pid
+from lab.hosts import Lab
+from lab.hosts.host import Host
+from lab.hosts.installations.own_cluster import Site, fingerprint, pid
+from lab.support.extent import LONG, only_long
+from lab.support.waits import until
 
 
 @pytest.fixture(scope="module")

@@ -12,11 +12,11 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
-from lab import Lab
-from lab.names import Address
-from lab.probes import until
-from tests.extent import LONG, only_long
-from tests.hosts.site import ETCDPILOT, Site, fingerprint, pid
+from lab.hosts import Lab
+from lab.hosts.installations.own_cluster import ETCDPILOT, Site, fingerprint, pid
+from lab.hosts.names import Address
+from lab.support.extent import LONG, only_long
+from lab.support.waits import until
 
 # Records the arguments of all processes of a host again and again while `apply` runs. A single `ps`
 # would miss processes that run for milliseconds.

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.libs.envelope.keys import new_identity, public_key_of
-from lab import Lab
-from tests.etcd_versions import all_versions, every_line
-from tests.extent import LONG, only_long
-from tests.hosts.site import Site, pid
+from lab.hosts import Lab
+from lab.hosts.installations.own_cluster import Site, pid
+from lab.support.etcd_versions import all_versions, every_line
+from lab.support.extent import LONG, only_long
 
 pytestmark = pytest.mark.timeout(400)
 CLASSIC = [each.version for each in all_versions() if each.version in ("3.4.23", "3.5.30")]

@@ -16,11 +16,12 @@ import pytest
 from dns.message import make_query
 from dns.query import udp
 
-from lab import Lab
-from lab.names import Address, Record, Service
-from lab.network import DNS_ADDRESS
-from lab.probes import until
-from tests.extent import LONG, only_long
+from lab.hosts import Lab
+from lab.hosts.installations.own_cluster import ETCDPILOT, Site
+from lab.hosts.names import Address, Record, Service
+from lab.hosts.network import DNS_ADDRESS
+from lab.support.extent import LONG, only_long
+from lab.support.waits import until
 from tests.hosts.bootstrapping import (
     DOMAIN,
     HERE,
@@ -31,7 +32,6 @@ from tests.hosts.bootstrapping import (
     require_restart_without_discovery,
     running,
 )
-from tests.hosts.site import ETCDPILOT, Site
 
 thorough = pytest.mark.skipif(not LONG, reason="runs only with ETCDPILOT_LONG=1")
 ETCDPILOT_APPLY = (ETCDPILOT, "apply", "--yes")

@@ -16,13 +16,13 @@ import pytest
 from _pytest.mark import ParameterSet
 
 from etcdpilot.libs.identifiers import as_hex, member_id
-from lab import Lab
-from lab.names import Address
-from lab.probes import until
-from tests.extent import LONG
+from lab.hosts import Lab
+from lab.hosts.installations.own_cluster import Site
+from lab.hosts.names import Address
+from lab.support.extent import LONG
+from lab.support.waits import until
 from tests.hosts import bootstrapping as ways
 from tests.hosts.bootstrapping import DOMAIN, LINES
-from tests.hosts.site import Site
 
 USUAL = {
     ("own service, https", "3.5.30"),

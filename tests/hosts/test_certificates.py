@@ -15,11 +15,13 @@ import pytest
 
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from etcdpilot.state.directory import StateFolder
-from lab import Lab
-from lab.crash_injection import last_begun, later
-from lab.load import LoadProcess
-from lab.probes import until
-from tests.accepted_certificates import (
+from lab.hosts import Lab
+from lab.hosts.installations.own_cluster import Site, pid
+from lab.support.crash_injection import last_begun, later
+from lab.support.extent import LONG, WRITES_PER_SECOND, only_long
+from lab.support.load import LoadProcess
+from lab.support.waits import until
+from tests.support.accepted_certificates import (
     CLIENT,
     PEER,
     all_outcomes,
@@ -28,8 +30,6 @@ from tests.accepted_certificates import (
     repeated_at_most,
     retired,
 )
-from tests.extent import LONG, WRITES_PER_SECOND, only_long
-from tests.hosts.site import Site, pid
 
 in_the_long_run = pytest.mark.skipif(not LONG, reason="runs only with ETCDPILOT_LONG=1")
 pytestmark = pytest.mark.timeout(3600 if LONG else 400)

@@ -10,12 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from lab import Lab
-from lab.host import Host
-from lab.probes import until
-from tests.extent import only_long
-from tests.hosts.site import Site, pid
-from tests.outside_ca import OutsideCa
+from lab.hosts import Lab
+from lab.hosts.host import Host
+from lab.hosts.installations.own_cluster import Site, pid
+from lab.support.extent import only_long
+from lab.support.waits import until
+from tests.support.outside_ca import OutsideCa
 
 pytestmark = pytest.mark.timeout(300)
 GIVEN = """tls:

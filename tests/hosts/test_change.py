@@ -9,14 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from lab import Lab
-from lab.load import LoadProcess
-from lab.network import node_of
-from lab.probes import until
-from tests.etcd_versions import all_versions
-from tests.extent import LONG, WRITES_PER_SECOND, only_long
+from lab.hosts import Lab
+from lab.hosts.installations.own_cluster import ETCDPILOT, Site
+from lab.hosts.network import node_of
+from lab.support.etcd_versions import all_versions
+from lab.support.extent import LONG, WRITES_PER_SECOND, only_long
+from lab.support.load import LoadProcess
+from lab.support.waits import until
 from tests.hosts.other_systems import make_unusual
-from tests.hosts.site import ETCDPILOT, Site
 
 
 @pytest.fixture

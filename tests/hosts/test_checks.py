@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from lab import Lab
-from lab.commands import run, succeeds
-from tests.extent import only_long
-from tests.hosts.site import Site
+from lab.hosts import Lab
+from lab.hosts.installations.own_cluster import Site
+from lab.support.extent import only_long
+from lab.support.programs import run, succeeds
 
 
 def test_hosts_are_measured_and_a_slow_network_and_a_cut_are_found(

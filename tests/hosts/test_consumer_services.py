@@ -14,12 +14,12 @@ from etcdpilot.model.spec.logins import HostKeys, Ssh
 from etcdpilot.rendering.consumer_commands import check_command
 from etcdpilot.rendering.consumer_settings import with_settings
 from etcdpilot.rendering.consumers import ConsumerAccess
-from lab import Lab
-from lab.host import Host
-from lab.probes import until
-from tests.coredns import NO_COREDNS, PROGRAM
-from tests.extent import only_long
-from tests.hosts.site import Site
+from lab.hosts import Lab
+from lab.hosts.host import Host
+from lab.hosts.installations.own_cluster import Site
+from lab.support.extent import only_long
+from lab.support.waits import until
+from tests.support.coredns import NO_COREDNS, PROGRAM
 
 ACCESS = ConsumerAccess(("https://a:2379", "https://b:2379"), "/ca.crt", "/own.crt", "/own.key")
 SERVERS = "--etcd-servers=http://old:2379"

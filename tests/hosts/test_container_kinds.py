@@ -5,12 +5,21 @@ import shlex
 
 import pytest
 
-from lab.engine_image import why_no_engines
-from lab.mistakes.containers.images import image_name
-from lab.mistakes.containers.reader import edit_files
-from lab.probes import until
-from tests.extent import only_long
-from tests.hosts.containers import APP, CLOSED, CLUSTER, IMAGE, RELEASE, THREE, booted, site
+from lab.generators.broken.containers.reader import edit_files
+from lab.hosts.engine_image import why_no_engines
+from lab.hosts.installations.container_images import image_name
+from lab.hosts.installations.containers import (
+    APP,
+    CLOSED,
+    CLUSTER,
+    IMAGE,
+    RELEASE,
+    THREE,
+    booted,
+    site,
+)
+from lab.support.extent import only_long
+from lab.support.waits import until
 from tests.hosts.host_option import lines_of
 
 __all__ = ["booted", "site"]

@@ -7,12 +7,21 @@ import subprocess
 
 import pytest
 
-from lab.engine_image import why_no_engines
-from lab.etcd_binaries import etcd_folder
-from lab.kubernetes.cluster import ETCDPILOT
-from lab.probes import until
-from tests.extent import only_long
-from tests.hosts.containers import APP, CLOSED, CLUSTER, IMAGE, RELEASE, THREE, booted, site
+from lab.hosts.engine_image import why_no_engines
+from lab.hosts.etcd_binaries import etcd_folder
+from lab.hosts.installations.containers import (
+    APP,
+    CLOSED,
+    CLUSTER,
+    IMAGE,
+    RELEASE,
+    THREE,
+    booted,
+    site,
+)
+from lab.hosts.kubernetes.cluster import ETCDPILOT
+from lab.support.extent import only_long
+from lab.support.waits import until
 from tests.hosts.host_option import lines_of
 from tests.hosts.printed_remedies import edit_files
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from lab.probes import until
-from tests.extent import only_long
+from lab.hosts.installations.foreign_layouts import DEBIAN
+from lab.support.extent import only_long
+from lab.support.waits import until
 from tests.hosts.adopted_clusters import ETCD
-from tests.hosts.foreign_layouts import DEBIAN
 from tests.hosts.printed_remedies import SETTINGS
 from tests.hosts.tutorial_cluster import KEYS, Tutorial
 

@@ -5,14 +5,14 @@ import json
 import pytest
 
 from etcdpilot.hosts.inventory import OWN_KILL
-from lab.commands import run
-from lab.probes import until
-from tests.extent import only_long
+from lab.hosts.installations.foreign_layouts import KUBERNETES
+from lab.hosts.installations.own_cluster import Site
+from lab.support.extent import only_long
+from lab.support.programs import run
+from lab.support.waits import until
 from tests.hosts.broken_cluster import USUAL, WIPE, Broken
-from tests.hosts.foreign_layouts import KUBERNETES
 from tests.hosts.host_option import selecting
 from tests.hosts.printed_remedies import SETTINGS
-from tests.hosts.site import Site
 
 pytestmark = pytest.mark.timeout(400)
 

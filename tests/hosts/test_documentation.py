@@ -7,13 +7,18 @@ from pathlib import Path
 
 import pytest
 
-from lab import Lab, network
-from lab.forking import ETCDPILOT
-from tests.command_blocks import PAGES_WITHOUT_HOSTS, TUTORIAL_ON_HOSTS, blocks_of, type_page
-from tests.extent import only_long
+from lab.hosts import Lab, network
+from lab.hosts.installations.own_cluster import ETCD
+from lab.support.extent import only_long
+from lab.support.forking import ETCDPILOT
 from tests.hosts.other_systems import make_unusual
-from tests.hosts.site import ETCD
-from tests.releases import Release
+from tests.support.command_blocks import (
+    PAGES_WITHOUT_HOSTS,
+    TUTORIAL_ON_HOSTS,
+    blocks_of,
+    type_page,
+)
+from tests.support.etcd_archive import Release
 
 DOCS = Path(__file__).parents[2] / "docs"
 NETWORK = "10.0.1"  # of the hosts in the documentation

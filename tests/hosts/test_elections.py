@@ -4,11 +4,11 @@ import json
 import re
 import signal
 
-from lab.probes import until
-from tests.extent import only_long
+from lab.hosts.installations.foreign_layouts import DEBIAN, build
+from lab.hosts.installations.own_cluster import Site
+from lab.support.extent import only_long
+from lab.support.waits import until
 from tests.hosts.adopted_clusters import ETCD
-from tests.hosts.foreign_layouts import DEBIAN, build
-from tests.hosts.site import Site
 
 
 @only_long

@@ -2,10 +2,7 @@
 
 import pytest
 
-from lab.probes import until
-from tests.extent import only_long
-from tests.hosts.adopted_clusters import ETCD, NEW
-from tests.hosts.distributions import (
+from lab.hosts.installations.distributions import (
     UNITS,
     build_k0s,
     build_rancher,
@@ -13,9 +10,12 @@ from tests.hosts.distributions import (
     second_address,
     wait_for_voters,
 )
+from lab.hosts.installations.own_cluster import Site
+from lab.support.extent import only_long
+from lab.support.waits import until
+from tests.hosts.adopted_clusters import ETCD, NEW
 from tests.hosts.embedded_user import User
 from tests.hosts.host_option import problems_over_ssh, selecting, wait_until_healthy
-from tests.hosts.site import Site
 
 pytestmark = pytest.mark.timeout(600)
 K3S_DATA = "/var/lib/rancher/k3s/server/db/etcd"

@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.libs.identifiers import as_hex, member_id
-from lab import Lab
-from lab.host import Host
-from lab.probes import until
-from tests.etcd_versions import Etcd, all_versions
-from tests.extent import LONG, only_long
-from tests.hosts.site import Site, bring_programs, pid
+from lab.hosts import Lab
+from lab.hosts.host import Host
+from lab.hosts.installations.own_cluster import Site, bring_programs, pid
+from lab.support.etcd_versions import Etcd, all_versions
+from lab.support.extent import LONG, only_long
+from lab.support.waits import until
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 HAD = {each.version: each for each in all_versions()}

@@ -4,9 +4,9 @@ import re
 
 import pytest
 
-from lab.probes import until
-from tests.extent import only_long
-from tests.hosts.site import Site
+from lab.hosts.installations.own_cluster import Site
+from lab.support.extent import only_long
+from lab.support.waits import until
 
 pytestmark = [only_long, pytest.mark.timeout(600)]
 

@@ -3,12 +3,12 @@ remedies are run as printed."""
 
 import re
 
-from lab.probes import until
+from lab.hosts.installations.foreign_layouts import DEBIAN, build
+from lab.hosts.installations.own_cluster import Site
+from lab.support.waits import until
 from tests.hosts.adopted_clusters import ETCD, NEW
-from tests.hosts.foreign_layouts import DEBIAN, build
 from tests.hosts.host_option import lines_of, problems_over_ssh, selecting, wait_until_healthy
 from tests.hosts.printed_remedies import follow
-from tests.hosts.site import Site
 
 
 def test_each_of_three_members_is_told_its_own_damage_and_the_cluster_comes_back(

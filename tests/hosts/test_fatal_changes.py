@@ -7,10 +7,10 @@ from pathlib import Path
 import pytest
 import yaml
 
-from lab import Lab
-from lab.probes import until
-from tests.extent import only_long
-from tests.hosts.site import Site, pid
+from lab.hosts import Lab
+from lab.hosts.installations.own_cluster import Site, pid
+from lab.support.extent import only_long
+from lab.support.waits import until
 
 
 @pytest.fixture

@@ -1,4 +1,4 @@
-"""A sample of the runs of `lab/faults`. `make faults` does all of them."""
+"""A sample of the runs of `lab/bin/faults`. `make faults` does all of them."""
 
 from __future__ import annotations
 
@@ -6,13 +6,13 @@ from collections.abc import Iterator
 
 import pytest
 
-from lab import Lab
-from lab.faulting.cells import cells
-from lab.faulting.command import one
-from lab.faulting.running import PlannedRun
-from lab.faulting.stages import SavedClusters
-from tests.etcd_versions import all_versions
-from tests.extent import some
+from lab.generators.faults.cells import cells
+from lab.generators.faults.command import one
+from lab.generators.faults.running import PlannedRun
+from lab.generators.faults.stages import SavedClusters
+from lab.hosts import Lab
+from lab.support.etcd_versions import all_versions
+from lab.support.extent import some
 
 SEED = 1
 VERSION = "3.5.30"
@@ -28,7 +28,7 @@ LINES = {"member add": 14, "changed option": 14, "member remove": 10}
 @pytest.fixture(scope="module")
 def stages() -> Iterator[SavedClusters]:
     if VERSION not in [each.version for each in all_versions()]:
-        pytest.skip(f"needs etcd {VERSION}: run lab/binaries")
+        pytest.skip(f"needs etcd {VERSION}: run lab/bin/binaries")
     with Lab.up(4, purpose="faults") as lab:
         yield SavedClusters(lab)
 

@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 
-from lab import Lab
-from lab.probes import until
-from lab.site import CRASH_INJECTION
-from tests.extent import LONG
-from tests.hosts.site import Site
+from lab.hosts import Lab
+from lab.hosts.installations.own_cluster import Site
+from lab.hosts.site import CRASH_INJECTION
+from lab.support.extent import LONG
+from lab.support.waits import until
 
 # For two applies and two changes, which take 20 s on a machine without other load.
 pytestmark = pytest.mark.timeout(400)

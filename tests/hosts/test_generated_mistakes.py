@@ -1,4 +1,4 @@
-"""A fixed sample of `lab/broken`. `make faults-installations` runs hundreds of cases."""
+"""A fixed sample of `lab/bin/broken`. `make faults-installations` runs hundreds of cases."""
 
 import json
 import subprocess
@@ -6,17 +6,17 @@ import sys
 
 import pytest
 
-from lab.engine_image import why_no_engines
-from lab.mistakes.command import what_is_missing
-from tests.extent import only_long
-from tests.paths import ROOT
+from lab.generators.broken.command import what_is_missing
+from lab.hosts.engine_image import why_no_engines
+from lab.support.extent import only_long
+from lab.support.paths import ROOT
 
 pytestmark = pytest.mark.skipif(bool(what_is_missing()), reason=what_is_missing() or "")
 
 
 def records_of(folder, *options, code=0):
     file = folder / "records.jsonl"
-    argv = [sys.executable, ROOT / "lab/broken", "--into", file, *options]
+    argv = [sys.executable, ROOT / "lab/bin/broken", "--into", file, *options]
     done = subprocess.run(argv, capture_output=True, text=True)
     assert done.returncode == code, done.stdout + done.stderr
     return [json.loads(line) for line in file.read_text().splitlines()]

@@ -5,11 +5,11 @@ import re
 import pytest
 import yaml
 
-from lab.names import Address
-from tests.etcd_versions import all_versions
-from tests.extent import only_long
-from tests.help_examples import run_examples
-from tests.hosts.site import ETCD, Site
+from lab.hosts.installations.own_cluster import ETCD, Site
+from lab.hosts.names import Address
+from lab.support.etcd_versions import all_versions
+from lab.support.extent import only_long
+from tests.support.help_examples import run_examples
 
 pytestmark = [only_long, pytest.mark.timeout(1800)]
 

@@ -5,9 +5,9 @@ from pathlib import Path
 
 from bench.reboots import reboot_in_turn
 from bench.writing import on_hosts
-from lab import Lab
-from tests.extent import WRITES_PER_SECOND, only_long
-from tests.hosts.site import Site
+from lab.hosts import Lab
+from lab.hosts.installations.own_cluster import Site
+from lab.support.extent import WRITES_PER_SECOND, only_long
 
 
 @only_long

@@ -13,9 +13,9 @@ from etcdpilot.model.selection import HostsAsked
 from etcdpilot.workflows.context.over_ssh import through_hosts
 from etcdpilot.workflows.members.in_place import change_for, correct_in_place, unfinished_edits
 from etcdpilot.workflows.repair.report import RepairReport
-from lab.probes import until
-from tests.extent import only_long
-from tests.hosts.foreign_layouts import DEBIAN
+from lab.hosts.installations.foreign_layouts import DEBIAN
+from lab.support.extent import only_long
+from lab.support.waits import until
 from tests.hosts.printed_remedies import SETTINGS
 from tests.hosts.tutorial_cluster import Tutorial
 

@@ -7,10 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from lab import Lab
-from lab.probes import until
-from tests.extent import LONG, only_long
-from tests.hosts.foreign_layouts import KUBELET
+from lab.hosts import Lab
+from lab.hosts.installations.foreign_layouts import KUBELET
+from lab.hosts.installations.own_cluster import Site
+from lab.support.extent import LONG, only_long
+from lab.support.waits import until
 from tests.hosts.kubernetes import (
     NO_API_SERVER,
     PROGRAM,
@@ -20,7 +21,6 @@ from tests.hosts.kubernetes import (
     is_ready,
     run_as_pods,
 )
-from tests.hosts.site import Site
 
 pytestmark = pytest.mark.skipif(not PROGRAM.exists(), reason=NO_API_SERVER)
 UNIT = "/etc/systemd/system/kube-apiserver.service"

@@ -8,9 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from lab import Host, Lab, LabError
-from lab.probes import reaches, ssh, until
-from tests.extent import only_long
+from lab.hosts import Host, Lab, LabError
+from lab.hosts.probes import reaches, ssh
+from lab.support.extent import only_long
+from lab.support.waits import until
 
 SLEEPER = """[Service]
 ExecStart=/bin/sleep infinity

@@ -11,9 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from lab import Address, Lab, LabError, Service, Text
-from lab.probes import reaches, ssh, until
-from tests.extent import only_long
+from lab.hosts import Address, Lab, LabError, Service, Text
+from lab.hosts.probes import reaches, ssh
+from lab.support.extent import only_long
+from lab.support.waits import until
 
 
 @only_long

@@ -9,10 +9,10 @@ import sys
 import textwrap
 from pathlib import Path
 
-from lab import Lab
-from lab.ledger import state_folder
-from lab.probes import reaches, ssh
-from tests.extent import only_long
+from lab.hosts import Lab
+from lab.hosts.ledger import state_folder
+from lab.hosts.probes import reaches, ssh
+from lab.support.extent import only_long
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -29,7 +29,7 @@ def test_test_hosts_of_a_killed_run_are_removed_by_the_next_one(three_hosts: Lab
     script = f"""
         import sys, time
         sys.path.insert(0, {str(ROOT)!r})
-        from lab import Lab
+        from lab.hosts import Lab
         lab = Lab.up(1)
         lab.latency(1)
         lab.host("h1").disk("/var/lib/etcd", 8)
@@ -62,7 +62,7 @@ def test_a_lab_grows_to_seven_and_shrinks_again(seven_hosts: Lab) -> None:
 def test_the_commands_in_lab_start_clean_enter_and_remove_test_hosts(tmp_path: Path) -> None:
     def command(name: str, *arguments: str) -> str:
         own_state = {**os.environ, "ETCDPILOT_LAB_STATE": str(tmp_path)}
-        argv = [sys.executable, str(ROOT / "lab" / name), *arguments]
+        argv = [sys.executable, str(ROOT / "lab/bin" / name), *arguments]
         done = subprocess.run(
             argv, env=own_state, capture_output=True, text=True, timeout=60, check=False
         )

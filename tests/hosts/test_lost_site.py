@@ -9,10 +9,10 @@ import subprocess
 from pathlib import Path
 
 from etcdpilot.state.sealed_copy import new_key
-from lab import Lab
-from lab.probes import until
-from tests.extent import only_long
-from tests.hosts.site import ETCD, ETCDPILOT, Site, bring_programs
+from lab.hosts import Lab
+from lab.hosts.installations.own_cluster import ETCD, ETCDPILOT, Site, bring_programs
+from lab.support.extent import only_long
+from lab.support.waits import until
 
 
 @only_long

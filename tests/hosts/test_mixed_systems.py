@@ -7,13 +7,13 @@ import random
 import pytest
 
 from etcdpilot.hosts.data_files import download
-from lab import Host
-from lab.base import DEBIAN_11, DEBIAN_13
-from lab.preparing import boot_as
-from tests.etcd_versions import all_versions
-from tests.extent import only_long
+from lab.hosts import Host
+from lab.hosts.base import DEBIAN_11, DEBIAN_13
+from lab.hosts.installations.own_cluster import Site
+from lab.hosts.preparing import boot_as
+from lab.support.etcd_versions import all_versions
+from lab.support.extent import only_long
 from tests.hosts.over_ssh import over_ssh
-from tests.hosts.site import Site
 
 pytestmark = [only_long, pytest.mark.timeout(3600)]
 MEANT = ("--yes-i-mean", "prod")

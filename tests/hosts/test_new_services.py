@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.extent import only_long
-from tests.hosts.foreign_layouts import KUBERNETES
+from lab.hosts.installations.foreign_layouts import KUBERNETES
+from lab.hosts.installations.own_cluster import ETCD, pid
+from lab.support.extent import only_long
 from tests.hosts.host_option import selecting
-from tests.hosts.site import ETCD, pid
 from tests.hosts.tutorial_cluster import Tutorial
 
 pytestmark = pytest.mark.timeout(600)

@@ -12,13 +12,13 @@ from etcdpilot.hosts.interface import Binaries
 from etcdpilot.hosts.kubeadm_config import read_config
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.files import FileToWrite
-from lab import Lab
-from lab.probes import until
-from tests.etcd_versions import all_versions
-from tests.extent import LONG, long_case, only_long
+from lab.hosts import Lab
+from lab.hosts.installations.own_cluster import ETCD, Site
+from lab.support.etcd_versions import all_versions
+from lab.support.extent import LONG, long_case, only_long
+from lab.support.waits import until
 from tests.hosts.other_systems import TCSH, labelled, make_unusual, make_usr_read_only, note_labels
 from tests.hosts.over_ssh import over_ssh, question, unit_file
-from tests.hosts.site import ETCD, Site
 
 MEANT = ("--yes-i-mean", "prod")
 FORMER, PRESENT = "/usr/local/lib/etcdpilot", "/usr/local/libexec/etcdpilot"
@@ -31,7 +31,7 @@ esac
 """
 
 
-@pytest.mark.skipif(not TCSH.exists(), reason="needs tcsh: run lab/binaries --tools")
+@pytest.mark.skipif(not TCSH.exists(), reason="needs tcsh: run lab/bin/binaries --tools")
 async def test_what_a_login_prints_is_no_part_of_any_answer(at_controller: Lab) -> None:
     h1 = at_controller.host("h1")
     make_unusual([h1])

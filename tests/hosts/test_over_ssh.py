@@ -7,12 +7,21 @@ from dataclasses import replace
 
 import pytest
 
-from lab.probes import until
-from tests.extent import LONG, only_long
+from lab.hosts.installations.distributions import UNITS, build_k0s, build_rancher
+from lab.hosts.installations.foreign_layouts import (
+    ETCDADM,
+    KUBEADM,
+    MANIFEST,
+    SERVICES,
+    build,
+    clear,
+    state_of,
+)
+from lab.hosts.installations.own_cluster import Site
+from lab.support.extent import LONG, only_long
+from lab.support.waits import until
 from tests.hosts.adopted_clusters import ETCD, NEW
 from tests.hosts.certificate_dates import redate
-from tests.hosts.distributions import UNITS, build_k0s, build_rancher
-from tests.hosts.foreign_layouts import ETCDADM, KUBEADM, MANIFEST, SERVICES, build, clear, state_of
 from tests.hosts.host_option import (
     lines_of,
     problems,
@@ -21,7 +30,6 @@ from tests.hosts.host_option import (
     selecting,
     wait_until_healthy,
 )
-from tests.hosts.site import Site
 
 KUBECTL = "kubectl --kubeconfig /etc/kubernetes/admin.conf"
 ON_LOOPBACK = replace(

@@ -8,11 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from lab import Lab
-from lab.host import Host
-from lab.probes import ssh, until
-from tests.extent import only_long
-from tests.hosts.site import ETCD, Site, pid
+from lab.hosts import Lab
+from lab.hosts.host import Host
+from lab.hosts.installations.own_cluster import ETCD, Site, pid
+from lab.hosts.probes import ssh
+from lab.support.extent import only_long
+from lab.support.waits import until
 
 BY_HAND = """[Unit]
 After=network.target

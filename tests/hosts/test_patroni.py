@@ -9,13 +9,13 @@ from pathlib import Path
 import pytest
 import yaml
 
-from lab import Lab
-from lab.forking import ETCDPILOT
-from lab.host import Host
-from lab.probes import until
-from tests.extent import only_long
+from lab.hosts import Lab
+from lab.hosts.host import Host
+from lab.hosts.installations.own_cluster import Site
+from lab.support.extent import only_long
+from lab.support.forking import ETCDPILOT
+from lab.support.waits import until
 from tests.hosts import patroni
-from tests.hosts.site import Site
 
 # Holds the command at the worst moment: the file has the new endpoints, and Patroni the old ones.
 HOLDING_SYSTEMCTL = """\

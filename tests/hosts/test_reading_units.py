@@ -5,8 +5,8 @@ import random
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.observing.installed.etcd_units import unit_environment
 from etcdpilot.observing.installed.installations import units_of
-from tests.extent import examples
-from tests.hosts.foreign_layouts import FORMING, Layout, listening
+from lab.hosts.installations.foreign_layouts import FORMING, Layout, listening
+from lab.support.extent import examples
 from tests.hosts.tutorial_cluster import Tutorial
 
 RECORDER = '#!/bin/sh\ncat /proc/$$/cmdline >"/srv/$1.words"\ncat /proc/$$/environ >"/srv/$1.env"\n'

@@ -3,12 +3,12 @@ advises bring back every key."""
 
 import shlex
 
-from lab.probes import until
-from tests.extent import only_long
-from tests.hosts.foreign_layouts import DEBIAN, build
+from lab.hosts.installations.foreign_layouts import DEBIAN, build
+from lab.hosts.installations.own_cluster import ETCD, Site, bring_programs
+from lab.support.extent import only_long
+from lab.support.waits import until
 from tests.hosts.host_option import lines_of, problems_over_ssh, selecting, wait_until_healthy
 from tests.hosts.other_systems import make_unusual
-from tests.hosts.site import ETCD, Site, bring_programs
 
 MEMBER = f"{DEBIAN.data}/member"
 HARMS = (

@@ -7,10 +7,11 @@ from itertools import product
 
 import pytest
 
-from tests.extent import LONG
+from lab.hosts.installations.own_cluster import Site, pid
+from lab.support.commits import unpack
+from lab.support.extent import LONG
 from tests.hosts.other_systems import make_unusual
-from tests.hosts.site import Site, pid
-from tests.released.program import NO_HISTORY, RELEASES, unpack
+from tests.released.program import NO_HISTORY, RELEASES
 
 FLAGS = ("style: env-file}", "style: flags, env-file: /etc/default/etcd}")
 TLS = "tls:\n"

@@ -5,17 +5,17 @@ import re
 
 import pytest
 
-from lab.commands import run
-from lab.kubernetes.cluster import install_etcdpilot
-from lab.mistakes.certificates import ca_pem, key_pem, leaf_pem
-from lab.probes import until
-from tests.extent import only_long
+from lab.generators.broken.certificates import ca_pem, key_pem, leaf_pem
+from lab.hosts.installations.foreign_layouts import ALLBLUE
+from lab.hosts.installations.own_cluster import ETCD, Site
+from lab.hosts.kubernetes.cluster import install_etcdpilot
+from lab.support.extent import only_long
+from lab.support.programs import run
+from lab.support.waits import until
 from tests.hosts.adopted_clusters import ETCD as RELEASES
 from tests.hosts.broken_cluster import USUAL, WIPE, Broken
-from tests.hosts.foreign_layouts import ALLBLUE
 from tests.hosts.host_option import selecting
 from tests.hosts.printed_remedies import SETTINGS
-from tests.hosts.site import ETCD, Site
 
 pytestmark = pytest.mark.timeout(600)
 WITH_CONFIGURATION_FILE = (

@@ -6,9 +6,9 @@ import json
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
-from lab import Lab
-from tests.extent import only_long
-from tests.hosts.site import Site
+from lab.hosts import Lab
+from lab.hosts.installations.own_cluster import Site
+from lab.support.extent import only_long
 
 
 def let_an_hour_pass(site: Site) -> None:

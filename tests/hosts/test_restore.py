@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from lab import Lab
-from lab.probes import until
-from tests.etcd_versions import all_versions, every_line
-from tests.extent import LONG
+from lab.hosts import Lab
+from lab.hosts.installations.own_cluster import Site, pid
+from lab.support.etcd_versions import all_versions, every_line
+from lab.support.extent import LONG
+from lab.support.waits import until
 from tests.hosts.content import KEYS, content
-from tests.hosts.site import Site, pid
 
 CLASSIC = [each.version for each in all_versions() if each.version in ("3.4.23", "3.5.30")]
 RUN = (

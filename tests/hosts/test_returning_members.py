@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from lab import Lab
-from lab.probes import until
-from tests.extent import only_long
+from lab.hosts import Lab
+from lab.hosts.installations.foreign_layouts import ALLBLUE, build
+from lab.hosts.installations.own_cluster import Site
+from lab.support.extent import only_long
+from lab.support.waits import until
 from tests.hosts.adopted_clusters import ETCD, OLD, adopted
-from tests.hosts.foreign_layouts import ALLBLUE, build
-from tests.hosts.site import Site
 
 
 @only_long

@@ -4,12 +4,12 @@ import re
 import signal
 from dataclasses import replace
 
-from lab.probes import until
-from tests.extent import only_long
+from lab.hosts.installations.foreign_layouts import DEBIAN, KUBERNETES, build
+from lab.hosts.installations.own_cluster import Site
+from lab.support.extent import only_long
+from lab.support.waits import until
 from tests.hosts.adopted_clusters import ETCD, NEW
-from tests.hosts.foreign_layouts import DEBIAN, KUBERNETES, build
 from tests.hosts.host_option import lines_of, problems_over_ssh, selecting, wait_until_healthy
-from tests.hosts.site import Site
 
 ETCDCTL = "/usr/local/bin/etcdctl"
 

@@ -3,13 +3,13 @@
 import re
 import shlex
 
-from lab.probes import until
-from tests.extent import only_long
+from lab.hosts.installations.foreign_layouts import DEBIAN, build
+from lab.hosts.installations.own_cluster import Site
+from lab.support.extent import only_long
+from lab.support.waits import until
 from tests.hosts.adopted_clusters import ETCD, NEW
-from tests.hosts.foreign_layouts import DEBIAN, build
 from tests.hosts.host_option import problems_over_ssh, selecting, wait_until_healthy
 from tests.hosts.printed_remedies import SETTINGS, follow
-from tests.hosts.site import Site
 
 WIPE = f"systemctl stop etcd; rm -rf {DEBIAN.data}/member"
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import shlex
 
-from lab.probes import until
-from tests.hosts.site import Site, pid
+from lab.hosts.installations.own_cluster import Site, pid
+from lab.support.waits import until
 
 
 def test_apply_finishes_a_restart_while_the_old_process_is_still_ending(three_hosts, tmp_path):

@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.extent import only_long
+from lab.hosts.installations.own_cluster import Site
+from lab.support.extent import only_long
 from tests.hosts.host_option import selecting
-from tests.hosts.site import Site
 
 
 @only_long

@@ -8,11 +8,11 @@ import subprocess
 
 import pytest
 
-from lab.forking import ETCDPILOT
-from lab.probes import until
-from tests.extent import LONG, only_long
-from tests.hosts.foreign_layouts import DEBIAN, KUBESPRAY, ROLE, build
-from tests.hosts.site import ETCD, Site, pid
+from lab.hosts.installations.foreign_layouts import DEBIAN, KUBESPRAY, ROLE, build
+from lab.hosts.installations.own_cluster import ETCD, Site, pid
+from lab.support.extent import LONG, only_long
+from lab.support.forking import ETCDPILOT
+from lab.support.waits import until
 from tests.hosts.tutorial_cluster import Tutorial
 
 pytestmark = pytest.mark.timeout(400)

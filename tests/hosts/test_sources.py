@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.releases.local_binaries import in_wheel
-from lab import Lab
-from tests.extent import only_long
-from tests.hosts.site import ETCD, Site
-from tests.releases import Release
+from lab.hosts import Lab
+from lab.hosts.installations.own_cluster import ETCD, Site
+from lab.support.extent import only_long
+from tests.support.etcd_archive import Release
 
 
 @pytest.fixture(scope="module")

@@ -13,8 +13,8 @@ from etcdpilot.hosts.login import CONNECTION_OPTIONS
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.cluster import HostKeys
 from etcdpilot.model.spec.files import FileToWrite
-from lab import Lab
-from lab.probes import async_until
+from lab.hosts import Lab
+from lab.support.waits import async_until
 from tests.hosts.over_ssh import over_ssh, question, unit_file
 
 # Logging in

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.model.errors import HostFailed
-from lab import Lab
-from lab.probes import until
+from lab.hosts import Lab
+from lab.support.waits import until
 from tests.hosts.over_ssh import over_ssh
 
 # {d} has these keys: `good`, `signed` with a certificate, `locked` in the agent, and `unknown`.

@@ -6,9 +6,9 @@ import shlex
 import sys
 from pathlib import Path
 
-from lab import Lab
-from tests.extent import only_long
-from tests.hosts.site import ETCD, ETCDPILOT, bring_programs
+from lab.hosts import Lab
+from lab.hosts.installations.own_cluster import ETCD, ETCDPILOT, bring_programs
+from lab.support.extent import only_long
 
 ROOT = Path(__file__).parent.parent.parent
 SCHEDULE = """

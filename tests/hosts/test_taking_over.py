@@ -5,9 +5,9 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
-from lab import Lab
-from tests.extent import only_long
-from tests.hosts.site import Site
+from lab.hosts import Lab
+from lab.hosts.installations.own_cluster import Site
+from lab.support.extent import only_long
 
 
 @only_long

@@ -10,13 +10,13 @@ from pathlib import Path
 
 import pytest
 
-from lab import Lab
-from tests.command_blocks import type_page
-from tests.etcd_versions import all_versions
-from tests.extent import only_long
-from tests.hosts.site import ETCD, ETCDPILOT, bring_programs
+from lab.hosts import Lab
+from lab.hosts.installations.own_cluster import ETCD, ETCDPILOT, bring_programs
+from lab.support.etcd_versions import all_versions
+from lab.support.extent import only_long
 from tests.hosts.team import Team, Workstation, team_of
 from tests.local.backup_stores.saving import needs_s3
+from tests.support.command_blocks import type_page
 
 ROOT = Path(__file__).parents[2]
 OPTION = ("  options:\n", "  options:\n    max-txn-ops: 256\n")

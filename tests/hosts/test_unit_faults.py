@@ -2,13 +2,13 @@
 
 import pytest
 
-from lab.probes import until
-from tests.extent import only_long
+from lab.hosts.installations.foreign_layouts import DEBIAN, build
+from lab.hosts.installations.own_cluster import Site
+from lab.support.extent import only_long
+from lab.support.waits import until
 from tests.hosts.adopted_clusters import ETCD, NEW
-from tests.hosts.foreign_layouts import DEBIAN, build
 from tests.hosts.host_option import lines_of, problems, problems_over_ssh
 from tests.hosts.printed_remedies import edit_files
-from tests.hosts.site import Site
 
 OLDEST = "3.4.23"  # it writes bare messages to the journal
 DROP_IN = "/etc/systemd/system/etcd.service.d/own.conf"

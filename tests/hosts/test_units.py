@@ -25,9 +25,9 @@ from etcdpilot.platforms.member_files import member_files
 from etcdpilot.rendering.certificate_files import certificate_files
 from etcdpilot.rendering.options import InitialCluster, member_options
 from etcdpilot.rendering.process_options import options_that_differ, running_options
-from lab import Lab
-from tests.etcd_versions import Etcd, every_line, usual_lines
-from tests.extent import LONG
+from lab.hosts import Lab
+from lab.support.etcd_versions import Etcd, every_line, usual_lines
+from lab.support.extent import LONG
 from tests.unit.clusters import PATHS, SERVICE, cluster, member
 
 NEWEST = every_line()[-1:]

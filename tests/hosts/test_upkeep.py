@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from lab import Lab
-from lab.probes import until
-from tests.extent import LONG, only_long
-from tests.hosts.site import ETCD, ETCDPILOT, Site, bring_programs
+from lab.hosts import Lab
+from lab.hosts.installations.own_cluster import ETCD, ETCDPILOT, Site, bring_programs
+from lab.support.extent import LONG, only_long
+from lab.support.waits import until
 
 ROOT = Path(__file__).parent.parent.parent
 

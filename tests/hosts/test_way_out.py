@@ -10,18 +10,18 @@ from pathlib import Path
 
 import pytest
 
-from lab import Lab
-from lab.host import Host
-from lab.probes import until
-from tests.extent import LONG, only_long
+from lab.hosts import Lab
+from lab.hosts.host import Host
+from lab.hosts.installations.foreign_layouts import ALLBLUE, KUBERNETES, MASTERS, Layout, build
+from lab.hosts.installations.own_cluster import Site
+from lab.support.extent import LONG, only_long
+from lab.support.local.changing import KILLED
+from lab.support.waits import until
 from tests.hosts.adopted_clusters import under_load
 from tests.hosts.certificate_dates import redate
-from tests.hosts.foreign_layouts import ALLBLUE, KUBERNETES, MASTERS, Layout, build
 from tests.hosts.other_systems import make_unusual
-from tests.hosts.site import Site
 from tests.local.advice import suggested
-from tests.local.changing import KILLED
-from tests.old_releases import ETCD_3_1, ETCD_3_2, Etcd, all_directories, needs_old_releases
+from tests.support.old_etcd import ETCD_3_1, ETCD_3_2, Etcd, all_directories, needs_old_releases
 
 pytestmark = [needs_old_releases, pytest.mark.timeout(1200)]
 TUTORIALS = {"S1": (ALLBLUE, ETCD_3_1), "S0": (KUBERNETES, ETCD_3_2), "S3": (MASTERS, ETCD_3_1)}

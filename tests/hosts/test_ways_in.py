@@ -12,15 +12,15 @@ from pathlib import Path
 
 import pytest
 
-from lab import Lab
-from lab.host import Host
-from lab.network import CONTROLLER
-from tests.etcd_versions import all_versions
-from tests.extent import only_long
-from tests.hosts.site import ETCDPILOT, Site, pid
+from lab.hosts import Lab
+from lab.hosts.host import Host
+from lab.hosts.installations.own_cluster import ETCDPILOT, Site, pid
+from lab.hosts.network import CONTROLLER
+from lab.support.etcd_versions import all_versions
+from lab.support.extent import only_long
 
 OLD = next((each for each in all_versions() if each.version == "3.4.23"), None)
-pytestmark = pytest.mark.skipif(OLD is None, reason="needs etcd 3.4.23: run lab/binaries")
+pytestmark = pytest.mark.skipif(OLD is None, reason="needs etcd 3.4.23: run lab/bin/binaries")
 
 
 @pytest.fixture

@@ -11,11 +11,11 @@ from pathlib import Path
 
 from etcdpilot.model.spec.certificates import AuthoritySpec, KeyKind
 from etcdpilot.pki.authority import make_authority
-from lab import Lab
-from lab.host import Host
-from lab.probes import until
-from tests.hosts.foreign_layouts import Layout, build, certify, state_of
-from tests.hosts.site import ETCD, Site, bring_programs
+from lab.hosts import Lab
+from lab.hosts.host import Host
+from lab.hosts.installations.foreign_layouts import Layout, build, certify, state_of
+from lab.hosts.installations.own_cluster import ETCD, Site, bring_programs
+from lab.support.waits import until
 
 KEYS = 20
 

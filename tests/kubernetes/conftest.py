@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from lab.kubernetes.machine_settings import changed_since, machine_settings
-from lab.kubernetes.node_image import why_no_nodes
+from lab.hosts.kubernetes.machine_settings import changed_since, machine_settings
+from lab.hosts.kubernetes.node_image import why_no_nodes
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

@@ -7,10 +7,10 @@ import signal
 from itertools import takewhile
 from typing import Any
 
-from lab import Host
-from lab.kubernetes.cluster import PATIENCE, Kubeadm
-from lab.probes import happens, until
-from tests.redating import redated
+from lab.hosts import Host
+from lab.hosts.kubernetes.cluster import PATIENCE, Kubeadm
+from lab.support.waits import happens, until
+from tests.support.redating import redated
 
 PKI = "etc/kubernetes/pki"
 # Slow disks and networks, elections and waiting writes depend on what else this machine does.

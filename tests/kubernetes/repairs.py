@@ -8,9 +8,9 @@ import subprocess
 from collections.abc import Iterable
 from pathlib import Path
 
-from lab import Host
-from lab.kubernetes.cluster import PATIENCE, Kubeadm
-from lab.site import Site
+from lab.hosts import Host
+from lab.hosts.kubernetes.cluster import PATIENCE, Kubeadm
+from lab.hosts.site import Site
 from tests.kubernetes.nodes import expire
 
 OF_ETCD = (
@@ -50,7 +50,7 @@ def repair(
 
 
 def kill_and_repeat(site: Site, moment: str, *words: str) -> subprocess.CompletedProcess[str]:
-    """`moment`: as `lab.crash_injection` describes it, counted from an empty journal."""
+    """`moment`: as `lab.support.crash_injection` describes it, counted from an empty journal."""
     killed = site.run_and_kill(moment, *words)
     assert killed.returncode == -signal.SIGKILL, killed.stdout + killed.stderr
     site.expire_locks()

@@ -6,10 +6,10 @@ import json
 import shlex
 from pathlib import Path
 
-from lab.etcd_binaries import KUBERNETES
-from lab.kubernetes.cluster import PATIENCE, Kubeadm
-from lab.site import Site
-from tests.extent import only_long
+from lab.hosts.etcd_binaries import KUBERNETES
+from lab.hosts.kubernetes.cluster import PATIENCE, Kubeadm
+from lab.hosts.site import Site
+from lab.support.extent import only_long
 from tests.kubernetes.nodes import printed, problems_in
 
 pytestmark = only_long

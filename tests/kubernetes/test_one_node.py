@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.pki.certificate_parser import read_certificate
-from lab.kubernetes.cluster import PATIENCE, Kubeadm
-from lab.kubernetes.machine_settings import changed_since
-from lab.probes import happens, until
-from lab.site import Site
-from tests.extent import only_long
+from lab.hosts.kubernetes.cluster import PATIENCE, Kubeadm
+from lab.hosts.kubernetes.machine_settings import changed_since
+from lab.hosts.site import Site
+from lab.support.extent import only_long
+from lab.support.waits import happens, until
 from tests.kubernetes.nodes import (
     PKI,
     crash_with_damage,
@@ -39,7 +39,7 @@ from tests.kubernetes.repairs import (
     manifests_of,
     repair,
 )
-from tests.redating import redated
+from tests.support.redating import redated
 
 
 @pytest.fixture(scope="module")

@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from lab import Host
-from lab.kubernetes.cluster import PATIENCE, Kubeadm, use_api_server
-from lab.probes import until
-from lab.site import Site
-from tests.extent import only_long
+from lab.hosts import Host
+from lab.hosts.kubernetes.cluster import PATIENCE, Kubeadm, use_api_server
+from lab.hosts.site import Site
+from lab.support.extent import only_long
+from lab.support.waits import until
 from tests.kubernetes.nodes import (
     Finding,
     crash_with_damaged_database,

@@ -8,7 +8,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.local.commands import PATIENCE, Folder
+from lab.support.local.commands import PATIENCE, Folder
 
 
 def suggested(text: str) -> list[str]:

@@ -2,9 +2,9 @@
 
 import pytest
 
-from lab.base import cache_folder
+from lab.support.paths import cache_folder
 
 AGE, ZSTD = (cache_folder() / "tools" / name / "usr" / "bin" / name for name in ("age", "zstd"))
 needs_age = pytest.mark.skipif(
-    not AGE.exists(), reason="needs age and zstd: run lab/binaries --tools"
+    not AGE.exists(), reason="needs age and zstd: run lab/bin/binaries --tools"
 )

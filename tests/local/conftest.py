@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.local.commands import Folder
+from lab.support.local.commands import Folder
 
 
 @pytest.fixture

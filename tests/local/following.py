@@ -12,11 +12,11 @@ import time
 from dataclasses import dataclass
 from typing import Any
 
-from tests.local import fault_causes as by
-from tests.local.commands import Ended, Folder
-from tests.local.fault_causes import PASSWORD, Break
-from tests.local.raw_etcd import Pki, RawCluster
-from tests.local.real_faults import KEPT, RealFault, client_of
+from lab.generators.doctor import fault_causes as by
+from lab.generators.doctor.fault_causes import PASSWORD, Break
+from lab.generators.doctor.real_faults import KEPT, RealFault, client_of
+from lab.support.local.commands import Ended, Folder
+from lab.support.local.raw_etcd import Pki, RawCluster
 
 PATIENCE = 60.0
 START_IT = "with an empty data directory and these options"

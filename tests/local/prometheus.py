@@ -18,9 +18,9 @@ from urllib.request import urlopen
 import pytest
 import yaml
 
-from lab.base import cache_folder
-from tests.local.commands import Folder
-from tests.local.raw_etcd import free_ports
+from lab.support.local.commands import Folder
+from lab.support.local.raw_etcd import free_ports
+from lab.support.paths import cache_folder
 
 PROGRAMS = cache_folder() / "tools" / "prometheus" / "usr" / "bin"
 DURATION = re.compile(r"\b(\d+)([smhd])\b")

@@ -17,9 +17,9 @@ from etcdpilot.hosts.data import look_at_data
 from etcdpilot.model.etcd.answers import Access
 from etcdpilot.observing.keys.snapshot_comparison import Comparison, compared
 from etcdpilot.workflows.context import cluster_context, cluster_file
-from tests.extent import LONG
-from tests.local.changing import Cluster
-from tests.local.snapshot_lab import fill_in_bulk
+from lab.support.extent import LONG
+from lab.support.local.changing import Cluster
+from lab.support.local.snapshot_lab import fill_in_bulk
 
 in_the_long_form = pytest.mark.skipif(
     not LONG, reason="only in the long form of restores and recoveries: ETCDPILOT_LONG=1"

@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-import io
 import json
 import subprocess
 import sys
-import tarfile
 from dataclasses import dataclass
 from pathlib import Path
 
 from etcdpilot.releases.local_binaries import in_wheel
-from tests.local.commands import PATIENCE, Folder
+from lab.support.local.commands import PATIENCE, Folder
 
 HERE = Path(__file__).parent
 PROJECT = HERE.parents[1]
@@ -35,19 +33,6 @@ def releases_with(part: str) -> list[str]:
     releases = [each for each in RELEASES if (HERE / each / part).exists()]
     assert releases, f"no record has {part}"
     return releases
-
-
-def unpack(commit: str, target: Path) -> Path | None:
-    """The source and the examples of a commit. None if git or the commit is missing."""
-    command = ["git", "-c", f"safe.directory={PROJECT}", "archive", commit, "src", "examples"]
-    try:
-        archive = subprocess.run(command, cwd=PROJECT, capture_output=True, check=True).stdout
-    except (OSError, subprocess.CalledProcessError):
-        return None
-    with tarfile.open(fileobj=io.BytesIO(archive)) as files:
-        files.extraction_filter = getattr(tarfile, "data_filter", None)
-        files.extractall(target)
-    return target
 
 
 @dataclass

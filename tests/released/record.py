@@ -25,9 +25,10 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests.local.commands import Folder
+from lab.support.commits import unpack
+from lab.support.local.commands import Folder
 from tests.released.facts import write_facts
-from tests.released.program import ETCD, HERE, NO_ETCD, PROJECT, Program, unpack
+from tests.released.program import ETCD, HERE, NO_ETCD, PROJECT, Program
 from tests.released.session import Session
 from tests.released.team_session import TeamSession
 

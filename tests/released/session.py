@@ -16,8 +16,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from lab.probes import until
-from tests.local.ports import first_port, take_port
+from lab.support.local.ports import first_port, take_port
+from lab.support.waits import until
 from tests.released.facts import fields_of
 from tests.released.program import ETCD, Program
 

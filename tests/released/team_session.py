@@ -6,7 +6,7 @@ from __future__ import annotations
 import json
 import re
 
-from lab.probes import until
+from lab.support.waits import until
 from tests.released.program import ETCD
 from tests.released.session import KEYS, Browser, Session
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.doubles.scenario import replay_scenario
+from tests.support.doubles.scenario import replay_scenario
 
 TRANSCRIPTS = sorted(Path(__file__).parent.glob("*.txt"))
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from tests.sequences.drawing_copies import draw_copies
-from tests.sequences.ledger import Copies, Ledger
-from tests.sequences.sequence import Sequence
+from lab.generators.sequences.drawing_copies import draw_copies
+from lab.generators.sequences.ledger import Copies, Ledger
+from lab.generators.sequences.sequence import Sequence
 
 OLD, NEW = 1, 2  # IDs of clusters
 BASE, LEFT, RIGHT = frozenset("a"), frozenset("ab"), frozenset("ac")

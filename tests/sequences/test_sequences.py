@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.extent import LONG, some
-from tests.sequences.command import is_possible, run_locally
-from tests.sequences.drawing import COMMANDS, draw
-from tests.sequences.places import LAYOUTS
-from tests.sequences.sequence import Moment, Sequence
+from lab.generators.sequences.command import is_possible, run_locally
+from lab.generators.sequences.drawing import COMMANDS, draw
+from lab.generators.sequences.places import LAYOUTS
+from lab.generators.sequences.sequence import Moment, Sequence
+from lab.support.extent import LONG, some
 
 FOUND = sorted((Path(__file__).parent / "found").glob("*.txt"))
 SHORT = {
@@ -36,7 +36,7 @@ set auto-compaction-retention 2h
 
 def judged(sequence: Sequence) -> None:
     if not is_possible(sequence):
-        pytest.skip("needs other releases of etcd: run lab/binaries")
+        pytest.skip("needs other releases of etcd: run lab/bin/binaries")
     found = run_locally(sequence)
     assert not found.problem, "\n".join([str(sequence), *found.said, found.problem])
 
@@ -72,8 +72,8 @@ def test_every_variant_and_every_command_is_drawn() -> None:
 
 
 def test_a_failure_is_shortened_to_the_command_and_the_fault_that_cause_it() -> None:
-    from tests.sequences.command import minimize
-    from tests.sequences.running import Run
+    from lab.generators.sequences.command import minimize
+    from lab.generators.sequences.running import Run
 
     long = Sequence.parse("""\
 etcd 3.5.35

@@ -1,8 +1,8 @@
 import pytest
 
-from tests.simulation.site import open_site
-from tests.simulation.user import User
-from tests.simulation.variants import Variant
+from lab.generators.simulate.site import open_site
+from lab.generators.simulate.user import User
+from lab.generators.simulate.variants import Variant
 
 
 @pytest.fixture

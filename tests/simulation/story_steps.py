@@ -1,6 +1,6 @@
 """Steps that several stories on simulated hosts share."""
 
-from tests.simulation.actions import DAY, edit
+from lab.generators.simulate.actions import DAY, edit
 
 
 def wait(user, days):

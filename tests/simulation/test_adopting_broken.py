@@ -2,11 +2,11 @@
 
 import pytest
 
-from tests.extent import long_case
-from tests.simulation.actions import fault
-from tests.simulation.adopting import adopt_broken
-from tests.simulation.drawing import DAYS
-from tests.simulation.sequence import followable, settle
+from lab.generators.simulate.actions import fault
+from lab.generators.simulate.adopting import adopt_broken
+from lab.generators.simulate.drawing import DAYS
+from lab.generators.simulate.sequence import followable, settle
+from lab.support.extent import long_case
 
 EXPIRY = ("wait", DAYS.index(400))
 STATES = {

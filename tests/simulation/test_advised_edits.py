@@ -1,9 +1,9 @@
 """The JSON of a problem is enough to make the edit that its text asks for."""
 
-from tests.simulation.actions import fault
-from tests.simulation.editing import edit_as_advised
-from tests.simulation.sequence import followable
-from tests.simulation.variants import HOSTS
+from lab.generators.simulate.actions import fault
+from lab.generators.simulate.editing import edit_as_advised
+from lab.generators.simulate.sequence import followable
+from lab.generators.simulate.variants import HOSTS
 
 
 def test_a_member_gets_its_old_host_back(begin):

@@ -8,12 +8,12 @@ import pytest
 
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.interface import StoreFailed
-from tests.simulation.actions import bring_back, fault
-from tests.simulation.consent import consent_of
-from tests.simulation.copy_faults import happen
-from tests.simulation.sequence import edit_as_advised, followable
-from tests.simulation.terminal import KILLED, Keyboard
-from tests.simulation.variants import HOSTS
+from lab.generators.simulate.actions import bring_back, fault
+from lab.generators.simulate.consent import consent_of
+from lab.generators.simulate.copy_faults import happen
+from lab.generators.simulate.sequence import edit_as_advised, followable
+from lab.generators.simulate.terminal import KILLED, Keyboard
+from lab.generators.simulate.variants import HOSTS
 
 LOST = "--lost etcd-1 --lost etcd-2"
 

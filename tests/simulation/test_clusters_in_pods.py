@@ -6,11 +6,11 @@ import pytest
 import yaml
 
 from etcdpilot.workflows.timers import systemd_timer
-from tests.simulation.actions import fault
-from tests.simulation.health import why_unhealthy
-from tests.simulation.in_pods import NODES
-from tests.simulation.sequence import followable, settle
-from tests.simulation.terminal import KILLED
+from lab.generators.simulate.actions import fault
+from lab.generators.simulate.health import why_unhealthy
+from lab.generators.simulate.in_pods import NODES
+from lab.generators.simulate.sequence import followable, settle
+from lab.generators.simulate.terminal import KILLED
 
 EVICTED_SECONDS = 400
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.simulation.actions import fault
-from tests.simulation.health import why_unhealthy
-from tests.simulation.sequence import followable, settle
-from tests.simulation.terminal import KILLED
+from lab.generators.simulate.actions import fault
+from lab.generators.simulate.health import why_unhealthy
+from lab.generators.simulate.sequence import followable, settle
+from lab.generators.simulate.terminal import KILLED
 
 
 def damage(user, *numbers):

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.simulation.health import why_unhealthy
-from tests.simulation.terminal import KILLED
+from lab.generators.simulate.health import why_unhealthy
+from lab.generators.simulate.terminal import KILLED
 
 
 @pytest.mark.parametrize("name", ["operations.json", "rotation.json", "authorities/peer-ca.crt"])

@@ -13,10 +13,10 @@ from etcdpilot.model.selection import Selection
 from etcdpilot.planning.checks import general_checks
 from etcdpilot.state import paused
 from etcdpilot.workflows.change import status
-from tests.simulation.drawing import Action, Sequence
-from tests.simulation.replacements import replace_everywhere
-from tests.simulation.sequence import FAILED, HEALTHY, live, shrink
-from tests.simulation.variants import Variant
+from lab.generators.simulate.drawing import Action, Sequence
+from lab.generators.simulate.replacements import replace_everywhere
+from lab.generators.simulate.sequence import FAILED, HEALTHY, live, shrink
+from lab.generators.simulate.variants import Variant
 
 
 class Defect(NamedTuple):

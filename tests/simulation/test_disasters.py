@@ -2,12 +2,12 @@
 
 import pytest
 
-from tests.extent import LONG, QUICK
-from tests.simulation import disasters
-from tests.simulation.adopting import adopt_broken
-from tests.simulation.sequence import followable, settle
+from lab.generators.simulate import disasters
+from lab.generators.simulate.adopting import adopt_broken
+from lab.generators.simulate.sequence import followable, settle
+from lab.generators.simulate.terminal import KILLED
+from lab.support.extent import LONG, QUICK
 from tests.simulation.story_steps import must
-from tests.simulation.terminal import KILLED
 
 MOMENTS = range(0, 100, 6) if LONG else (30,) if QUICK else (0, 30)
 pytestmark = [

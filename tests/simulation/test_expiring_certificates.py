@@ -5,14 +5,14 @@ from datetime import timedelta
 
 import pytest
 
-from tests.simulation import company
-from tests.simulation.actions import fault
-from tests.simulation.health import why_unhealthy
-from tests.simulation.sequence import followable
+from lab.generators.simulate import company
+from lab.generators.simulate.actions import fault
+from lab.generators.simulate.health import why_unhealthy
+from lab.generators.simulate.sequence import followable
+from lab.generators.simulate.variants import HOSTS, PATRONI_HOST
+from lab.generators.simulate.world.host import MemoryHost
+from lab.generators.simulate.world.machine import File
 from tests.simulation.story_steps import wait
-from tests.simulation.variants import HOSTS, PATRONI_HOST
-from tests.simulation.world.host import MemoryHost
-from tests.simulation.world.machine import File
 
 UPKEEP = "upkeep run --only certificates"
 VALID = "none is about to expire"

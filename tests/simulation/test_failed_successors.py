@@ -2,13 +2,13 @@
 
 import pytest
 
-from tests.extent import only_long
-from tests.simulation.actions import fault
-from tests.simulation.editing import edit_for
-from tests.simulation.health import why_unhealthy
-from tests.simulation.sequence import followable
-from tests.simulation.terminal import KILLED
-from tests.simulation.variants import HOSTS
+from lab.generators.simulate.actions import fault
+from lab.generators.simulate.editing import edit_for
+from lab.generators.simulate.health import why_unhealthy
+from lab.generators.simulate.sequence import followable
+from lab.generators.simulate.terminal import KILLED
+from lab.generators.simulate.variants import HOSTS
+from lab.support.extent import only_long
 
 OLD_HOST, NEW_HOST, THIRD_HOST = HOSTS[0], HOSTS[3], HOSTS[4]
 

@@ -5,8 +5,8 @@ import asyncio
 import pytest
 
 from etcdpilot.kube.errors import KubeUnreachable
-from tests.simulation import in_pods
-from tests.simulation.world.kubernetes.api import MemoryKube
+from lab.generators.simulate import in_pods
+from lab.generators.simulate.world.kubernetes.api import MemoryKube
 
 
 @pytest.mark.parametrize(("seconds", "unread"), [(60, "-0"), (0, "etcd-1-0")])

@@ -2,13 +2,18 @@
 
 import pytest
 
-from tests.extent import LONG, QUICK
-from tests.simulation.actions import fault
-from tests.simulation.fatal_changes import AFTER_THE_WATCH, WITHIN_THE_WATCH, set_lifetime, wait
-from tests.simulation.health import why_unhealthy
-from tests.simulation.terminal import KILLED
-from tests.simulation.variants import NEW, OLD
-from tests.simulation.world.machine import FATAL_OPTION
+from lab.generators.simulate.actions import fault
+from lab.generators.simulate.fatal_changes import (
+    AFTER_THE_WATCH,
+    WITHIN_THE_WATCH,
+    set_lifetime,
+    wait,
+)
+from lab.generators.simulate.health import why_unhealthy
+from lab.generators.simulate.terminal import KILLED
+from lab.generators.simulate.variants import NEW, OLD
+from lab.generators.simulate.world.machine import FATAL_OPTION
+from lab.support.extent import LONG, QUICK
 
 not_quick = pytest.mark.skipif(QUICK, reason="does not run with ETCDPILOT_QUICK=1")
 pytestmark = pytest.mark.parametrize("in_pods", [False, True], ids=["hosts", "pods"])

@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.simulation.drawing import Action, Sequence
-from tests.simulation.sequence import FAILED, HEALTHY, live
-from tests.simulation.variants import Variant
+from lab.generators.simulate.drawing import Action, Sequence
+from lab.generators.simulate.sequence import FAILED, HEALTHY, live
+from lab.generators.simulate.variants import Variant
 
 SEQUENCES = {
     "a host is lost during a change of TLS": Sequence(

@@ -3,8 +3,8 @@ its options still exists is checked in tests/unit/project/test_released_interfac
 
 import pytest
 
-from tests.commands_by_output import documents_in
-from tests.simulation.actions import fault
+from lab.generators.simulate.actions import fault
+from tests.support.commands_by_output import documents_in
 
 
 @pytest.mark.parametrize(

@@ -4,12 +4,12 @@ import shutil
 
 import pytest
 
-from tests.extent import only_long
-from tests.simulation import disasters
-from tests.simulation.actions import DAY, edit, fault
-from tests.simulation.health import why_unhealthy
-from tests.simulation.sequence import followable, settle
-from tests.simulation.variants import HOSTS, NEW, OLD, OLD_PATCHED
+from lab.generators.simulate import disasters
+from lab.generators.simulate.actions import DAY, edit, fault
+from lab.generators.simulate.health import why_unhealthy
+from lab.generators.simulate.sequence import followable, settle
+from lab.generators.simulate.variants import HOSTS, NEW, OLD, OLD_PATCHED
+from lab.support.extent import only_long
 
 
 def test_a_destruction_is_finished_without_most_hosts(begin):

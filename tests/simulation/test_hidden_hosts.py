@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.simulation.actions import fault
-from tests.simulation.advice import advised
-from tests.simulation.variants import HOSTS
+from lab.generators.simulate.actions import fault
+from lab.generators.simulate.advice import advised
+from lab.generators.simulate.variants import HOSTS
 
 LOST = "--lost etcd-1 --lost etcd-2"
 

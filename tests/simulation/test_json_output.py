@@ -7,7 +7,10 @@ import click
 import pytest
 
 from etcdpilot.libs.envelope.signatures import new_signing_key
-from tests.commands_by_output import (
+from lab.generators.simulate.actions import fault
+from lab.generators.simulate.sequence import progress
+from lab.generators.simulate.sharing import edit_keys
+from tests.support.commands_by_output import (
     IN_KUBERNETES,
     LOCAL,
     SIMULATED,
@@ -15,9 +18,6 @@ from tests.commands_by_output import (
     documents_in,
     every_command,
 )
-from tests.simulation.actions import fault
-from tests.simulation.sequence import progress
-from tests.simulation.sharing import edit_keys
 
 COMMANDS = {name: x for name, x, _ in every_command() if not isinstance(x, click.Group)}
 WITH_JSON = (*SIMULATED, *LOCAL, *IN_KUBERNETES)
@@ -53,7 +53,7 @@ def files_of(site):
 
 
 def test_every_command_is_run_with_json_or_has_a_reason_to_print_none():
-    """See tests/commands_by_output.py."""
+    """See tests/support/commands_by_output.py."""
     assert sorted(chain(WITH_JSON, *WITHOUT_JSON.values())) == sorted(COMMANDS)
 
 

@@ -4,14 +4,14 @@ from dataclasses import replace
 
 import pytest
 
-from tests.simulation import consent
-from tests.simulation.drawing import Action
-from tests.simulation.sequence import act
-from tests.simulation.terminal import KILLED, Result
-from tests.simulation.user import Harm
-from tests.simulation.variants import HOSTS
-from tests.simulation.world import raft
-from tests.simulation.world.machine import Data
+from lab.generators.simulate import consent
+from lab.generators.simulate.drawing import Action
+from lab.generators.simulate.sequence import act
+from lab.generators.simulate.terminal import KILLED, Result
+from lab.generators.simulate.user import Harm
+from lab.generators.simulate.variants import HOSTS
+from lab.generators.simulate.world import raft
+from lab.generators.simulate.world.machine import Data
 
 DATA, KEPT = "/var/lib/etcd", "/var/lib/etcd.kept-1"
 MAJORITY = (1, 2)

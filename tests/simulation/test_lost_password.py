@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.simulation.actions import fault
-from tests.simulation.health import why_unhealthy
-from tests.simulation.terminal import KILLED
+from lab.generators.simulate.actions import fault
+from lab.generators.simulate.health import why_unhealthy
+from lab.generators.simulate.terminal import KILLED
 
 
 @pytest.mark.parametrize("members", [1, 3])

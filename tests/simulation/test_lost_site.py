@@ -9,11 +9,11 @@ from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.interface import StoreFailed
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import CLIENT_CA
-from tests.extent import only_long
-from tests.simulation import sharing
-from tests.simulation.health import why_unhealthy
-from tests.simulation.terminal import KILLED
-from tests.simulation.world.machine import Machine
+from lab.generators.simulate import sharing
+from lab.generators.simulate.health import why_unhealthy
+from lab.generators.simulate.terminal import KILLED
+from lab.generators.simulate.world.machine import Machine
+from lab.support.extent import only_long
 
 KINDS = ("StatefulSet", "Pod", "PersistentVolumeClaim", "Secret", "ConfigMap", "Service", "Lease")
 

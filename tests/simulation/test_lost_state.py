@@ -2,11 +2,11 @@
 
 import pytest
 
-from tests.simulation.actions import edit, fault, lose_state
-from tests.simulation.health import why_unhealthy
-from tests.simulation.sequence import settle
-from tests.simulation.terminal import KILLED
-from tests.simulation.variants import HOSTS
+from lab.generators.simulate.actions import edit, fault, lose_state
+from lab.generators.simulate.health import why_unhealthy
+from lab.generators.simulate.sequence import settle
+from lab.generators.simulate.terminal import KILLED
+from lab.generators.simulate.variants import HOSTS
 
 
 def take_over(user):

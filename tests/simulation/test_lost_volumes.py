@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.simulation.actions import fault
-from tests.simulation.terminal import KILLED
+from lab.generators.simulate.actions import fault
+from lab.generators.simulate.terminal import KILLED
 
 REPAIR = "upkeep run --only repair"
 

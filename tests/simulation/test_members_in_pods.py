@@ -2,13 +2,13 @@
 
 import pytest
 
-from tests.extent import LONG, only_long
-from tests.simulation.actions import fault
-from tests.simulation.health import why_unhealthy
-from tests.simulation.terminal import KILLED
-from tests.simulation.variants import OLD_PATCHED
-from tests.simulation.world.kubernetes.api import Upload
-from tests.simulation.world.kubernetes.objects import labels_of, name_of
+from lab.generators.simulate.actions import fault
+from lab.generators.simulate.health import why_unhealthy
+from lab.generators.simulate.terminal import KILLED
+from lab.generators.simulate.variants import OLD_PATCHED
+from lab.generators.simulate.world.kubernetes.api import Upload
+from lab.generators.simulate.world.kubernetes.objects import labels_of, name_of
+from lab.support.extent import LONG, only_long
 
 
 def voters(user):

@@ -2,11 +2,11 @@
 
 import shutil
 
-from tests.extent import only_long
-from tests.simulation import sharing
-from tests.simulation.health import why_unhealthy
+from lab.generators.simulate import sharing
+from lab.generators.simulate.health import why_unhealthy
+from lab.generators.simulate.variants import HOSTS
+from lab.support.extent import only_long
 from tests.simulation.story_steps import must
-from tests.simulation.variants import HOSTS
 
 
 def set_signer(user, signer):

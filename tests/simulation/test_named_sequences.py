@@ -2,11 +2,11 @@
 
 import pytest
 
-from tests.simulation.actions import edit, fault
-from tests.simulation.health import why_unhealthy
-from tests.simulation.sequence import followable, settle
-from tests.simulation.terminal import KILLED
-from tests.simulation.variants import HOSTS, OLD_PATCHED
+from lab.generators.simulate.actions import edit, fault
+from lab.generators.simulate.health import why_unhealthy
+from lab.generators.simulate.sequence import followable, settle
+from lab.generators.simulate.terminal import KILLED
+from lab.generators.simulate.variants import HOSTS, OLD_PATCHED
 
 
 def learners(user):

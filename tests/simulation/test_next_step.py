@@ -6,13 +6,13 @@ import pytest
 
 from etcdpilot.observing.members import cluster
 from etcdpilot.workflows.repair.own_members import OwnMembers
-from tests.extent import only_long
-from tests.simulation.actions import edit, fault, lose_state
-from tests.simulation.disasters import downgrade
-from tests.simulation.health import why_unhealthy
-from tests.simulation.repairs import repair
-from tests.simulation.terminal import Keyboard
-from tests.simulation.variants import HOSTS
+from lab.generators.simulate.actions import edit, fault, lose_state
+from lab.generators.simulate.disasters import downgrade
+from lab.generators.simulate.health import why_unhealthy
+from lab.generators.simulate.repairs import repair
+from lab.generators.simulate.terminal import Keyboard
+from lab.generators.simulate.variants import HOSTS
+from lab.support.extent import only_long
 
 
 def broken(user, faults):

@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.extent import LONG, only_long
-from tests.simulation.health import why_unhealthy
-from tests.simulation.terminal import KILLED
-from tests.simulation.variants import BEFORE_3_5, NEW_PATCHED
+from lab.generators.simulate.health import why_unhealthy
+from lab.generators.simulate.terminal import KILLED
+from lab.generators.simulate.variants import BEFORE_3_5, NEW_PATCHED
+from lab.support.extent import LONG, only_long
 
 
 def releases(user):

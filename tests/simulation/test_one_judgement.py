@@ -14,12 +14,12 @@ from etcdpilot.features.dashboard.health import verdict
 from etcdpilot.features.dashboard.news import News
 from etcdpilot.features.dashboard.pages.overview import findings_view
 from etcdpilot.workflows.change.status import status_of_cluster
-from tests.simulation import advice, company
-from tests.simulation.actions import fault, lose_state
+from lab.generators.simulate import advice, company
+from lab.generators.simulate.actions import fault, lose_state
+from lab.generators.simulate.terminal import KILLED, Command
+from lab.generators.simulate.variants import PATRONI_HOST
+from lab.generators.simulate.world.patroni import PatroniHost
 from tests.simulation.story_steps import begin_change, wait
-from tests.simulation.terminal import KILLED, Command
-from tests.simulation.variants import PATRONI_HOST
-from tests.simulation.world.patroni import PatroniHost
 
 
 def faults(*names):

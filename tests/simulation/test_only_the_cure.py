@@ -3,10 +3,10 @@
 import pytest
 
 from etcdpilot.planning.repair.goal import distrusted
-from tests.extent import only_long
-from tests.simulation.actions import edit, fault
-from tests.simulation.health import why_unhealthy
-from tests.simulation.variants import HOSTS, NEW
+from lab.generators.simulate.actions import edit, fault
+from lab.generators.simulate.health import why_unhealthy
+from lab.generators.simulate.variants import HOSTS, NEW
+from lab.support.extent import only_long
 
 
 def has_option(user):

@@ -8,9 +8,9 @@ import pytest
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import GENERATION
 from etcdpilot.workflows.change import outdated_copies
-from tests.simulation.actions import bring_back, edit, fault, lose_state
-from tests.simulation.health import why_unhealthy
-from tests.simulation.second_machine import (
+from lab.generators.simulate.actions import bring_back, edit, fault, lose_state
+from lab.generators.simulate.health import why_unhealthy
+from lab.generators.simulate.second_machine import (
     BOTH,
     FILE,
     act_there,
@@ -20,10 +20,10 @@ from tests.simulation.second_machine import (
     put_in_place,
     with_shared_records,
 )
+from lab.generators.simulate.terminal import KILLED
+from lab.generators.simulate.user import Failure
+from lab.generators.simulate.variants import HOSTS
 from tests.simulation.story_steps import must
-from tests.simulation.terminal import KILLED
-from tests.simulation.user import Failure
-from tests.simulation.variants import HOSTS
 
 RECORD = "/var/lib/etcdpilot/prod.generation"
 

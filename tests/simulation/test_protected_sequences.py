@@ -1,13 +1,13 @@
-"""Random sequences with encryption and the recorder. `lab/simulate --protected` runs more."""
+"""Random sequences with encryption and the recorder. `lab/bin/simulate --protected` runs more."""
 
 import pytest
 
-from tests.simulation.actions import encrypt
-from tests.simulation.drawing import draw
-from tests.simulation.health import why_unhealthy
-from tests.simulation.protecting import protected
-from tests.simulation.sequence import FAILED, live, shrink, story
-from tests.simulation.world.world import CLIENT_KEY
+from lab.generators.simulate.actions import encrypt
+from lab.generators.simulate.drawing import draw
+from lab.generators.simulate.health import why_unhealthy
+from lab.generators.simulate.protecting import protected
+from lab.generators.simulate.sequence import FAILED, live, shrink, story
+from lab.generators.simulate.world.world import CLIENT_KEY
 
 
 def test_the_last_recorded_write_is_restored(begin):

@@ -1,12 +1,12 @@
-"""A sample of the random sequences, always the same. `lab/simulate` runs more."""
+"""A sample of the random sequences, always the same. `lab/bin/simulate` runs more."""
 
 import pytest
 
-from tests.extent import LONG, QUICK, only_long
-from tests.simulation import advice, commands
-from tests.simulation.copies import draw_copies
-from tests.simulation.drawing import draw, draw_half_done
-from tests.simulation.sequence import FAILED, HEALTHY, live, shrink, story
+from lab.generators.simulate import advice, commands
+from lab.generators.simulate.copies import draw_copies
+from lab.generators.simulate.drawing import draw, draw_half_done
+from lab.generators.simulate.sequence import FAILED, HEALTHY, live, shrink, story
+from lab.support.extent import LONG, QUICK, only_long
 
 # `make test-all` includes `make test`, so the two take different seeds.
 SEEDS = range(1, 61) if LONG else range(1, 11) if QUICK else range(11, 21)
@@ -93,7 +93,9 @@ IN_PODS = {
 @only_long
 @pytest.mark.parametrize("situation", [*ON_HOSTS, *IN_PODS])
 def test_the_advice_holds_in_rare_situations(site, situation, monkeypatch):
-    monkeypatch.setattr("tests.simulation.drawing.MAINTAINED", 0)  # it would change the sequences
+    monkeypatch.setattr(
+        "lab.generators.simulate.drawing.MAINTAINED", 0
+    )  # it would change the sequences
     run = live(site, draw((ON_HOSTS | IN_PODS)[situation], only_pods=situation in IN_PODS))
     assert run.ending != FAILED, f"{run.problem}\n{run.transcript}"
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from tests.extent import only_long
-from tests.simulation.health import why_unhealthy
-from tests.simulation.world.kubernetes.admission import forbidden, set_quota
-from tests.simulation.world.kubernetes.api import MemoryKube
+from lab.generators.simulate.health import why_unhealthy
+from lab.generators.simulate.world.kubernetes.admission import forbidden, set_quota
+from lab.generators.simulate.world.kubernetes.api import MemoryKube
+from lab.support.extent import only_long
 
 
 def ask_for(user, **resources):

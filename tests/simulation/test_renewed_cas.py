@@ -2,11 +2,11 @@
 
 import pytest
 
-from tests.cert_manager import ALL, SECRETS, CertManager, trusted_cas
-from tests.extent import long_case, only_long
-from tests.simulation.health import why_unhealthy
-from tests.simulation.terminal import KILLED
-from tests.simulation.world.kubernetes.objects import NAMESPACE
+from lab.generators.simulate.health import why_unhealthy
+from lab.generators.simulate.terminal import KILLED
+from lab.generators.simulate.world.kubernetes.objects import NAMESPACE
+from lab.support.extent import long_case, only_long
+from tests.support.cert_manager import ALL, SECRETS, CertManager, trusted_cas
 
 
 def with_secrets(begin, **secrets):

@@ -2,11 +2,11 @@
 
 import pytest
 
-from tests.extent import only_long
-from tests.simulation.actions import edit, fault
-from tests.simulation.sequence import followable, settle
-from tests.simulation.terminal import KILLED
-from tests.simulation.variants import HOSTS, RELEASES
+from lab.generators.simulate.actions import edit, fault
+from lab.generators.simulate.sequence import followable, settle
+from lab.generators.simulate.terminal import KILLED
+from lab.generators.simulate.variants import HOSTS, RELEASES
+from lab.support.extent import only_long
 
 
 def voters(user):

@@ -4,11 +4,11 @@ import shlex
 
 import pytest
 
-from tests.simulation import advice
-from tests.simulation.actions import DAY, fault
-from tests.simulation.health import why_unhealthy
-from tests.simulation.sequence import filled_in
-from tests.simulation.variants import HOSTS
+from lab.generators.simulate import advice
+from lab.generators.simulate.actions import DAY, fault
+from lab.generators.simulate.health import why_unhealthy
+from lab.generators.simulate.sequence import filled_in
+from lab.generators.simulate.variants import HOSTS
 
 NEW = HOSTS[5:8]
 

@@ -6,11 +6,11 @@ and that no second cluster was started.
 
 import pytest
 
-from tests.simulation.actions import bring_back, fault
-from tests.simulation.health import why_unhealthy
-from tests.simulation.sequence import followable, settle
-from tests.simulation.terminal import KILLED
-from tests.simulation.variants import HOSTS
+from lab.generators.simulate.actions import bring_back, fault
+from lab.generators.simulate.health import why_unhealthy
+from lab.generators.simulate.sequence import followable, settle
+from lab.generators.simulate.terminal import KILLED
+from lab.generators.simulate.variants import HOSTS
 
 LOST = "--lost etcd-0 --lost etcd-1"
 RECOVER = f"recover quorum {LOST}"

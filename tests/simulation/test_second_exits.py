@@ -7,13 +7,13 @@ from etcdpilot.planning.commands.open_operations import second_exit
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.places import LAST_COPY_FILE
 from etcdpilot.state.records import IMPORTING
-from tests.extent import QUICK, only_long
-from tests.simulation.actions import fault, lose_state
-from tests.simulation.drawing import draw
-from tests.simulation.sequence import HEALTHY, followable, live, settle
+from lab.generators.simulate.actions import fault, lose_state
+from lab.generators.simulate.drawing import draw
+from lab.generators.simulate.sequence import HEALTHY, followable, live, settle
+from lab.generators.simulate.terminal import KILLED
+from lab.generators.simulate.variants import HOSTS, PATRONI_HOST
+from lab.support.extent import QUICK, only_long
 from tests.simulation.story_steps import must
-from tests.simulation.terminal import KILLED
-from tests.simulation.variants import HOSTS, PATRONI_HOST
 
 pytestmark = pytest.mark.skipif(QUICK, reason="not in the quick set")
 

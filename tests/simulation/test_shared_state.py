@@ -6,13 +6,13 @@ import shutil
 import pytest
 
 from etcdpilot.state.shelf import DirectoryShelf
-from tests.simulation import sharing
-from tests.simulation.actions import edit, fault, upgrade_to
-from tests.simulation.health import why_unhealthy
-from tests.simulation.second_machine import clone_of, put_in_place
-from tests.simulation.sequence import followable
-from tests.simulation.terminal import KILLED
-from tests.simulation.variants import HOSTS
+from lab.generators.simulate import sharing
+from lab.generators.simulate.actions import edit, fault, upgrade_to
+from lab.generators.simulate.health import why_unhealthy
+from lab.generators.simulate.second_machine import clone_of, put_in_place
+from lab.generators.simulate.sequence import followable
+from lab.generators.simulate.terminal import KILLED
+from lab.generators.simulate.variants import HOSTS
 
 
 def must(user, command, code=0):

@@ -5,7 +5,7 @@ import shutil
 import pytest
 
 from etcdpilot.model.errors import HostFailed
-from tests.extent import only_long
+from lab.support.extent import only_long
 from tests.simulation.story_steps import must
 
 

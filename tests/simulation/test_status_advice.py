@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.simulation.actions import fault
-from tests.simulation.sequence import followable
-from tests.simulation.terminal import KILLED
+from lab.generators.simulate.actions import fault
+from lab.generators.simulate.sequence import followable
+from lab.generators.simulate.terminal import KILLED
 
 
 @pytest.mark.parametrize(

@@ -4,12 +4,12 @@ import json
 
 import pytest
 
-from tests.extent import long_case, only_long
-from tests.simulation.actions import edit, fault
-from tests.simulation.health import why_unhealthy
-from tests.simulation.sharing import edit_keys
+from lab.generators.simulate.actions import edit, fault
+from lab.generators.simulate.health import why_unhealthy
+from lab.generators.simulate.sharing import edit_keys
+from lab.generators.simulate.terminal import KILLED
+from lab.support.extent import long_case, only_long
 from tests.simulation.story_steps import must
-from tests.simulation.terminal import KILLED
 
 START = "etcdpilot member start etcd-0"
 PLATFORMS = pytest.mark.parametrize("in_pods", [False, True], ids=["hosts", "pods"])

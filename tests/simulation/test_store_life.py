@@ -1,4 +1,4 @@
-"""A sample of the random lives of two backup stores. `lab/stores` runs more."""
+"""A sample of the random lives of two backup stores. `lab/bin/stores` runs more."""
 
 import ast
 from collections import Counter
@@ -6,11 +6,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.extent import only_long
-from tests.store_life import model, reasons, retention, rules
-from tests.store_life.events import EVENTS, live
-from tests.store_life.sequence import WEIGHTS, draw
-from tests.store_life.simulated import simulated_hosts
+from lab.generators.stores import model, reasons, retention, rules
+from lab.generators.stores.events import EVENTS, live
+from lab.generators.stores.sequence import WEIGHTS, draw
+from lab.generators.stores.simulated import simulated_hosts
+from lab.support.extent import only_long
 
 SAMPLE = (51, 682, 1471, 1922, 2611, 3090)  # together they have every kind of event
 PROMISES = (

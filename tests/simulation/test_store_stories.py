@@ -1,15 +1,15 @@
-"""Rare orders of events in the life of a store, judged by the model of `tests/store_life`."""
+"""Rare orders of events in the life of a store, judged by the model of `lab/generators/stores`."""
 
 import pytest
 
-from tests.store_life import events, forks, losses, older_data, outages, readers, routine
-from tests.store_life.life import KILLED, Life
-from tests.store_life.model import FIRST, SECOND, STORES
-from tests.store_life.restores import restore_target
-from tests.store_life.retention import DAY, HOUR
-from tests.store_life.sequence import LONGEST_WAIT, Sequence
-from tests.store_life.simulated import simulated_hosts
-from tests.store_life.targets import Target, latest_backup, latest_moment
+from lab.generators.stores import events, forks, losses, older_data, outages, readers, routine
+from lab.generators.stores.life import KILLED, Life
+from lab.generators.stores.model import FIRST, SECOND, STORES
+from lab.generators.stores.restores import restore_target
+from lab.generators.stores.retention import DAY, HOUR
+from lab.generators.stores.sequence import LONGEST_WAIT, Sequence
+from lab.generators.stores.simulated import simulated_hosts
+from lab.generators.stores.targets import Target, latest_backup, latest_moment
 
 
 @pytest.fixture(scope="module")

@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from tests.simulation.health import why_unhealthy
-from tests.simulation.world.machine import StartFailed
-from tests.simulation.world.world import World
+from lab.generators.simulate.health import why_unhealthy
+from lab.generators.simulate.world.machine import StartFailed
+from lab.generators.simulate.world.world import World
 
 DENIED = "cannot access data directory: mkdir /var/lib/etcd/data: permission denied"
 FATAL = {"level": "fatal", "msg": "discovery failed", "error": DENIED}

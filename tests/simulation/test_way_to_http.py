@@ -2,9 +2,9 @@
 
 import pytest
 
-from tests.simulation.actions import DAY, edit, fault
-from tests.simulation.health import why_unhealthy
-from tests.simulation.sequence import settle
+from lab.generators.simulate.actions import DAY, edit, fault
+from lab.generators.simulate.health import why_unhealthy
+from lab.generators.simulate.sequence import settle
 from tests.simulation.story_steps import begin_change
 
 

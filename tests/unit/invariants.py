@@ -23,8 +23,8 @@ from etcdpilot.model.steps.member_steps import (
     UpdateMember,
 )
 from etcdpilot.model.steps.steps import RestartMember, StartMembers, Step, WriteFiles
-from tests.doubles.simulated_cluster import SimulatedCluster
-from tests.doubles.simulated_host import environment_of
+from tests.support.doubles.simulated_cluster import SimulatedCluster
+from tests.support.doubles.simulated_host import environment_of
 
 COMMITTED = (AddLearner, PromoteLearner, RemoveMember, UpdateMember)
 

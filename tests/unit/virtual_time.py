@@ -2,7 +2,7 @@
 
 import asyncio
 
-from tests.simulation.world.time import VirtualLoop
+from lab.generators.simulate.world.time import VirtualLoop
 
 
 class VirtualTime:

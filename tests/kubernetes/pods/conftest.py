@@ -1,6 +1,6 @@
 """Tests of etcd in ordinary pods. All share one Kubernetes, in which each has its own namespace.
 
-It has one node, and three with ETCDPILOT_LONG=1. If `lab/pods up` keeps one, that one is used.
+It has one node, and three with ETCDPILOT_LONG=1. If `lab/bin/pods up` keeps one, that one is used.
 """
 
 from __future__ import annotations
@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from lab.kubernetes.machine_settings import changed_since, machine_settings
-from lab.kubernetes.namespaces import Namespace
-from lab.kubernetes.playground import Playground
-from tests.extent import LONG
+from lab.hosts.kubernetes.machine_settings import changed_since, machine_settings
+from lab.hosts.kubernetes.namespaces import Namespace
+from lab.hosts.kubernetes.playground import Playground
+from lab.support.extent import LONG
 
 
 @pytest.fixture(scope="session")
@@ -36,4 +36,4 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
     if item.get_closest_marker("three_nodes") and nodes < 3:
         pytest.skip("needs three nodes, as with ETCDPILOT_LONG=1")
     if item.get_closest_marker("disturbs_nodes") and kept:
-        pytest.skip("would disturb other users of the Kubernetes that lab/pods keeps")
+        pytest.skip("would disturb other users of the Kubernetes that lab/bin/pods keeps")

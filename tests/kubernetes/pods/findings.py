@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from lab.kubernetes.namespaces import Namespace
-from lab.probes import until
+from lab.hosts.kubernetes.namespaces import Namespace
+from lab.support.waits import until
 
 PATIENCE = 180
 

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any, Self
 
-from lab.kubernetes.namespaces import Namespace
+from lab.hosts.kubernetes.namespaces import Namespace
 
 MEMBERS = "etcdpilot.invalid/cluster=prod,app.kubernetes.io/component=member"
 PATIENCE = 600  # on a busy machine, a pod may need a minute to start

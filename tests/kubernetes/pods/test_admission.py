@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from lab.kubernetes.namespaces import Namespace
-from tests.extent import only_long
+from lab.hosts.kubernetes.namespaces import Namespace
+from lab.support.extent import only_long
 from tests.kubernetes.pods.pod_cluster import PodCluster, until
 
 pytestmark = [only_long, pytest.mark.timeout(1200)]

@@ -11,12 +11,12 @@ from pathlib import Path
 
 import pytest
 
-from lab.kubernetes.namespaces import Namespace
-from tests.extent import only_long
-from tests.helm import needs_helm
+from lab.hosts.installations import charts
+from lab.hosts.installations.chart_release import PATIENCE, ChartRelease, eventually
+from lab.hosts.kubernetes.helm import needs_helm
+from lab.hosts.kubernetes.namespaces import Namespace
+from lab.support.extent import only_long
 from tests.hosts.host_option import lines_of
-from tests.kubernetes.pods import charts
-from tests.kubernetes.pods.chart_release import PATIENCE, ChartRelease, eventually
 
 pytestmark = [needs_helm, pytest.mark.timeout(1500)]
 DATABASE = "data/member/snap/db"

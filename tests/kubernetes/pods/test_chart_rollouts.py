@@ -6,11 +6,11 @@ import json
 
 import pytest
 
-from lab.kubernetes.namespaces import Namespace
-from tests.extent import only_long
-from tests.helm import needs_helm
-from tests.kubernetes.pods import charts
-from tests.kubernetes.pods.chart_release import PATIENCE, ChartRelease, eventually
+from lab.hosts.installations import charts
+from lab.hosts.installations.chart_release import PATIENCE, ChartRelease, eventually
+from lab.hosts.kubernetes.helm import needs_helm
+from lab.hosts.kubernetes.namespaces import Namespace
+from lab.support.extent import only_long
 
 pytestmark = [only_long, needs_helm, pytest.mark.timeout(1500)]
 

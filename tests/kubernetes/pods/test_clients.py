@@ -5,8 +5,8 @@ from __future__ import annotations
 import base64
 import shlex
 
-from lab.kubernetes.namespaces import Namespace
-from tests.extent import only_long
+from lab.hosts.kubernetes.namespaces import Namespace
+from lab.support.extent import only_long
 from tests.kubernetes.pods.with_data import ClusterWithData
 from tests.kubernetes.pods.workloads import reading_deployment
 

@@ -10,9 +10,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from lab.kubernetes.namespaces import Namespace
-from lab.kubernetes.playground import Playground
-from tests.extent import only_long
+from lab.hosts.kubernetes.namespaces import Namespace
+from lab.hosts.kubernetes.playground import Playground
+from lab.support.extent import only_long
 from tests.kubernetes.pods.pod_cluster import until
 from tests.kubernetes.pods.pod_security import RESTRICTED
 from tests.kubernetes.pods.with_data import CONFIRMED, ClusterWithData

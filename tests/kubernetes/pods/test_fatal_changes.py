@@ -8,9 +8,9 @@ from contextlib import contextmanager
 
 import pytest
 
-from lab.kubernetes.namespaces import Namespace
-from tests.extent import only_long
-from tests.kubernetes.pods.operated import Operated
+from lab.hosts.installations.operated import Operated
+from lab.hosts.kubernetes.namespaces import Namespace
+from lab.support.extent import only_long
 from tests.kubernetes.pods.pod_cluster import PodCluster, until
 
 pytestmark = [only_long, pytest.mark.timeout(1200)]

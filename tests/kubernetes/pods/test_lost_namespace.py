@@ -7,8 +7,8 @@ import re
 import pytest
 
 from etcdpilot.state.sealed_copy import new_key
-from tests.extent import only_long
-from tests.kubernetes.pods.operated import OPERATOR, Operated, backup_section
+from lab.hosts.installations.operated import OPERATOR, Operated, backup_section
+from lab.support.extent import only_long
 
 pytestmark = [only_long, pytest.mark.timeout(1800)]
 SECOND = "s3://backups/second"

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from lab.kubernetes.playground import Playground
-from tests.extent import only_long
+from lab.hosts.kubernetes.playground import Playground
+from lab.support.extent import only_long
 from tests.kubernetes.pods.pod_cluster import MEMBERS, PodCluster, until
 
 pytestmark = only_long

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 import pytest
 
-from lab.kubernetes.namespaces import Namespace
-from tests.extent import only_long
+from lab.hosts.kubernetes.namespaces import Namespace
+from lab.support.extent import only_long
 from tests.kubernetes.pods.pod_cluster import MEMBERS, PodCluster, until
 
 pytestmark = [only_long, pytest.mark.three_nodes]

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from lab.kubernetes.playground import Playground
+from lab.hosts.kubernetes.playground import Playground
 from tests.kubernetes.pods.pod_cluster import MEMBERS, PodCluster, until
 
 

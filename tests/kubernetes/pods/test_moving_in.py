@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from lab.kubernetes.namespaces import Namespace
-from lab.probes import until
-from tests.extent import only_long
-from tests.kubernetes.pods import charts
-from tests.outside_ca import OutsideCa
+from lab.hosts.installations import charts
+from lab.hosts.kubernetes.namespaces import Namespace
+from lab.support.extent import only_long
+from lab.support.waits import until
+from tests.support.outside_ca import OutsideCa
 
 LOGIN = f"root:{charts.PASSWORD}"
 SLICES = "endpointslices.discovery.k8s.io"

@@ -11,9 +11,9 @@ from itertools import groupby
 import pytest
 import yaml
 
-from tests.extent import only_long
-from tests.helm import helm, needs_helm
-from tests.kubernetes.pods.operated import OPERATOR, Operated, backup_section
+from lab.hosts.installations.operated import OPERATOR, Operated, backup_section
+from lab.hosts.kubernetes.helm import helm, needs_helm
+from lab.support.extent import only_long
 
 pytestmark = pytest.mark.timeout(1200)
 

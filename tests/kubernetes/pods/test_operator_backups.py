@@ -9,9 +9,9 @@ from collections.abc import Iterator
 import pytest
 
 from etcdpilot.libs.envelope.keys import new_identity, public_key_of
-from lab.kubernetes.playground import Playground
-from tests.extent import only_long
-from tests.kubernetes.pods.operated import OPERATOR, Operated, backup_section
+from lab.hosts.installations.operated import OPERATOR, Operated, backup_section
+from lab.hosts.kubernetes.playground import Playground
+from lab.support.extent import only_long
 
 pytestmark = [only_long, pytest.mark.timeout(1500)]
 HOME = "etcdpilot"

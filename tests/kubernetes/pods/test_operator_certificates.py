@@ -7,10 +7,10 @@ import base64
 import pytest
 
 from etcdpilot.model.spec.pods import PodsSpec
-from tests import cert_manager
-from tests.extent import only_long
-from tests.kubernetes.pods.operated import Operated
-from tests.outside_ca import OutsideCa
+from lab.hosts.installations.operated import Operated
+from lab.support.extent import only_long
+from tests.support import cert_manager
+from tests.support.outside_ca import OutsideCa
 
 pytestmark = [only_long, pytest.mark.timeout(1500)]
 SECRETS = {"server": "demo-{name}-server", "peer": "demo-{name}-peer", "operator": "demo-root"}

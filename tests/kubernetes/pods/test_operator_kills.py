@@ -12,8 +12,9 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.model.errors import LockLost
-from tests.extent import only_long
-from tests.kubernetes.pods.operated import ROOT, Operated, backup_section
+from lab.hosts.installations.operated import Operated, backup_section
+from lab.support.extent import only_long
+from lab.support.paths import ROOT
 
 pytestmark = [only_long, pytest.mark.timeout(3000)]
 MOST_LIVES = 60

@@ -8,8 +8,8 @@ from contextlib import contextmanager
 import pytest
 
 from etcdpilot.model.spec.pods import CLUSTER_LABEL
-from tests.extent import only_long
-from tests.kubernetes.pods.operated import OPERATOR, Operated, backup_section
+from lab.hosts.installations.operated import OPERATOR, Operated, backup_section
+from lab.support.extent import only_long
 
 pytestmark = [only_long, pytest.mark.timeout(1200)]
 

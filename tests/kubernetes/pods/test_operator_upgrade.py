@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import pytest
 
-from lab.kubernetes import pod_images
-from tests.extent import only_long
-from tests.kubernetes.pods.operated import OPERATOR, Operated
+from lab.hosts.installations.operated import OPERATOR, Operated
+from lab.hosts.kubernetes import pod_images
+from lab.support.commits import unpack
+from lab.support.extent import only_long
+from lab.support.local.commands import Folder
 from tests.kubernetes.pods.workloads import reading_deployment
-from tests.local.commands import Folder
-from tests.released.program import NO_HISTORY, Program, unpack
+from tests.released.program import NO_HISTORY, Program
 
 pytestmark = [only_long, pytest.mark.timeout(1500)]
 CLIENT = {"program": "milvus", "secret": "etcd"}

@@ -12,13 +12,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from lab.kubernetes.namespaces import Namespace
-from lab.kubernetes.playground import Playground
-from tests.extent import only_long
-from tests.kubernetes.pods import charts
+from lab.hosts.installations import charts
+from lab.hosts.kubernetes.namespaces import Namespace
+from lab.hosts.kubernetes.playground import Playground
+from lab.support.extent import only_long
+from lab.support.local.dashboard_server import Server
 from tests.kubernetes.pods.pod_cluster import PodCluster, until
 from tests.kubernetes.pods.with_data import CONFIRMED, ClusterWithData
-from tests.local.dashboard_server import Server
 
 pytestmark = [only_long, pytest.mark.timeout(1500)]
 

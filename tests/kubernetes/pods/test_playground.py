@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from lab.commands import LabError
-from lab.kubernetes.namespaces import Namespace
-from lab.probes import until
-from tests.extent import only_long
+from lab.hosts.kubernetes.namespaces import Namespace
+from lab.support.extent import only_long
+from lab.support.programs import LabError
+from lab.support.waits import until
 from tests.kubernetes.pods.pod_security import RESTRICTED
 
 

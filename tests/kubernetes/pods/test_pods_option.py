@@ -8,11 +8,11 @@ from collections.abc import Iterator
 
 import pytest
 
-from lab.kubernetes.namespaces import Namespace
-from lab.kubernetes.playground import Playground
-from lab.probes import until
-from tests.extent import only_long
-from tests.kubernetes.pods import charts
+from lab.hosts.installations import charts
+from lab.hosts.kubernetes.namespaces import Namespace
+from lab.hosts.kubernetes.playground import Playground
+from lab.support.extent import only_long
+from lab.support.waits import until
 from tests.kubernetes.pods.findings import PATIENCE, finding, findings
 
 PROBE = {"httpGet": {"path": "/health", "port": 2379}, "failureThreshold": 100}

@@ -13,8 +13,8 @@ from etcdpilot.clusterfile.load import load
 from etcdpilot.clusterfile.resource import file_text
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.resources import ResourceName
-from tests.extent import some
-from tests.kubernetes.pods.operated import Operated, merged
+from lab.hosts.installations.operated import Operated, merged
+from lab.support.extent import some
 
 KEY = "age1amayyp20hypz7ttdnhzjfvk9k8ghex6zagc0hnx3cvjcfdahdvcsqltgg2"
 FULL = yaml.safe_load(f"""

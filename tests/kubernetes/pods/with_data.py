@@ -9,8 +9,8 @@ from contextlib import contextmanager
 from itertools import count
 from typing import Any
 
-from lab.kubernetes.namespaces import Namespace
-from lab.site import Site
+from lab.hosts.kubernetes.namespaces import Namespace
+from lab.hosts.site import Site
 from tests.kubernetes.pods.pod_cluster import PodCluster, until
 
 CONFIRMED = ("--yes-i-mean", "prod")

@@ -1,6 +1,6 @@
 """A client that mounts the Secret of a consumer."""
 
-from lab.kubernetes.namespaces import Namespace
+from lab.hosts.kubernetes.namespaces import Namespace
 from tests.kubernetes.pods.pod_security import RESTRICTED
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shutil
 from contextlib import suppress
 
-from lab.probes import until
+from lab.support.waits import until
 from tests.local.restoring import Restoring
 
 

@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.etcd_versions import Etcd, all_versions, every_line, usual_lines
-from tests.extent import LONG, QUICK
+from lab.support.etcd_versions import Etcd, all_versions, every_line, usual_lines
+from lab.support.extent import LONG, QUICK
 from tests.local.restoring import Restoring
 
 if not every_line():

@@ -13,11 +13,11 @@ from typing import Any
 
 import pytest
 
-from tests.etcd_versions import Etcd, every_line, usual_lines
-from tests.extent import only_long
+from lab.support.etcd_versions import Etcd, every_line, usual_lines
+from lab.support.extent import only_long
+from lab.support.local.commands import Folder
+from lab.support.local.s3_server import KEY, SECRET, s3_server, weed
 from tests.local.advice import in_shell, suggested
-from tests.local.commands import Folder
-from tests.local.s3_server import KEY, SECRET, s3_server, weed
 
 pytestmark = pytest.mark.local
 if not every_line():

@@ -16,8 +16,8 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.model.etcd.versions import Version
-from tests.etcd_versions import Etcd, all_versions, every_line
-from tests.extent import LONG
+from lab.support.etcd_versions import Etcd, all_versions, every_line
+from lab.support.extent import LONG
 from tests.local.restoring import Restoring, in_the_long_form
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(300)]

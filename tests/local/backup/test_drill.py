@@ -13,10 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.etcd_versions import every_line
-from tests.extent import LONG
+from lab.support.etcd_versions import every_line
+from lab.support.extent import LONG
+from lab.support.local.changing import KILLED
 from tests.local.backup.saved_clusters import NEWEST, up
-from tests.local.changing import KILLED
 from tests.local.restoring import Restoring, fill, in_the_long_form
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(900 if LONG else 300)]

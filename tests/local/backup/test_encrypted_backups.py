@@ -24,13 +24,13 @@ from etcdpilot.libs.envelope.signatures import new_signing_key
 from etcdpilot.libs.envelope.streams import sealed
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.state.records import SigningKey
-from lab.probes import until
-from tests.etcd_versions import every_line
-from tests.extent import LONG, only_long
+from lab.support.etcd_versions import every_line
+from lab.support.extent import LONG, only_long
+from lab.support.local.commands import Ended, Folder
+from lab.support.local.dashboard_server import Server
+from lab.support.waits import until
 from tests.local.age_tools import AGE, ZSTD, needs_age
 from tests.local.cloud_mocks import CloudMock, cloud_mock, error
-from tests.local.commands import Ended, Folder
-from tests.local.dashboard_server import Server
 
 pytestmark = pytest.mark.local
 if not every_line():

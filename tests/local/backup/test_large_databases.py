@@ -15,10 +15,10 @@ from etcdpilot.backups.member_comparison import sampled_keys
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.model.etcd.comparison import LARGEST_TO_HASH
 from etcdpilot.testing.local_cluster import LocalCluster
-from tests.etcd_versions import usual_lines
-from tests.extent import only_long
-from tests.local.commands import Folder
-from tests.local.snapshot_lab import fill_in_bulk
+from lab.support.etcd_versions import usual_lines
+from lab.support.extent import only_long
+from lab.support.local.commands import Folder
+from lab.support.local.snapshot_lab import fill_in_bulk
 
 pytestmark = pytest.mark.local
 

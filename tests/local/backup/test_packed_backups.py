@@ -25,10 +25,10 @@ from etcdpilot.files.scratch import IN_USE, PREFIX, scratch_folder
 from etcdpilot.libs.archives.streams import zstd
 from etcdpilot.libs.snapshot.values import FaultKind
 from etcdpilot.model.errors import HostFailed
-from tests.local.changing import KILLED
-from tests.local.raw_etcd import found_binaries
+from lab.support.local.changing import KILLED
+from lab.support.local.raw_etcd import found_binaries
+from lab.support.local.snapshot_lab import fill_with_everything, one_member
 from tests.local.restoring import Restoring
-from tests.local.snapshot_lab import fill_with_everything, one_member
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(300)]
 if not found_binaries():

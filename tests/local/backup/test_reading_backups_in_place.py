@@ -13,7 +13,7 @@ import pytest
 
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.verification import snapshot_named
-from tests.local.changing import KILLED, Cluster
+from lab.support.local.changing import KILLED, Cluster
 
 pytestmark = pytest.mark.local
 

@@ -13,9 +13,9 @@ import pytest
 
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.model.errors import ClusterFailed
-from lab.probes import until
-from tests.etcd_versions import Etcd, every_line
-from tests.extent import LONG
+from lab.support.etcd_versions import Etcd, every_line
+from lab.support.extent import LONG
+from lab.support.waits import until
 from tests.local.backup.lost_members import keys, lose, put
 from tests.local.backup.saved_clusters import NEWEST, RUN, require_healthy, up
 from tests.local.restoring import Restoring, in_the_long_form

@@ -16,12 +16,12 @@ import pytest
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.libs.envelope.keys import new_identity, public_key_of
 from etcdpilot.libs.wal.frames import records
-from lab.probes import until
-from tests.etcd_versions import Etcd, every_line
-from tests.extent import LONG, only_long
+from lab.support.etcd_versions import Etcd, every_line
+from lab.support.extent import LONG, only_long
+from lab.support.local.changing import KILLED
+from lab.support.waits import until
 from tests.local.backup.lost_members import keys, lose
 from tests.local.backup.saved_clusters import NEWEST, OLDEST, require_healthy, up
-from tests.local.changing import KILLED
 from tests.local.doctor.data_damage import cross_link, overwrite, wal_of
 from tests.local.restoring import Restoring
 

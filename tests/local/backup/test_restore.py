@@ -14,10 +14,10 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.etcd.errors import Compacted, OutOfSpace
-from tests.etcd_versions import Etcd
-from tests.extent import LONG, only_long
+from lab.support.etcd_versions import Etcd
+from lab.support.extent import LONG, only_long
+from lab.support.local.changing import EVERY_MOMENT, KILLED
 from tests.local.backup.saved_clusters import NEWEST, RUN, require_healthy, saved, up
-from tests.local.changing import EVERY_MOMENT, KILLED
 from tests.local.restoring import KEYS, Restoring, fill, in_the_long_form
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(1800 if LONG else 300)]

@@ -12,10 +12,10 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.state.restore_record import can_bump
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.restores import last_restore
-from tests.etcd_versions import Etcd, all_versions, every_line
-from tests.extent import LONG
+from lab.support.etcd_versions import Etcd, all_versions, every_line
+from lab.support.extent import LONG
+from lab.support.local.changing import KILLED
 from tests.local.backup.saved_clusters import NEWEST, OLDEST, saved, up
-from tests.local.changing import KILLED
 from tests.local.restoring import Restoring, fill, in_the_long_form
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(600)]

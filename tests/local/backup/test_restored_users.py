@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.local.changing import Cluster
+from lab.support.local.changing import Cluster
 
 pytestmark = pytest.mark.local
 

@@ -13,12 +13,12 @@ from pathlib import Path
 
 import pytest
 
-from lab.probes import until
-from tests.etcd_versions import every_line
-from tests.extent import only_long
+from lab.support.etcd_versions import every_line
+from lab.support.extent import only_long
+from lab.support.local.changing import KILLED
+from lab.support.waits import until
 from tests.local.backup.lost_members import keys, put
 from tests.local.backup.saved_clusters import NEWEST, require_healthy, up
-from tests.local.changing import KILLED
 from tests.local.restoring import Restoring, in_the_long_form
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(300)]

@@ -28,9 +28,9 @@ from etcdpilot.libs.snapshot.values import Expected
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.reports.progress import DownloadProgress, Listener, listener
 from etcdpilot.observing.clock import SystemClock
-from tests.extent import LONG
-from tests.local.raw_etcd import usual_binaries
-from tests.local.snapshot_lab import Filled, fill_in_bulk, one_member
+from lab.support.extent import LONG
+from lab.support.local.raw_etcd import usual_binaries
+from lab.support.local.snapshot_lab import Filled, fill_in_bulk, one_member
 
 pytestmark = pytest.mark.local
 if not usual_binaries():

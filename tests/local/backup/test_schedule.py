@@ -24,8 +24,8 @@ from etcdpilot.rendering.schedule import (
     timer_text,
 )
 from etcdpilot.workflows.timers import systemd_timer
-from tests.local.raw_etcd import usual_binaries
-from tests.local.snapshot_lab import Filled, fill_in_bulk, one_member
+from lab.support.local.raw_etcd import usual_binaries
+from lab.support.local.snapshot_lab import Filled, fill_in_bulk, one_member
 from tests.unit.clusters import cluster
 
 pytestmark = pytest.mark.local

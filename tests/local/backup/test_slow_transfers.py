@@ -21,7 +21,7 @@ from etcdpilot.backups.providers import ObjectStoreOptions
 from etcdpilot.model.errors import SpecError
 from etcdpilot.releases import downloads
 from etcdpilot.releases.timeouts import Patience, patient, run_program, size_of
-from tests.extent import only_long
+from lab.support.extent import only_long
 
 pytest.importorskip("obstore")
 pytestmark = pytest.mark.local

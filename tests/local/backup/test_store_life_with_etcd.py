@@ -1,11 +1,11 @@
-"""One of the random lives of two backup stores. `lab/stores --etcd` runs more."""
+"""One of the random lives of two backup stores. `lab/bin/stores --etcd` runs more."""
 
 import pytest
 
-from tests.etcd_versions import every_line
-from tests.store_life.events import live
-from tests.store_life.real import real_hosts
-from tests.store_life.sequence import Event, Sequence
+from lab.generators.stores.events import live
+from lab.generators.stores.real import real_hosts
+from lab.generators.stores.sequence import Event, Sequence
+from lab.support.etcd_versions import every_line
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(600)]
 

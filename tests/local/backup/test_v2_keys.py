@@ -10,17 +10,17 @@ import pytest
 from etcdpilot import SyncClient
 from etcdpilot.clusterfile.edit import set_option
 from etcdpilot.libs.envelope.keys import new_identity, public_key_of
-from tests.etcd_versions import all_versions
-from tests.extent import only_long
+from lab.support.etcd_versions import all_versions
+from lab.support.extent import only_long
+from lab.support.local.changing import KILLED, Cluster
 from tests.local.advice import in_shell, suggested
-from tests.local.changing import KILLED, Cluster
 from tests.local.v2_api import ask_v2, put_v2, v2_node, v2_value
 
 THERE = {each.version: each.directory for each in all_versions()}
 pytestmark = [
     pytest.mark.local,
     pytest.mark.timeout(600),
-    pytest.mark.skipif(not THERE.keys() >= {"3.5.35", "3.6.16"}, reason="run lab/binaries"),
+    pytest.mark.skipif(not THERE.keys() >= {"3.5.35", "3.6.16"}, reason="run lab/bin/binaries"),
 ]
 LISTED = {"/app/a b?": "1 & 2=ü\n", "/app/empty": "", "/locks/mine": "held"}
 HIDDEN = {"/_top/key": "3", "/app/_<secret>": "4"}

@@ -10,9 +10,9 @@ import pytest
 
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.interface import SnapshotStore
+from lab.support.local.s3_server import S3Server, s3_server
 from tests.local.backup_stores.saving import BIG, needs_s3, store_on
 from tests.local.cloud_mocks import cloud_mock
-from tests.local.s3_server import S3Server, s3_server
 
 
 @pytest.fixture(scope="module")

@@ -13,8 +13,8 @@ from etcdpilot.backups.catalogue import keep_backup
 from etcdpilot.backups.interface import SnapshotStore
 from etcdpilot.backups.store_urls import open_store
 from etcdpilot.libs.snapshot.values import Manifest
+from lab.support.local.s3_server import weed
 from tests.local.cloud_mocks import CloudMock
-from tests.local.s3_server import weed
 from tests.unit.backups.sample_manifest import MANIFEST, TAKEN
 
 BIG = 40 << 20

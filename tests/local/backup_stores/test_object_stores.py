@@ -12,9 +12,9 @@ import pytest
 
 from etcdpilot.backups.catalogue import fetched, keep_backup
 from etcdpilot.backups.interface import NotThere, StoreFailed, read_all
+from lab.support.local.raw_etcd import free_ports
+from lab.support.local.s3_server import S3Server
 from tests.local.backup_stores.saving import BIG, manifest_of, needs_s3
-from tests.local.raw_etcd import free_ports
-from tests.local.s3_server import S3Server
 
 
 @needs_s3

@@ -25,10 +25,10 @@ from etcdpilot.model.store_errors import StoreSilent
 from etcdpilot.rendering.schedule import Job
 from etcdpilot.workflows.backup.prune import prune
 from etcdpilot.workflows.timers import systemd_timer
-from tests.cluster_files import load_file
+from lab.support.local.s3_server import S3Server
 from tests.local.backup_stores.saving import manifest_of, needs_s3, save, store_on
 from tests.local.cloud_mocks import ROLE_TOKEN, CloudMock, cloud_mock, error
-from tests.local.s3_server import S3Server
+from tests.support.cluster_files import load_file
 
 EVERY_PROVIDER = pytest.mark.parametrize("cloud", ["s3", "gs", "az"], indirect=True)
 KEYS = {"AWS_ACCESS_KEY_ID": "KEYOFTHESHELL", "AWS_SECRET_ACCESS_KEY": "secret"}

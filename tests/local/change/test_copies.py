@@ -7,9 +7,9 @@ import subprocess
 import pytest
 
 from etcdpilot import SyncClient
-from lab.probes import until
-from tests.extent import long_case, only_long
-from tests.local import changing
+from lab.support.extent import long_case, only_long
+from lab.support.local import changing
+from lab.support.waits import until
 
 pytestmark = pytest.mark.local
 LOST = ("etcd-1", "etcd-2")

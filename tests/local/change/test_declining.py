@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.etcd_versions import all_versions
-from tests.extent import only_long
-from tests.local.changing import Cluster, reserve_port_pairs
+from lab.support.etcd_versions import all_versions
+from lab.support.extent import only_long
+from lab.support.local.changing import Cluster, reserve_port_pairs
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(240)]
 
@@ -37,7 +37,7 @@ CHANGES = {
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     if OLDER is None or NEWER is None:
-        pytest.skip("etcd 3.5.35 and 3.6.16 are not on this machine; lab/binaries brings them")
+        pytest.skip("etcd 3.5.35 and 3.6.16 are not on this machine; lab/bin/binaries brings them")
     here = Cluster.at(tmp_path_factory.mktemp("declining"))
     here.begin_with(3, "--etcd", str(OLDER.directory / "etcd"))
     here.run("backup", "save", "kept.db")

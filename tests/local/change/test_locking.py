@@ -16,9 +16,9 @@ import pytest
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.model.errors import LockLost
 from etcdpilot.testing.local_cluster import LocalCluster
-from lab.crash_injection import WITH_CRASH
-from lab.probes import until
-from tests.local.changing import KILLED, Cluster
+from lab.support.crash_injection import WITH_CRASH
+from lab.support.local.changing import KILLED, Cluster
+from lab.support.waits import until
 
 pytestmark = pytest.mark.local
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.local.changing import KILLED, Cluster
+from lab.support.local.changing import KILLED, Cluster
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(300)]
 

@@ -6,11 +6,11 @@ import subprocess
 
 import pytest
 
-from lab.probes import until
-from tests.extent import only_long
-from tests.local import changing
-from tests.local.raw_etcd import usual_binaries
-from tests.salvage.server import running
+from lab.generators.salvage.server import running
+from lab.support.extent import only_long
+from lab.support.local import changing
+from lab.support.local.raw_etcd import usual_binaries
+from lab.support.waits import until
 
 pytestmark = pytest.mark.local
 

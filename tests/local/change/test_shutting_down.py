@@ -12,9 +12,9 @@ from http.client import HTTPConnection
 import pytest
 
 from etcdpilot.hosts.local import is_taken
-from tests.etcd_versions import usual_line
-from tests.extent import only_long
-from tests.local.changing import Cluster
+from lab.support.etcd_versions import usual_line
+from lab.support.extent import only_long
+from lab.support.local.changing import Cluster
 
 pytestmark = pytest.mark.local
 

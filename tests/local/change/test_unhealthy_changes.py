@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from tests.local.changing import Cluster
+from lab.support.local.changing import Cluster
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(180)]
 

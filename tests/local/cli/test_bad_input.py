@@ -16,12 +16,12 @@ from pathlib import Path
 
 import pytest
 
-from lab.probes import until
-from tests.etcd_versions import every_line
-from tests.extent import only_long
+from lab.support.etcd_versions import every_line
+from lab.support.extent import only_long
+from lab.support.local.commands import Folder
+from lab.support.local.ports import first_port
+from lab.support.waits import until
 from tests.local.cli.missing_etcd import NOTHING_ANYWHERE
-from tests.local.commands import Folder
-from tests.local.ports import first_port
 
 pytestmark = pytest.mark.local
 

@@ -10,9 +10,9 @@ import yaml
 
 from etcdpilot.libs.envelope.keys import public_key_of
 from etcdpilot.libs.envelope.signatures import new_signing_key
-from tests.extent import only_long
-from tests.help_examples import run_examples
-from tests.outside_ca import OutsideCa
+from lab.support.extent import only_long
+from tests.support.help_examples import run_examples
+from tests.support.outside_ca import OutsideCa
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(1200)]
 UNIT = """\

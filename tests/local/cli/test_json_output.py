@@ -9,9 +9,9 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.commands_by_output import LOCAL, documents_in
-from tests.extent import only_long
-from tests.local.changing import Cluster
+from lab.support.extent import only_long
+from lab.support.local.changing import Cluster
+from tests.support.commands_by_output import LOCAL, documents_in
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(300)]
 MAY_FIND_FAULTS = ("check hosts", "check perf", "dns check", "lint", "pki check", "kv diff")

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from lab.probes import until
-from tests.commands_by_effect import LOOKING
-from tests.local.changing import Cluster, reserve_port_pairs
-from tests.local.dashboard_server import Server
+from lab.support.local.changing import Cluster, reserve_port_pairs
+from lab.support.local.dashboard_server import Server
+from lab.support.waits import until
+from tests.support.commands_by_effect import LOOKING
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(300)]
 PAGES = ("", "members", "space", "backups", "certificates", "keys", "plans", "timeline")

@@ -37,9 +37,9 @@ from etcdpilot.workflows.clients.etcdctl import own_environment
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.timers import jobs
 from etcdpilot.workflows.timers.jobs import require_files_of_root
+from lab.support.local.commands import Folder
 from tests.local.another_user import NOBODY, as_root, give_to_nobody
-from tests.local.commands import Folder
-from tests.states import writing
+from tests.support.states import writing
 from tests.unit.clusters import cluster
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from etcdpilot.hosts.processes import all_processes
-from tests.local.changing import Cluster
+from lab.support.local.changing import Cluster
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(180)]
 FILE = ".etcdpilot/dev/cluster.yaml"

@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 import etcdpilot
-from tests.extent import only_long
-from tests.local.commands import Folder
+from lab.support.extent import only_long
+from lab.support.local.commands import Folder
 
 pytestmark = pytest.mark.local
 

@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.coredns import NO_COREDNS, PROGRAM, CoreDns
-from tests.etcd_versions import all_versions
-from tests.extent import LONG, only_long
-from tests.local.changing import KILLED, Cluster
-from tests.patroni import USER, Patroni, why_not
+from lab.support.etcd_versions import all_versions
+from lab.support.extent import LONG, only_long
+from lab.support.local.changing import KILLED, Cluster
+from tests.support.coredns import NO_COREDNS, PROGRAM, CoreDns
+from tests.support.patroni import USER, Patroni, why_not
 
 needs_patroni = pytest.mark.skipif(bool(why_not()), reason=why_not() or "Patroni runs")
 

@@ -15,11 +15,11 @@ from typing import Any
 
 import pytest
 
-from lab.probes import until
-from tests.etcd_versions import Etcd, usual_line
-from tests.extent import only_long
-from tests.local.changing import reserve_port_pairs
-from tests.local.commands import Folder
+from lab.support.etcd_versions import Etcd, usual_line
+from lab.support.extent import only_long
+from lab.support.local.changing import reserve_port_pairs
+from lab.support.local.commands import Folder
+from lab.support.waits import until
 
 pytestmark = pytest.mark.local
 

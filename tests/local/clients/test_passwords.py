@@ -7,10 +7,10 @@ import asyncio
 import pytest
 
 from etcdpilot import Client
-from lab.probes import async_until
-from tests.etcd_versions import usual_lines
-from tests.extent import only_long
-from tests.local.changing import KILLED, Cluster
+from lab.support.etcd_versions import usual_lines
+from lab.support.extent import only_long
+from lab.support.local.changing import KILLED, Cluster
+from lab.support.waits import async_until
 
 pytestmark = pytest.mark.local
 

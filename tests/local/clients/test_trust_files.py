@@ -16,8 +16,8 @@ from etcdpilot.model.spec.certificates import AuthoritySpec, KeyKind
 from etcdpilot.model.spec.consumers import SYSTEM_BUNDLES
 from etcdpilot.pki.authority import make_authority
 from etcdpilot.state.directory import StateFolder
-from tests.extent import only_long
-from tests.local.changing import Cluster
+from lab.support.extent import only_long
+from lab.support.local.changing import Cluster
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(300)]
 APISIX = """\

@@ -11,8 +11,8 @@ import pytest
 
 from etcdpilot import Client, Tls
 from etcdpilot.etcd.errors import Denied, EtcdError
-from tests.extent import LONG
-from tests.local.changing import KILLED, Cluster
+from lab.support.extent import LONG
+from lab.support.local.changing import KILLED, Cluster
 
 AUTH = """
 auth:

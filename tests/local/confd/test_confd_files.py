@@ -16,8 +16,8 @@ from etcdpilot.features.confd.program import settings_of
 from etcdpilot.features.confd.settings import read_flags
 from etcdpilot.features.confd.staged_file import Staged
 from etcdpilot.model.errors import Refused, SpecError
-from lab import probes
-from tests.extent import only_long
+from lab.support import waits
+from lab.support.extent import only_long
 from tests.local.confd.folders import Folder, Memory
 
 AS_ROOT = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
@@ -360,7 +360,7 @@ async def test_a_command_that_hangs_is_ended_with_all_that_it_started(
         except (FileNotFoundError, ProcessLookupError):
             return True
 
-    probes.until(has_ended, 10)  # a killed process ends when it gets the processor
+    waits.until(has_ended, 10)  # a killed process ends when it gets the processor
 
 
 async def test_a_reload_may_leave_a_service_running(folder: Folder, keys: Memory) -> None:

@@ -13,7 +13,7 @@ import pytest
 from etcdpilot.features.confd.loops import Confd
 from etcdpilot.features.confd.source import outermost
 from etcdpilot.model.errors import SpecError
-from lab.probes import async_until
+from lab.support.waits import async_until
 from tests.local.confd.folders import Folder, Memory
 
 

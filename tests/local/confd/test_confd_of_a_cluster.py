@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.etcd_versions import Etcd, every_line
-from tests.local.commands import Folder
+from lab.support.etcd_versions import Etcd, every_line
+from lab.support.local.commands import Folder
 from tests.local.confd import folders
 
 pytestmark = pytest.mark.local

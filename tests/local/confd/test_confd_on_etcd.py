@@ -29,11 +29,11 @@ from etcdpilot.features.confd.loops import Confd
 from etcdpilot.features.confd.source import EtcdSource, HistoryLost
 from etcdpilot.features.confd.templates.world import TemplateEnvironment
 from etcdpilot.features.confd.values import ConfdSettings
-from lab.probes import async_until
+from lab.support.local.etcd_clients import leader_of, tls_of
+from lab.support.local.raw_etcd import RawCluster, found_binaries
+from lab.support.waits import async_until
 from tests.local.confd.folders import Folder
 from tests.local.etcd.conftest import SKIPPED
-from tests.local.etcd.helping import leader_of, tls_of
-from tests.local.raw_etcd import RawCluster, found_binaries
 
 pytestmark = pytest.mark.local
 

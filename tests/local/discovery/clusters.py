@@ -7,10 +7,10 @@ import signal
 from pathlib import Path
 
 from etcdpilot.clusterfile.write import LocalMember, local_file
-from lab.probes import until
-from tests.etcd_versions import Etcd
-from tests.local.commands import Ended, Folder
-from tests.local.raw_etcd import free_ports
+from lab.support.etcd_versions import Etcd
+from lab.support.local.commands import Ended, Folder
+from lab.support.local.raw_etcd import free_ports
+from lab.support.waits import until
 
 PATIENCE = 60.0
 

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from lab.support.local.raw_etcd import free_ports
 from tests.local.discovery.service import Service
-from tests.local.raw_etcd import free_ports
 
 
 @pytest.fixture

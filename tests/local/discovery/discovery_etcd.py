@@ -9,11 +9,11 @@ from pathlib import Path
 from typing import Any
 
 from etcdpilot.libs.identifiers import as_hex, member_id
-from lab.probes import until
-from tests.etcd_versions import Etcd, every_line
-from tests.extent import LONG
-from tests.local.commands import Folder
-from tests.local.raw_etcd import free_ports
+from lab.support.etcd_versions import Etcd, every_line
+from lab.support.extent import LONG
+from lab.support.local.commands import Folder
+from lab.support.local.raw_etcd import free_ports
+from lab.support.waits import until
 
 V2 = [each for each in every_line() if each.line < (3, 7)]
 USUAL = V2 if LONG else list(dict.fromkeys([*V2[:1], *V2[-1:]]))

@@ -6,10 +6,10 @@ import subprocess
 import urllib.request
 from pathlib import Path
 
-from tests.etcd_versions import Etcd
-from tests.local.commands import Folder
+from lab.support.etcd_versions import Etcd
+from lab.support.local.commands import Folder
+from lab.support.local.raw_etcd import free_ports
 from tests.local.discovery.service import Service
-from tests.local.raw_etcd import free_ports
 
 SECONDS = 20.0
 

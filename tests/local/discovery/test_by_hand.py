@@ -15,15 +15,15 @@ from pathlib import Path
 
 import pytest
 
-from lab.probes import until
-from tests.etcd_versions import Etcd, all_versions
-from tests.extent import LONG, only_long
-from tests.local.commands import Folder
+from lab.support.etcd_versions import Etcd, all_versions
+from lab.support.extent import LONG, only_long
+from lab.support.local.commands import Folder
+from lab.support.local.raw_etcd import free_ports
+from lab.support.waits import until
 from tests.local.discovery.clusters import apply, write_cluster
 from tests.local.discovery.discovery_etcd import OLD, USUAL, V2, DiscoveryEtcd
 from tests.local.discovery.service import Service, ask
 from tests.local.discovery.standalone_etcd import StandaloneEtcd, new, serves
-from tests.local.raw_etcd import free_ports
 
 pytestmark = pytest.mark.local
 

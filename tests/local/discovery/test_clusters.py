@@ -12,10 +12,11 @@ from pathlib import Path
 import pytest
 import trustme
 
-from lab.probes import until
-from tests.etcd_versions import Etcd, every_line, usual_lines
-from tests.extent import LONG, only_long
-from tests.local.commands import Folder
+from lab.support.etcd_versions import Etcd, every_line, usual_lines
+from lab.support.extent import LONG, only_long
+from lab.support.local.commands import Folder
+from lab.support.local.raw_etcd import free_ports
+from lab.support.waits import until
 from tests.local.discovery.clusters import (
     apply,
     require_formed,
@@ -30,7 +31,6 @@ from tests.local.discovery.discovery_etcd import (
     require_predicted_ids,
 )
 from tests.local.discovery.service import Service
-from tests.local.raw_etcd import free_ports
 
 pytestmark = pytest.mark.local
 CACHE = Path(os.environ.get("ETCDPILOT_LAB_CACHE") or Path.home() / ".cache" / "etcdpilot-lab")
@@ -266,7 +266,7 @@ def test_a_url_without_a_discovery_service_is_reported(folder: Folder, service: 
 def test_v2_discovery_is_refused_for_etcd_3_7(folder: Folder, service: Service):
     newest = next((each for each in every_line() if each.line >= (3, 7)), None)
     if newest is None:
-        pytest.skip("needs etcd 3.7 (lab/binaries)")
+        pytest.skip("needs etcd 3.7 (lab/bin/binaries)")
     write_cluster(folder, newest, f"{{discovery: {{url: {service.url}}}}}")
     assert "; use endpoints" in apply(folder, code=2).err
 

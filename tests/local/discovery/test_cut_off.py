@@ -16,10 +16,11 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.libs.identifiers import as_hex, member_id
-from lab.probes import until
-from tests.etcd_versions import Etcd, every_line, usual_lines
-from tests.extent import LONG, only_long
-from tests.local.commands import Folder
+from lab.support.etcd_versions import Etcd, every_line, usual_lines
+from lab.support.extent import LONG, only_long
+from lab.support.local.commands import Folder
+from lab.support.local.raw_etcd import free_ports
+from lab.support.waits import until
 from tests.local.discovery.clusters import (
     apply,
     require_formed,
@@ -29,7 +30,6 @@ from tests.local.discovery.clusters import (
 from tests.local.discovery.discovery_etcd import V2, DiscoveryEtcd, require_predicted_ids
 from tests.local.discovery.service import Service, ask, value_of
 from tests.local.empty_wal import remove_wal_entries
-from tests.local.raw_etcd import free_ports
 
 pytestmark = pytest.mark.local
 

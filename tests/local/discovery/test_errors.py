@@ -15,13 +15,13 @@ import pytest
 import trustme
 
 from etcdpilot.observing.starts.causes import cause_in
-from lab.probes import until
-from tests.etcd_versions import Etcd, every_line
-from tests.extent import LONG, only_long
+from lab.support.etcd_versions import Etcd, every_line
+from lab.support.extent import LONG, only_long
+from lab.support.local.raw_etcd import free_ports
+from lab.support.waits import until
 from tests.local.discovery.discovery_etcd import OLD, USUAL, V2, DiscoveryEtcd
 from tests.local.discovery.service import Service
 from tests.local.discovery.standalone_etcd import SECONDS, StandaloneEtcd, new, serves
-from tests.local.raw_etcd import free_ports
 
 pytestmark = pytest.mark.local
 
@@ -188,7 +188,7 @@ NEW = [each for each in every_line() if each.line >= (3, 6)]
 @pytest.fixture(scope="module")
 def keys(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DiscoveryEtcd]:
     if not NEW:
-        pytest.skip("needs etcd 3.6 or newer (lab/binaries)")
+        pytest.skip("needs etcd 3.6 or newer (lab/bin/binaries)")
     found = DiscoveryEtcd(NEW[-1], tmp_path_factory.mktemp("keys"))
     yield found
     found.end()

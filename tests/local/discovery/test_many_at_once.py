@@ -10,7 +10,7 @@ import signal
 
 import pytest
 
-from tests.extent import only_long
+from lab.support.extent import only_long
 from tests.local.discovery.service import NoAnswer, Response, Service, ask, value_of
 
 TOKENS = 200

@@ -13,9 +13,9 @@ from pathlib import Path
 import pytest
 import trustme
 
-from tests.local.commands import Folder
+from lab.support.local.commands import Folder
+from lab.support.local.raw_etcd import free_ports
 from tests.local.discovery.service import Response, Service, ask, value_of
-from tests.local.raw_etcd import free_ports
 
 PLAIN = "?quorum=false&recursive=false&sorted=false"
 

@@ -2,7 +2,7 @@
 
 import asyncio
 
-from tests.local.raw_etcd import usual_binaries
+from lab.support.local.raw_etcd import usual_binaries
 
 ETCD = usual_binaries()[-1]
 STEADY = ("--heartbeat-interval", "100", "--election-timeout", "1000")

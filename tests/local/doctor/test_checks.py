@@ -16,7 +16,7 @@ from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.answers import Access
 from etcdpilot.workflows.doctor import performance
 from etcdpilot.workflows.doctor.performance import PREFIX, measure_performance
-from tests.local.raw_etcd import RawCluster, usual_binaries
+from lab.support.local.raw_etcd import RawCluster, usual_binaries
 
 
 async def test_a_measurement_has_all_times_and_leaves_no_keys(

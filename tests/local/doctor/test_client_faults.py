@@ -15,10 +15,10 @@ from etcdpilot.etcd.txn import Put
 from etcdpilot.model.selection import Selection
 from etcdpilot.observing.keys.contents import all_pages
 from etcdpilot.workflows.doctor.external import diagnose_external_cluster
-from lab.probes import until
+from lab.generators.doctor.real_faults import client_of, settled
+from lab.support.local.raw_etcd import RawCluster, usual_binaries
+from lab.support.waits import until
 from tests.local.advice import in_shell
-from tests.local.raw_etcd import RawCluster, usual_binaries
-from tests.local.real_faults import client_of, settled
 from tests.unit.libs.stored_objects import pod
 
 pytestmark = pytest.mark.local

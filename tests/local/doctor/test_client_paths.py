@@ -30,13 +30,13 @@ from etcdpilot.model.reports.client_paths import GatewayState
 from etcdpilot.observing.installed import consumers
 from etcdpilot.observing.members.client_paths import http_apis
 from etcdpilot.workflows.doctor.external import diagnose_external_cluster
-from lab.base import cache_folder
-from tests.etcd_versions import every_line
-from tests.local.changing import Cluster
-from tests.local.commands import Folder
-from tests.local.fault_causes import PASSWORD, with_users
-from tests.local.raw_etcd import Binaries, Pki, RawCluster, binaries_of, free_ports
-from tests.local.real_faults import client_of, diagnosed, settled
+from lab.generators.doctor.fault_causes import PASSWORD, with_users
+from lab.generators.doctor.real_faults import client_of, diagnosed, settled
+from lab.support.etcd_versions import every_line
+from lab.support.local.changing import Cluster
+from lab.support.local.commands import Folder
+from lab.support.local.raw_etcd import Binaries, Pki, RawCluster, binaries_of, free_ports
+from lab.support.paths import cache_folder
 
 pytestmark = pytest.mark.local
 
@@ -51,7 +51,7 @@ RELEASES = [*OLD, *map(binaries_of, every_line())]
 def release(first=(3, 4), last=(9, 9)) -> Binaries:
     found = [each for each in RELEASES if first <= each.line <= last]
     if not found:
-        pytest.skip(f"needs etcd between {first} and {last}: run lab/binaries --tools")
+        pytest.skip(f"needs etcd between {first} and {last}: run lab/bin/binaries --tools")
     return found[-1]
 
 

@@ -14,9 +14,9 @@ from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
 from etcdpilot.model.etcd.revisions import BUMP
-from tests.extent import long_case, only_long
-from tests.local.raw_etcd import RawMember, free_ports, usual_binaries
-from tests.salvage.server import EVERY_KEY, Session, running
+from lab.generators.salvage.server import EVERY_KEY, Session, running
+from lab.support.extent import long_case, only_long
+from lab.support.local.raw_etcd import RawMember, free_ports, usual_binaries
 
 
 @pytest.fixture(params=usual_binaries(), ids=lambda each: str(each.version))

@@ -20,11 +20,7 @@ from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.journal import Journal
 from etcdpilot.state.runs import recorded
-from tests.extent import LONG
-from tests.local.changing import Cluster
-from tests.local.commands import Folder
-from tests.local.following import WAYS, first_of, follow
-from tests.local.managed_faults import (
+from lab.generators.doctor.managed_faults import (
     MANAGED,
     ManagedFault,
     broken_cluster,
@@ -32,9 +28,20 @@ from tests.local.managed_faults import (
     is_named_first,
     other_option,
 )
-from tests.local.raw_etcd import Binaries, RawCluster, found_binaries, usual_binaries
-from tests.local.real_faults import FAULTS, RealFault, broken, client_of, healthy_findings, settled
-from tests.states import writing
+from lab.generators.doctor.real_faults import (
+    FAULTS,
+    RealFault,
+    broken,
+    client_of,
+    healthy_findings,
+    settled,
+)
+from lab.support.extent import LONG
+from lab.support.local.changing import Cluster
+from lab.support.local.commands import Folder
+from lab.support.local.raw_etcd import Binaries, RawCluster, found_binaries, usual_binaries
+from tests.local.following import WAYS, first_of, follow
+from tests.support.states import writing
 
 pytestmark = pytest.mark.local
 

@@ -10,9 +10,9 @@ from contextlib import asynccontextmanager, contextmanager, suppress
 import pytest
 import pytest_asyncio
 
-from tests.local.commands import Folder
+from lab.support.local.commands import Folder
+from lab.support.local.raw_etcd import RawCluster, free_ports, kill_with_parent
 from tests.local.doctor.endpoint_commands import ETCD, STEADY, findings, healthy, run, until
-from tests.local.raw_etcd import RawCluster, free_ports, kill_with_parent
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(180), pytest.mark.asyncio(loop_scope="module")]
 

@@ -22,10 +22,10 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.model.etcd.answers import Access
 from etcdpilot.observing.members.external import find_cluster
 from etcdpilot.workflows.change.key_lock import KEY
-from lab.crash_injection import WITH_CRASH
-from tests.extent import LONG
-from tests.local.commands import Folder
-from tests.local.raw_etcd import RawCluster, found_binaries, usual_binaries
+from lab.support.crash_injection import WITH_CRASH
+from lab.support.extent import LONG
+from lab.support.local.commands import Folder
+from lab.support.local.raw_etcd import RawCluster, found_binaries, usual_binaries
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(120), pytest.mark.asyncio(loop_scope="module")]
 CLIENT = ("client", "client-key")

@@ -14,12 +14,12 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.etcd.client import CoreClient
-from tests.extent import LONG, only_long
-from tests.field.cluster import PROOF, Cluster, Member, release, until
-from tests.field.following import follow
-from tests.field.machine import machine_of
-from tests.field.measuring import SITUATIONS, User, recreated
-from tests.local import changing
+from lab.generators.field_reports.cluster import PROOF, Cluster, Member, release, until
+from lab.generators.field_reports.following import follow
+from lab.generators.field_reports.machine import machine_of
+from lab.generators.field_reports.measuring import SITUATIONS, User, recreated
+from lab.support.extent import LONG, only_long
+from lab.support.local import changing
 from tests.local.doctor.data_damage import cross_link, overwrite, wal_of
 
 pytestmark = [

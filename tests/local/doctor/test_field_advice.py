@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from tests.extent import LONG, only_long
-from tests.field.cluster import PROOF, until
-from tests.field.command import USUAL_LINE
-from tests.field.measuring import SITUATIONS, User, recreated, runnable
-from tests.local.raw_etcd import found_binaries
+from lab.generators.field_reports.cluster import PROOF, until
+from lab.generators.field_reports.command import USUAL_LINE
+from lab.generators.field_reports.measuring import SITUATIONS, User, recreated, runnable
+from lab.support.extent import LONG, only_long
+from lab.support.local.raw_etcd import found_binaries
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(400)]
 

@@ -1,12 +1,12 @@
-"""Keeps `lab/field-reports` working. That runs all situations, and is not part of the tests."""
+"""Keeps `lab/bin/field-reports` working. That runs all situations, and is not part of the tests."""
 
 from __future__ import annotations
 
 import pytest
 
-from tests.field.command import details
-from tests.field.measuring import SITUATIONS, measure
-from tests.local.raw_etcd import usual_binaries
+from lab.generators.field_reports.command import details
+from lab.generators.field_reports.measuring import SITUATIONS, measure
+from lab.support.local.raw_etcd import usual_binaries
 
 pytestmark = pytest.mark.local
 

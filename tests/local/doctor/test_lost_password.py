@@ -11,13 +11,13 @@ import pytest
 from etcdpilot import Client
 from etcdpilot.etcd.errors import Denied
 from etcdpilot.hosts.processes import all_processes
-from lab.probes import until
-from tests.etcd_versions import usual_lines
-from tests.extent import LONG, only_long
+from lab.support.etcd_versions import usual_lines
+from lab.support.extent import LONG, only_long
+from lab.support.local.changing import Cluster
+from lab.support.local.commands import Folder
+from lab.support.local.raw_etcd import RawCluster, usual_binaries
+from lab.support.waits import until
 from tests.local.by_hand import as_printed
-from tests.local.changing import Cluster
-from tests.local.commands import Folder
-from tests.local.raw_etcd import RawCluster, usual_binaries
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(300)]
 USERS = """auth:

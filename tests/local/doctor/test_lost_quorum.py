@@ -10,9 +10,9 @@ import subprocess
 
 import pytest
 
-from tests.extent import only_long
+from lab.support.extent import only_long
+from lab.support.local.raw_etcd import RawCluster, free_ports
 from tests.local.doctor.endpoint_commands import ETCD, STEADY, findings, healthy, run, until
-from tests.local.raw_etcd import RawCluster, free_ports
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(400), pytest.mark.asyncio]
 

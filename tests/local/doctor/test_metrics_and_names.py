@@ -18,11 +18,11 @@ from etcdpilot.observing.installed.consumers import API_SERVER
 from etcdpilot.observing.probes.metrics import WANTED
 from etcdpilot.workflows.doctor import external
 from etcdpilot.workflows.doctor.external import diagnose_external_cluster
-from lab.probes import until
-from tests.extent import only_long
-from tests.local.changing import Cluster
-from tests.local.raw_etcd import RawCluster, free_ports, usual_binaries
-from tests.local.real_faults import client_of, settled
+from lab.generators.doctor.real_faults import client_of, settled
+from lab.support.extent import only_long
+from lab.support.local.changing import Cluster
+from lab.support.local.raw_etcd import RawCluster, free_ports, usual_binaries
+from lab.support.waits import until
 
 pytestmark = pytest.mark.local
 

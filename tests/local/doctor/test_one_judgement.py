@@ -6,7 +6,7 @@ import signal
 
 import pytest
 
-from tests.extent import only_long
+from lab.support.extent import only_long
 from tests.local.doctor.endpoint_commands import healthy, run, until
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(240), pytest.mark.asyncio]

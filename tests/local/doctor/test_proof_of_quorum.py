@@ -10,9 +10,9 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.observing.members.member_status import read_a_key
-from tests.extent import only_long
+from lab.support.extent import only_long
+from lab.support.local.raw_etcd import RawCluster, usual_binaries
 from tests.local.doctor.endpoint_commands import ETCD, STEADY, healthy, run, until
-from tests.local.raw_etcd import RawCluster, usual_binaries
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(240), pytest.mark.asyncio]
 

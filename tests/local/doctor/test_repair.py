@@ -7,8 +7,8 @@ import signal
 
 import pytest
 
-from tests.extent import only_long
-from tests.local.changing import Cluster
+from lab.support.extent import only_long
+from lab.support.local.changing import Cluster
 from tests.local.outages import lose_two_members, stop_two_members
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(600)]

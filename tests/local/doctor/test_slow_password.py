@@ -11,8 +11,8 @@ from etcdpilot.etcd.failures import error_of
 from etcdpilot.etcd.methods import AUTHENTICATE
 from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.workflows.context.external import open_endpoints
-from tests.extent import only_long
-from tests.local.changing import Cluster
+from lab.support.extent import only_long
+from lab.support.local.changing import Cluster
 
 pytestmark = pytest.mark.local
 CHECK_SECONDS = 8

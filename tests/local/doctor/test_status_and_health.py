@@ -17,9 +17,9 @@ from etcdpilot.observing.members.member_status import ANSWER_SECONDS, ask
 from etcdpilot.observing.recorded_state import credentials
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.testing.local_cluster import LocalCluster
-from lab.probes import until
-from tests.etcd_versions import Etcd, usual_line
-from tests.local.commands import Ended, Folder
+from lab.support.etcd_versions import Etcd, usual_line
+from lab.support.local.commands import Ended, Folder
+from lab.support.waits import until
 
 pytestmark = pytest.mark.local
 

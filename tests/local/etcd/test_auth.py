@@ -12,8 +12,8 @@ from etcdpilot import If, Put
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Denied, NotFound, Unsupported
 from etcdpilot.model.etcd.answers import Access, Permission, WatchEvent
-from tests.local.etcd.helping import eventually, restart_member, tls_of
-from tests.local.raw_etcd import RawCluster
+from lab.support.local.etcd_clients import eventually, restart_member, tls_of
+from lab.support.local.raw_etcd import RawCluster
 
 
 @pytest.fixture(scope="module")

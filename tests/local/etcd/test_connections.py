@@ -18,8 +18,8 @@ import etcdpilot
 from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import TlsFailed, Unavailable
-from tests.local.etcd.helping import eventually, newest_release, restart_member, tls_of
-from tests.local.raw_etcd import Pki, RawCluster, expired_certificate, free_ports
+from lab.support.local.etcd_clients import eventually, newest_release, restart_member, tls_of
+from lab.support.local.raw_etcd import Pki, RawCluster, expired_certificate, free_ports
 
 
 async def test_a_name_reaches_a_member_and_is_checked(

@@ -11,8 +11,8 @@ from etcdpilot.etcd import joined_members
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import EtcdError
 from etcdpilot.etcd.joined_members import JoinedMembers
-from tests.local.etcd.helping import eventually, newest_release, restart_member, tls_of, value
-from tests.local.raw_etcd import RawCluster
+from lab.support.local.etcd_clients import eventually, newest_release, restart_member, tls_of, value
+from lab.support.local.raw_etcd import RawCluster
 
 pytestmark = newest_release
 

@@ -11,7 +11,7 @@ from etcdpilot.etcd.errors import Compacted, Rejected
 from etcdpilot.etcd.txn import Aspect, Delete, Get, If, Put, SortBy, Txn
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import DeleteResult, PutResult, RangeResult, TxnResult
-from tests.local.raw_etcd import RawCluster
+from lab.support.local.raw_etcd import RawCluster
 
 pytestmark = pytest.mark.quick
 

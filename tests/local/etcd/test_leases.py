@@ -9,8 +9,8 @@ import pytest
 from etcdpilot.etcd import keep_alive
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import NotFound
-from tests.local.etcd.helping import eventually, restart_member, tls_of
-from tests.local.raw_etcd import RawCluster
+from lab.support.local.etcd_clients import eventually, restart_member, tls_of
+from lab.support.local.raw_etcd import RawCluster
 
 
 async def test_a_lease_is_granted_listed_and_revoked_with_its_keys(client: CoreClient) -> None:

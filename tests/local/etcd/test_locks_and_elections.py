@@ -11,8 +11,8 @@ import pytest
 
 from etcdpilot import Client, Lost, Put
 from etcdpilot.etcd import keep_alive
-from tests.local.etcd.helping import eventually, newest_release, restart_member, tls_of, value
-from tests.local.raw_etcd import RawCluster
+from lab.support.local.etcd_clients import eventually, newest_release, restart_member, tls_of, value
+from lab.support.local.raw_etcd import RawCluster
 
 
 def etcdctl(cluster: RawCluster, *words: str) -> subprocess.Popen[str]:

@@ -15,9 +15,15 @@ from etcdpilot.etcd.errors import EtcdError, Unavailable, UnknownOutcome
 from etcdpilot.etcd.txn import Put
 from etcdpilot.etcd.watch import Watcher
 from etcdpilot.model.etcd.answers import WatchEvent
-from tests.extent import only_long
-from tests.local.etcd.helping import eventually, leader_of, newest_release, restart_member, tls_of
-from tests.local.raw_etcd import RawCluster, free_ports
+from lab.support.extent import only_long
+from lab.support.local.etcd_clients import (
+    eventually,
+    leader_of,
+    newest_release,
+    restart_member,
+    tls_of,
+)
+from lab.support.local.raw_etcd import RawCluster, free_ports
 
 EVENTS = 4000
 

@@ -13,9 +13,9 @@ import pytest
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import OutOfSpace, Rejected, Unsupported
 from etcdpilot.model.etcd.answers import Alarm, AlarmType
-from tests.extent import only_long
-from tests.local.etcd.helping import eventually, leader_of
-from tests.local.raw_etcd import RawCluster
+from lab.support.extent import only_long
+from lab.support.local.etcd_clients import eventually, leader_of
+from lab.support.local.raw_etcd import RawCluster
 
 
 async def test_status_is_that_of_the_member_asked(cluster: RawCluster, client: CoreClient) -> None:

@@ -9,8 +9,8 @@ import pytest
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import NotFound, NotYet, Rejected, Unavailable
 from etcdpilot.model.etcd.answers import MemberAdded
-from tests.local.etcd.helping import eventually
-from tests.local.raw_etcd import RawCluster
+from lab.support.local.etcd_clients import eventually
+from lab.support.local.raw_etcd import RawCluster
 
 
 async def test_a_fourth_member_is_added_as_a_learner_promoted_and_removed(

@@ -9,8 +9,8 @@ from collections.abc import Iterator
 import pytest
 
 from etcdpilot import Lost, Put, SyncClient
-from tests.local.etcd.helping import newest_release, tls_of
-from tests.local.raw_etcd import RawCluster
+from lab.support.local.etcd_clients import newest_release, tls_of
+from lab.support.local.raw_etcd import RawCluster
 
 pytestmark = newest_release
 

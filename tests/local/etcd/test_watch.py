@@ -12,7 +12,7 @@ from etcdpilot.etcd.errors import Compacted, Unavailable
 from etcdpilot.etcd.txn import Delete, Put
 from etcdpilot.etcd.watch import FAR_BEHIND, Interest, Watcher
 from etcdpilot.model.etcd.answers import EventType, WatchEvent, WatchProgress
-from tests.local.raw_etcd import RawCluster
+from lab.support.local.raw_etcd import RawCluster
 
 
 async def take(events: Watcher[Any], count: int, seconds: float = 20.0) -> list[WatchEvent]:

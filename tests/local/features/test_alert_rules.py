@@ -12,7 +12,7 @@ import yaml
 
 from etcdpilot.features.monitor.rules import rules_document
 from etcdpilot.features.monitor.targets import MonitoredCluster, Target
-from tests.extent import only_long
+from lab.support.extent import only_long
 from tests.local.prometheus import needs_prometheus, promtool
 
 pytestmark = [pytest.mark.local, needs_prometheus]

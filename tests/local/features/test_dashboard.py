@@ -19,12 +19,12 @@ from urllib.parse import quote
 import pytest
 
 from etcdpilot.workflows.pki.ca_rotation import phase_of
-from lab.probes import until
-from tests.accessibility import shortcomings
-from tests.etcd_versions import all_versions
-from tests.extent import LONG, only_long
-from tests.local.changing import Cluster
-from tests.local.dashboard_server import PATIENCE, Server, chromium_at, expect
+from lab.support.etcd_versions import all_versions
+from lab.support.extent import LONG, only_long
+from lab.support.local.changing import Cluster
+from lab.support.local.dashboard_server import PATIENCE, Server, chromium_at, expect
+from lab.support.waits import until
+from tests.support.accessibility import shortcomings
 from tests.unit.project.command_parser import problem
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(300)]

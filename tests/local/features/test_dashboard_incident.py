@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from lab.probes import until
-from tests.accessibility import shortcomings
-from tests.extent import only_long
-from tests.local.changing import Cluster
-from tests.local.dashboard_server import PATIENCE, Server, chromium_at, expect
+from lab.support.extent import only_long
+from lab.support.local.changing import Cluster
+from lab.support.local.dashboard_server import PATIENCE, Server, chromium_at, expect
+from lab.support.waits import until
+from tests.support.accessibility import shortcomings
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(600)]
 

@@ -13,8 +13,8 @@ import pytest
 
 from etcdpilot.lint.texts import Document
 from etcdpilot.model.etcd.versions import Version
-from tests.etcd_versions import Etcd, usual_lines
-from tests.local.raw_etcd import free_ports
+from lab.support.etcd_versions import Etcd, usual_lines
+from lab.support.local.raw_etcd import free_ports
 from tests.unit.features.lint.lint_runs import check, with_suggestions
 
 UNIT = """\

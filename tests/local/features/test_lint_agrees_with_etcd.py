@@ -12,10 +12,10 @@ import pytest
 from etcdpilot.lint.texts import Document
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Severity
-from tests.etcd_versions import usual_lines
-from tests.extent import LONG, some
+from lab.support.etcd_versions import usual_lines
+from lab.support.extent import LONG, some
+from lab.support.local.raw_etcd import free_ports
 from tests.local.features.trial_start import options_of, starts
-from tests.local.raw_etcd import free_ports
 from tests.unit.features.lint.lint_runs import check
 
 pytestmark = pytest.mark.local

@@ -11,10 +11,10 @@ import pytest
 from etcdpilot import lint
 from etcdpilot.lint.texts import Correction, Document
 from etcdpilot.model.etcd.versions import Version
-from tests.etcd_versions import every_line
-from tests.extent import LONG, QUICK
+from lab.support.etcd_versions import every_line
+from lab.support.extent import LONG, QUICK
+from lab.support.local.raw_etcd import Pki, free_ports
 from tests.local.features.trial_start import options_of, starts
-from tests.local.raw_etcd import Pki, free_ports
 from tests.unit.features.lint.lint_runs import check, correct
 
 pytestmark = pytest.mark.local

@@ -13,13 +13,13 @@ from pathlib import Path
 import pytest
 import yaml
 
-from lab.injection import inject
-from lab.load import LoadProcess
-from tests.extent import only_long
-from tests.local.commands import Folder
+from lab.generators.doctor.real_faults import FAULTS, RealFault, client_of, settled
+from lab.support.extent import only_long
+from lab.support.injection import inject
+from lab.support.load import LoadProcess
+from lab.support.local.commands import Folder
+from lab.support.local.raw_etcd import RawCluster, found_binaries, usual_binaries
 from tests.local.prometheus import has_data, monitored, needs_prometheus, scrape_of
-from tests.local.raw_etcd import RawCluster, found_binaries, usual_binaries
-from tests.local.real_faults import FAULTS, RealFault, client_of, settled
 
 pytestmark = [pytest.mark.local, needs_prometheus]
 

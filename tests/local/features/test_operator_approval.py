@@ -17,7 +17,7 @@ from etcdpilot.model.spec.resources import APPROVE, REQUEST, ResourceName
 from etcdpilot.state.journal import Journal
 from etcdpilot.workflows.context.cluster_file import read_file
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
-from tests.etcd_versions import every_line
+from lab.support.etcd_versions import every_line
 from tests.local.restoring import Restoring
 
 pytestmark = [pytest.mark.local, pytest.mark.skipif(not every_line(), reason="needs etcd")]

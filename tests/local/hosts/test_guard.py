@@ -18,7 +18,7 @@ from etcdpilot.model.state.observation import Marker
 from etcdpilot.rendering.env_file import env_file
 from etcdpilot.rendering.guard import GUARD
 from etcdpilot.rendering.marker import marker_text
-from tests.local.raw_etcd import free_ports
+from lab.support.local.raw_etcd import free_ports
 
 ODD = "a $(touch x) 'b' \"c\" %d ;&\n*"
 ETCD = shutil.which("etcd", path=str(Path(sys.executable).parent))

@@ -11,9 +11,9 @@ from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.observing.starts.causes import explained
 from etcdpilot.rendering.options import variable
 from etcdpilot.rendering.pods import GUARDED
-from lab.probes import until
-from tests.etcd_versions import Etcd, every_line
-from tests.local.raw_etcd import TIMERS, free_ports
+from lab.support.etcd_versions import Etcd, every_line
+from lab.support.local.raw_etcd import TIMERS, free_ports
+from lab.support.waits import until
 
 
 def serves(etcd: Etcd, folder: Path, ports: list[int], options: dict[str, str]) -> bool:

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from etcdpilot.hosts.preopened_shell import BEGIN, WAITING_SHELL, script_line
 from etcdpilot.hosts.shell_words import command, quote
-from tests.extent import examples
+from lab.support.extent import examples
 from tests.hosts.other_systems import TCSH
 
 NEEDS_ROOT = pytest.mark.skipif(os.getuid() != 0, reason="needs root")

@@ -23,7 +23,7 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.names import NamesObservation
 from etcdpilot.observing import names
 from etcdpilot.planning.checks.names import name_findings
-from tests.local.raw_etcd import free_ports
+from lab.support.local.raw_etcd import free_ports
 
 pytestmark = pytest.mark.local
 DOMAIN = "example.test"

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from etcdpilot.testing.local_cluster import LocalCluster
-from tests.local.raw_etcd import found_binaries
+from lab.support.local.raw_etcd import found_binaries
 
 
 @pytest.fixture(scope="module")

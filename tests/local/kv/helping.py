@@ -16,7 +16,7 @@ from typing import TypeVar
 
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.testing.local_cluster import LocalCluster
-from lab import forking
+from lab.support import forking
 
 Result = TypeVar("Result")
 PATIENCE = 60.0

@@ -14,8 +14,8 @@ from typing import Any
 import pytest
 
 from etcdpilot.testing.local_cluster import LocalCluster
-from lab import forking
-from tests.etcd_versions import all_versions
+from lab.support import forking
+from lab.support.etcd_versions import all_versions
 
 pytestmark = pytest.mark.local
 NAMESPACES = ("/registry/namespaces/autumn", "/registry/namespaces/default")
@@ -74,7 +74,9 @@ def test_keys_are_base64_in_etcdctls_json_and_words_in_kv(cluster: LocalCluster)
     assert ours["key"] == theirs["key"] and NAMESPACES[0] in json.dumps(ours)
 
 
-@pytest.mark.skipif(not WITH_V2, reason="no etcd with a v2 API on this machine: run lab/binaries")
+@pytest.mark.skipif(
+    not WITH_V2, reason="no etcd with a v2 API on this machine: run lab/bin/binaries"
+)
 def test_a_key_of_one_store_is_invisible_in_the_other(new_etcd_cluster: Any) -> None:
     cluster = new_etcd_cluster(
         members=1, etcd=str(WITH_V2[0].directory), options={"enable-v2": "true"}

@@ -19,7 +19,7 @@ from etcdpilot.etcd.client import CoreClient
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.testing.local_cluster import LocalCluster
 from etcdpilot.workflows.keys.writes import Imported, KeyImport
-from tests.extent import LONG
+from lab.support.extent import LONG
 from tests.local.kv.helping import call_with_client, command, delete_all_keys, environment, kv, run
 
 pytestmark = pytest.mark.local

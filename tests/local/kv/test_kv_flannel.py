@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from etcdpilot.testing.local_cluster import LocalCluster
-from tests.etcd_versions import all_versions
+from lab.support.etcd_versions import all_versions
 from tests.local.kv.helping import ctl, kv, run
 
 pytestmark = pytest.mark.local
@@ -39,7 +39,7 @@ def test_an_impossible_network_never_reaches_etcd(
     assert kv(etcd_cluster, "get", "--prefix", "/none") == b""
 
 
-@pytest.mark.skipif(not WITH_V2, reason="no etcd 3.5 on this machine: run lab/binaries")
+@pytest.mark.skipif(not WITH_V2, reason="no etcd 3.5 on this machine: run lab/bin/binaries")
 def test_the_settings_of_flannel_are_also_written_through_the_v2_api(
     new_etcd_cluster: Any, tmp_path: Path
 ) -> None:

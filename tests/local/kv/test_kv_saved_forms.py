@@ -7,8 +7,8 @@ import json
 
 import pytest
 
+from lab.support.samples.saved_forms import TEXTS
 from tests.local.kv.helping import delete_all_keys, kv, run
-from tests.saved_forms import TEXTS
 
 pytestmark = pytest.mark.local
 

@@ -18,7 +18,7 @@ from etcdpilot.etcd.errors import Failure, UnknownOutcome
 from etcdpilot.etcd.txn import Put
 from etcdpilot.testing.local_cluster import LocalCluster
 from etcdpilot.workflows.keys.undo import KeyUndo, plan_undo
-from tests.extent import only_long
+from lab.support.extent import only_long
 from tests.local.kv.helping import kv, run
 
 pytestmark = pytest.mark.local

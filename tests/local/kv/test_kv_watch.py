@@ -10,7 +10,7 @@ from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Unavailable, UnknownOutcome
 from etcdpilot.etcd.txn import Aspect, If, Put
 from etcdpilot.testing.local_cluster import LocalCluster
-from tests.extent import only_long
+from lab.support.extent import only_long
 from tests.local.kv.helping import Running, call_with_client, run
 
 pytestmark = pytest.mark.local

@@ -21,8 +21,8 @@ from etcdpilot.observing.members import digests
 from etcdpilot.observing.members.digests import checksum_of
 from etcdpilot.observing.probes import snapshot_keys
 from etcdpilot.testing.local_cluster import LocalCluster
-from tests.etcd_versions import usual_etcd
-from tests.local.snapshot_lab import fill_in_bulk
+from lab.support.etcd_versions import usual_etcd
+from lab.support.local.snapshot_lab import fill_in_bulk
 
 
 @pytest.fixture(scope="module")

@@ -15,12 +15,12 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 
 from etcdpilot.libs.kubernetes import read_stored
 from etcdpilot.pki.keys import key_pem
-from lab.probes import until
-from tests.extent import LONG
+from lab.generators.doctor.real_faults import client_of, settled
+from lab.support.extent import LONG
+from lab.support.local.raw_etcd import RawCluster, free_ports, usual_binaries
+from lab.support.waits import until
 from tests.hosts.kubernetes import NO_API_SERVER, PROGRAM
 from tests.local.advice import in_shell
-from tests.local.raw_etcd import RawCluster, free_ports, usual_binaries
-from tests.local.real_faults import client_of, settled
 
 pytestmark = [
     pytest.mark.local,

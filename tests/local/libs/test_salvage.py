@@ -1,4 +1,4 @@
-"""`recover data PATH` with the data of a real etcd. `lab/salvage` runs many more trials."""
+"""`recover data PATH` with the data of a real etcd. `lab/bin/salvage` runs many more trials."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.libs.salvage import pipeline
-from tests.extent import LONG, only_long
-from tests.local.commands import Folder
-from tests.local.raw_etcd import Binaries
-from tests.salvage.command import Sources, releases
-from tests.salvage.damage import Damage, DamagedCopy
-from tests.salvage.server import running
-from tests.salvage.sources import Source
-from tests.salvage.trial import Trial, draw, run
+from lab.generators.salvage.command import Sources, releases
+from lab.generators.salvage.damage import Damage, DamagedCopy
+from lab.generators.salvage.server import running
+from lab.generators.salvage.sources import Source
+from lab.generators.salvage.trial import Trial, draw, run
+from lab.support.extent import LONG, only_long
+from lab.support.local.commands import Folder
+from lab.support.local.raw_etcd import Binaries
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(300)]
 if not releases():

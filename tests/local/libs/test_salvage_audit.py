@@ -19,11 +19,11 @@ from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.mvcc import live_names
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.workflows.backup.salvage import SalvagedFile, SalvageOrder, salvage_to_file
-from tests.salvage.command import releases
-from tests.salvage.damage import DamagedCopy
-from tests.salvage.server import running
-from tests.salvage.sources import Source, build
-from tests.salvage.trial import draw, run
+from lab.generators.salvage.command import releases
+from lab.generators.salvage.damage import DamagedCopy
+from lab.generators.salvage.server import running
+from lab.generators.salvage.sources import Source, build
+from lab.generators.salvage.trial import draw, run
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(300)]
 if not releases():

@@ -14,10 +14,10 @@ from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.libs.salvage.pipeline import salvage
 from etcdpilot.libs.salvage.places import find_places
 from etcdpilot.libs.salvage.results import Salvage
-from lab.probes import until
-from tests.local.raw_etcd import Binaries, RawCluster, RawMember, usual_binaries
-from tests.salvage.server import Content, Session, path_of, running
-from tests.salvage.trial import served_by_etcd
+from lab.generators.salvage.server import Content, Session, path_of, running
+from lab.generators.salvage.trial import served_by_etcd
+from lab.support.local.raw_etcd import Binaries, RawCluster, RawMember, usual_binaries
+from lab.support.waits import until
 
 pytestmark = [
     pytest.mark.local,

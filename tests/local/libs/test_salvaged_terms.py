@@ -8,8 +8,8 @@ import pytest
 
 from etcdpilot.libs.salvage.pipeline import salvage
 from etcdpilot.libs.salvage.places import find_places
-from tests.local.raw_etcd import Binaries, usual_binaries
-from tests.salvage.server import running
+from lab.generators.salvage.server import running
+from lab.support.local.raw_etcd import Binaries, usual_binaries
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(300)]
 

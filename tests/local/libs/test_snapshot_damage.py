@@ -19,9 +19,9 @@ from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.snapshot.trailer import read_trailer
 from etcdpilot.libs.snapshot.values import Expected, FaultKind, KeysHash
 from etcdpilot.libs.snapshot.verify import verify
-from tests.extent import examples
-from tests.local.raw_etcd import found_binaries
-from tests.local.snapshot_lab import fill_in_bulk, fill_with_everything, one_member
+from lab.support.extent import examples
+from lab.support.local.raw_etcd import found_binaries
+from lab.support.local.snapshot_lab import fill_in_bulk, fill_with_everything, one_member
 
 pytestmark = pytest.mark.local
 if not found_binaries():

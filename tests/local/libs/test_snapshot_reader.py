@@ -19,8 +19,8 @@ from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.snapshot.values import KeysHash, Snapshot
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.etcd.answers import AlarmType
-from tests.local.raw_etcd import Binaries, RawCluster, usual_binaries
-from tests.local.snapshot_lab import Filled, fill_in_bulk, fill_with_everything, one_member
+from lab.support.local.raw_etcd import Binaries, RawCluster, usual_binaries
+from lab.support.local.snapshot_lab import Filled, fill_in_bulk, fill_with_everything, one_member
 
 pytestmark = pytest.mark.local
 VERSIONS = usual_binaries()

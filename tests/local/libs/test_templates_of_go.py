@@ -12,8 +12,8 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from tests.extent import examples
-from tests.oracle.gotemplate import confd_grammar, grammar, oracle, table
+from lab.support.extent import examples
+from lab.support.oracle.gotemplate import confd_grammar, grammar, oracle, table
 
 _EXAMPLES = int(os.environ.get("ETCDPILOT_TEMPLATES") or examples(300))
 """The number of templates to compare. Set `ETCDPILOT_TEMPLATES=20000` for a long run."""

@@ -15,8 +15,8 @@ from etcdpilot.etcd.client import CoreClient
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.answers import WatchEvent
 from etcdpilot.testing.local_cluster import LocalCluster
-from tests.etcd_versions import Etcd, usual_line
-from tests.extent import LONG, only_long
+from lab.support.etcd_versions import Etcd, usual_line
+from lab.support.extent import LONG, only_long
 
 pytestmark = pytest.mark.local
 

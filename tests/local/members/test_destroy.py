@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.local.commands import Folder
+from lab.support.local.commands import Folder
 
 pytestmark = pytest.mark.local
 

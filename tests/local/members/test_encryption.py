@@ -11,9 +11,9 @@ import pytest
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.errors import Unavailable
-from tests.etcd_versions import Etcd, all_versions
-from tests.extent import LONG, only_long
-from tests.local.changing import KILLED, Cluster, had_quorum
+from lab.support.etcd_versions import Etcd, all_versions
+from lab.support.extent import LONG, only_long
+from lab.support.local.changing import KILLED, Cluster, had_quorum
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(240)]
 CHOSEN = [each for each in all_versions() if each.version in ("3.4.23", "3.5.30")] + all_versions()[

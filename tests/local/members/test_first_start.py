@@ -17,7 +17,7 @@ from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.clock import SystemClock
-from tests.local.raw_etcd import free_ports
+from lab.support.local.raw_etcd import free_ports
 from tests.unit.clusters import cluster
 
 pytestmark = pytest.mark.local

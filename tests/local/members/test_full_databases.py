@@ -9,10 +9,10 @@ import pytest
 from etcdpilot.etcd.errors import OutOfSpace
 from etcdpilot.etcd.txn import Put
 from etcdpilot.observing.keys.contents import scan
-from tests.extent import only_long
+from lab.generators.doctor.real_faults import client_of, settled
+from lab.support.extent import only_long
+from lab.support.local.raw_etcd import RawCluster, usual_binaries
 from tests.local.advice import in_shell, suggested
-from tests.local.raw_etcd import RawCluster, usual_binaries
-from tests.local.real_faults import client_of, settled
 
 pytestmark = pytest.mark.local
 QUOTA = 8 * 2**20

@@ -13,10 +13,10 @@ from subprocess import TimeoutExpired, check_call
 
 import pytest
 
-from lab.frozen import frozen
-from tests.extent import only_long
+from lab.support.extent import only_long
+from lab.support.frozen import frozen
+from lab.support.local.changing import KILLED, Cluster
 from tests.local.advice import in_shell
-from tests.local.changing import KILLED, Cluster
 
 pytestmark = pytest.mark.local
 

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.etcd_versions import Etcd, all_versions
-from tests.extent import LONG
-from tests.local.changing import Cluster
-from tests.local.commands import Ended
+from lab.support.etcd_versions import Etcd, all_versions
+from lab.support.extent import LONG
+from lab.support.local.changing import Cluster
+from lab.support.local.commands import Ended
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(240)]
 CLASSIC = [each for each in all_versions() if each.version in ("3.4.23", "3.5.30")]

@@ -18,10 +18,10 @@ from etcdpilot.model.steps.steps import RestartMember
 from etcdpilot.planning.checks import proof
 from etcdpilot.workflows.change import operations, planning_input
 from etcdpilot.workflows.context import cluster_context, cluster_file
-from tests.etcd_versions import Etcd, all_versions
-from tests.extent import LONG, only_long
-from tests.local.changing import EVERY_MOMENT, Cluster, had_quorum
-from tests.states import writing
+from lab.support.etcd_versions import Etcd, all_versions
+from lab.support.extent import LONG, only_long
+from lab.support.local.changing import EVERY_MOMENT, Cluster, had_quorum
+from tests.support.states import writing
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(240)]
 
@@ -38,7 +38,7 @@ def etcd(request: pytest.FixtureRequest) -> Etcd:
 def cluster(tmp_path: Path):
     """Not started yet. Without --etcd, it runs the etcd that `usual_etcd` chooses."""
     if not NEWEST:
-        pytest.skip("no etcd on this machine; run lab/binaries")
+        pytest.skip("no etcd on this machine; run lab/bin/binaries")
     here = Cluster.at(tmp_path)
     yield here
     here.close()

@@ -16,11 +16,11 @@ import pytest
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import OutOfSpace
 from etcdpilot.workflows.context import cluster_context, cluster_file
-from lab.probes import until
-from tests.etcd_versions import Etcd, usual_line, usual_lines
-from tests.extent import LONG, only_long
-from tests.local.commands import Folder
-from tests.local.raw_etcd import free_ports
+from lab.support.etcd_versions import Etcd, usual_line, usual_lines
+from lab.support.extent import LONG, only_long
+from lab.support.local.commands import Folder
+from lab.support.local.raw_etcd import free_ports
+from lab.support.waits import until
 
 pytestmark = pytest.mark.local
 if not usual_lines():

@@ -5,12 +5,12 @@ from __future__ import annotations
 import pytest
 
 from etcdpilot import Client
-from lab.probes import until
-from tests.extent import LONG, only_long
+from lab.support.extent import LONG, only_long
+from lab.support.local.changing import Cluster
+from lab.support.local.commands import Folder
+from lab.support.local.raw_etcd import RawCluster, free_ports, usual_binaries
+from lab.support.waits import until
 from tests.local.by_hand import as_printed
-from tests.local.changing import Cluster
-from tests.local.commands import Folder
-from tests.local.raw_etcd import RawCluster, free_ports, usual_binaries
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(300)]
 

@@ -19,11 +19,11 @@ import pytest
 from etcdpilot.clusterfile.local_cluster import begin
 from etcdpilot.hosts.processes import all_processes
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
-from lab.crash_injection import last_begun
-from tests.etcd_versions import Etcd, usual_line
-from tests.extent import LONG
-from tests.local.changing import KILLED, Cluster
-from tests.local.commands import Folder
+from lab.support.crash_injection import last_begun
+from lab.support.etcd_versions import Etcd, usual_line
+from lab.support.extent import LONG
+from lab.support.local.changing import KILLED, Cluster
+from lab.support.local.commands import Folder
 from tests.local.empty_wal import remove_wal_entries
 
 pytestmark = pytest.mark.local

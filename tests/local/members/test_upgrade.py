@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.model.etcd.releases import RECOMMENDED
-from tests.etcd_versions import all_versions
-from tests.extent import LONG, only_long
+from lab.support.etcd_versions import all_versions
+from lab.support.extent import LONG, only_long
+from lab.support.local.changing import KILLED, Cluster, had_quorum
 from tests.local.advice import in_shell, suggested
-from tests.local.changing import KILLED, Cluster, had_quorum
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(400)]
 THERE = {each.version: each.directory for each in all_versions()}
@@ -28,7 +28,7 @@ long_form = pytest.mark.skipif(
 
 def require(*versions: str) -> None:
     if missing := [version for version in versions if version not in THERE]:
-        pytest.skip(f"no etcd {', '.join(missing)} on this machine; run lab/binaries")
+        pytest.skip(f"no etcd {', '.join(missing)} on this machine; run lab/bin/binaries")
 
 
 @pytest.fixture

@@ -25,13 +25,13 @@ from etcdpilot.state.records import AUTHORITIES
 from etcdpilot.state.sealed_copy import key_of_passphrase, seal_state
 from etcdpilot.workflows.context import cluster_context, cluster_file
 from etcdpilot.workflows.state.take_over import begin_generation
-from lab.crash_injection import WITH_CRASH, later
-from tests.etcd_versions import usual_lines
-from tests.extent import LONG, only_long
-from tests.local.changing import EVERY_MOMENT
-from tests.local.commands import Folder
-from tests.local.raw_etcd import free_ports
-from tests.states import writing
+from lab.support.crash_injection import WITH_CRASH, later
+from lab.support.etcd_versions import usual_lines
+from lab.support.extent import LONG, only_long
+from lab.support.local.changing import EVERY_MOMENT
+from lab.support.local.commands import Folder
+from lab.support.local.raw_etcd import free_ports
+from tests.support.states import writing
 
 pytestmark = pytest.mark.local
 if not usual_lines():

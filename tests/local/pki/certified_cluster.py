@@ -9,9 +9,9 @@ from typing import Any
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from etcdpilot.pki.certificate_parser import read_certificate
 from etcdpilot.state.directory import StateFolder
-from lab.probes import until
-from tests.accepted_certificates import CLIENT, PEER, all_outcomes, ended, retired
-from tests.local.changing import KILLED, Cluster
+from lab.support.local.changing import KILLED, Cluster
+from lab.support.waits import until
+from tests.support.accepted_certificates import CLIENT, PEER, all_outcomes, ended, retired
 
 ACCEPTED = {HandshakeOutcome.ACCEPTED}
 REFUSED = {HandshakeOutcome.CLIENT_OF_ANOTHER_AUTHORITY}

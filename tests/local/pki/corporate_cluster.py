@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.etcd_versions import Etcd, usual_lines
-from tests.extent import LONG
-from tests.local.changing import Cluster, reserve_port_pairs
-from tests.outside_ca import OutsideCa
+from lab.support.etcd_versions import Etcd, usual_lines
+from lab.support.extent import LONG
+from lab.support.local.changing import Cluster, reserve_port_pairs
+from tests.support.outside_ca import OutsideCa
 
 LINES = usual_lines()
 long_run = pytest.mark.skipif(not LONG, reason="only with ETCDPILOT_LONG=1")
@@ -79,7 +79,7 @@ class Corporate(Cluster):
 @pytest.fixture
 def newest() -> Etcd:
     if not LINES:
-        pytest.skip("no etcd on this machine: run lab/binaries")
+        pytest.skip("no etcd on this machine: run lab/bin/binaries")
     return LINES[-1]
 
 

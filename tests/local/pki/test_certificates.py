@@ -16,11 +16,17 @@ import pytest
 
 from etcdpilot.pki.certificate_parser import read_certificate
 from etcdpilot.state.directory import StateFolder
-from tests.accepted_certificates import CLIENT, PEER, ended, old_authorities, repeated_at_most
-from tests.etcd_versions import all_versions
-from tests.extent import LONG, only_long
-from tests.local.changing import EVERY_MOMENT, KILLED
+from lab.support.etcd_versions import all_versions
+from lab.support.extent import LONG, only_long
+from lab.support.local.changing import EVERY_MOMENT, KILLED
 from tests.local.pki.certified_cluster import ACCEPTED, NAMES, REFUSED, Certified
+from tests.support.accepted_certificates import (
+    CLIENT,
+    PEER,
+    ended,
+    old_authorities,
+    repeated_at_most,
+)
 
 pytestmark = [
     pytest.mark.local,
@@ -35,7 +41,7 @@ in_the_long_run = pytest.mark.skipif(
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Certified]:
     if not all_versions():
-        pytest.skip("no etcd on this machine; lab/binaries brings some")
+        pytest.skip("no etcd on this machine; lab/bin/binaries brings some")
     here = Certified.at(tmp_path)
     yield here
     here.destroy()

@@ -13,8 +13,9 @@ import pytest
 
 from etcdpilot.pki.authority import CLOCK_TOLERANCE
 from etcdpilot.pki.certificate_parser import chain, key_matches, request_facts
-from lab.probes import until
-from tests.etcd_versions import Etcd
+from lab.generators.simulate.advice import suggestions
+from lab.support.etcd_versions import Etcd
+from lab.support.waits import until
 from tests.local.pki.corporate_cluster import (
     GIVEN,
     LINES,
@@ -26,8 +27,7 @@ from tests.local.pki.corporate_cluster import (
     long_run,
     newest,
 )
-from tests.outside_ca import OutsideCa
-from tests.simulation.advice import suggestions
+from tests.support.outside_ca import OutsideCa
 
 __all__ = ["cluster", "newest"]  # fixtures
 
@@ -37,7 +37,7 @@ pytestmark = [pytest.mark.local, pytest.mark.timeout(180)]
 @pytest.fixture(params=(*LINES,) or (None,), ids=str)
 def etcd(request: pytest.FixtureRequest) -> Etcd:
     if request.param is None:
-        pytest.skip("no etcd on this machine: run lab/binaries")
+        pytest.skip("no etcd on this machine: run lab/bin/binaries")
     found: Etcd = request.param
     return found
 

@@ -21,9 +21,9 @@ from etcdpilot.features.cfssl.issuance import generate, init_authority, load_sig
 from etcdpilot.features.cfssl.output import Output
 from etcdpilot.model.spec.certificates import CertificateFacts
 from etcdpilot.pki.certificate_parser import key_matches, read_certificate
-from tests.extent import LONG
-from tests.local.pki.real_cfssl import Cfssl, cfssl_or_skip
-from tests.local.raw_etcd import Binaries, RawCluster, usual_binaries
+from lab.support.extent import LONG
+from lab.support.local.raw_etcd import Binaries, RawCluster, usual_binaries
+from lab.support.local.real_cfssl import Cfssl, cfssl_or_skip
 
 DATA = Path(__file__).parent.parent.parent / "data" / "cfssl"
 

@@ -33,8 +33,8 @@ from etcdpilot.state.clients import issued_clients
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import Identity
 from etcdpilot.workflows.pki.ca_rotation import trust_of_clients
-from tests.accepted_certificates import CLIENT, PEER, old_authorities
-from tests.states import writing
+from tests.support.accepted_certificates import CLIENT, PEER, old_authorities
+from tests.support.states import writing
 from tests.unit.clusters import cluster
 
 NOW = datetime.now(UTC)

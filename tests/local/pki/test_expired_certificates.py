@@ -7,12 +7,12 @@ import subprocess
 
 import pytest
 
-from lab.probes import until
-from tests.extent import only_long
-from tests.local.changing import Cluster, reserve_port_pairs
-from tests.local.commands import Ended, Folder
-from tests.local.raw_etcd import RawCluster, usual_binaries
-from tests.redating import redated
+from lab.support.extent import only_long
+from lab.support.local.changing import Cluster, reserve_port_pairs
+from lab.support.local.commands import Ended, Folder
+from lab.support.local.raw_etcd import RawCluster, usual_binaries
+from lab.support.waits import until
+from tests.support.redating import redated
 
 pytestmark = pytest.mark.local
 

@@ -22,8 +22,8 @@ from etcdpilot.observing.certificates.given_certificates import with_given
 from etcdpilot.observing.certificates.trust import with_trust
 from etcdpilot.pki.authority import make_authority
 from etcdpilot.planning.checks.given import given_refusals, given_warnings
-from tests.doubles.simulated_host import SimulatedHost
-from tests.outside_ca import OutsideCa
+from tests.support.doubles.simulated_host import SimulatedHost
+from tests.support.outside_ca import OutsideCa
 from tests.unit.clusters import planning_input
 
 FILE = """

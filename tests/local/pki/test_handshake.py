@@ -24,9 +24,9 @@ from etcdpilot.model.spec.certificates import (
 from etcdpilot.observing.probes.handshake import ClientPair, HandshakeTarget, shake_hands
 from etcdpilot.pki.certificate_parser import read_certificate
 from etcdpilot.pki.keys import key_pem, load_key
-from tests.certificate_specs import peer_spec
+from lab.support.local.raw_etcd import Binaries, RawCluster, found_binaries, free_ports
 from tests.local.pki.tls_server import LOOPBACK, NOW, Files, new_authority, new_files, tls_server
-from tests.local.raw_etcd import Binaries, RawCluster, found_binaries, free_ports
+from tests.support.certificate_specs import peer_spec
 
 
 @dataclass

@@ -16,11 +16,11 @@ from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.certificates import CertificateSpec
 from etcdpilot.model.spec.given import SigningCommand
 from etcdpilot.pki.certificate_parser import chain, key_matches, read_certificate
-from lab.probes import until
-from tests.certificate_specs import server_spec
+from lab.support.waits import until
 from tests.local.pki.corporate_cluster import LINES, Corporate, long_run
-from tests.outside_ca import OutsideCa
-from tests.redating import redated
+from tests.support.certificate_specs import server_spec
+from tests.support.outside_ca import OutsideCa
+from tests.support.redating import redated
 
 pytestmark = [
     pytest.mark.local,
@@ -113,7 +113,7 @@ def test_a_signer_that_others_can_change_is_not_run(tmp_path: Path) -> None:
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Corporate]:
     if not LINES:
-        pytest.skip("no etcd on this machine: run lab/binaries")
+        pytest.skip("no etcd on this machine: run lab/bin/binaries")
     here = Corporate.at(tmp_path)
     install_signer(here.path)
     yield here

@@ -17,8 +17,8 @@ from etcdpilot.features.cfssl.errors import CfsslError
 from etcdpilot.model.spec.certificates import CertificateSpec
 from etcdpilot.pki.certificate_parser import chain, read_certificate
 from etcdpilot.pki.keys import key_pem, load_key
-from lab import forking
-from tests.local.pki.real_cfssl import cfssl_or_skip
+from lab.support import forking
+from lab.support.local.real_cfssl import cfssl_or_skip
 from tests.local.pki.tls_server import LOOPBACK, new_files, tls_server
 
 DATA = Path(__file__).parent.parent.parent / "data" / "cfssl" / "three-profiles"

@@ -29,8 +29,8 @@ from etcdpilot.state.records import (
     Identity,
 )
 from etcdpilot.state.rotation import ended_rotation, note_rotation
-from tests.accepted_certificates import CLIENT, PEER, old_authorities
-from tests.states import writing
+from tests.support.accepted_certificates import CLIENT, PEER, old_authorities
+from tests.support.states import writing
 from tests.unit.clusters import cluster
 
 NAMES = (CLIENT, PEER)

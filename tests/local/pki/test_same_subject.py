@@ -11,8 +11,8 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from etcdpilot.observing.probes.handshake import HandshakeTarget, shake_hands
 from etcdpilot.observing.probes.same_subject import MemberSession
-from tests.local.raw_etcd import RawCluster, usual_binaries
-from tests.redating import redated
+from lab.support.local.raw_etcd import RawCluster, usual_binaries
+from tests.support.redating import redated
 
 pytestmark = pytest.mark.local
 

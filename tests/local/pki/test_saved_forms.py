@@ -7,8 +7,8 @@ import os
 import pytest
 import yaml
 
+from lab.support.samples.saved_forms import BROKEN, WORKING
 from tests.local.pki.corporate_cluster import GIVEN, LOOPBACK, NAMES, begun, cluster, newest
-from tests.saved_forms import BROKEN, WORKING
 
 __all__ = ["cluster", "newest"]
 pytestmark = [pytest.mark.local, pytest.mark.timeout(180)]

@@ -24,9 +24,9 @@ from etcdpilot.model.spec.certificates import AuthoritySpec
 from etcdpilot.observing.probes.handshake import ClientPair, HandshakeTarget, shake_hands
 from etcdpilot.pki.authority import Authority, issue, make_authority
 from etcdpilot.pki.certificate_parser import read_certificate
-from lab.probes import async_until
-from tests.certificate_specs import peer_spec
-from tests.local.raw_etcd import RawCluster, free_ports, usual_binaries
+from lab.support.local.raw_etcd import RawCluster, free_ports, usual_binaries
+from lab.support.waits import async_until
+from tests.support.certificate_specs import peer_spec
 
 NOW = datetime.now(UTC)
 LOOPBACK = peer_spec("etcd-0", ["127.0.0.1"])

@@ -12,7 +12,7 @@ from pathlib import Path
 from etcdpilot.model.spec.certificates import CLIENT_AUTHORITY, AuthoritySpec, CertificateSpec
 from etcdpilot.observing.probes.handshake import ClientPair, HandshakeTarget
 from etcdpilot.pki.authority import Authority, issue, make_authority
-from tests.certificate_specs import server_spec
+from tests.support.certificate_specs import server_spec
 
 NOW = datetime.now(UTC)
 LOOPBACK = server_spec("etcd-0", ["127.0.0.1"])

@@ -13,8 +13,14 @@ from typing import Any
 import pytest
 
 from etcdpilot.state.directory import StateFolder
-from tests.accepted_certificates import old_authorities
-from tests.command_blocks import (
+from lab.support.extent import only_long
+from lab.support.local.commands import Folder
+from lab.support.local.ports import temporary_directory
+from lab.support.paths import ROOT
+from tests.local.outages import OUTAGES
+from tests.local.pki.certified_cluster import Certified
+from tests.support.accepted_certificates import old_authorities
+from tests.support.command_blocks import (
     PAGES_WITHOUT_HOSTS,
     TUTORIAL_ON_HOSTS,
     blocks_in,
@@ -22,12 +28,6 @@ from tests.command_blocks import (
     sections_of,
     type_page,
 )
-from tests.extent import only_long
-from tests.local.commands import Folder
-from tests.local.outages import OUTAGES
-from tests.local.pki.certified_cluster import Certified
-from tests.local.ports import temporary_directory
-from tests.paths import ROOT
 
 PYTEST = (sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider")
 

@@ -11,10 +11,10 @@ import pytest
 
 from etcdpilot.model.errors import SpecError
 from etcdpilot.testing import LocalCluster
-from tests.extent import only_long
+from lab.support.extent import only_long
+from lab.support.local.commands import Folder
+from lab.support.local.ports import temporary_directory
 from tests.local.cli.missing_etcd import NOTHING_ANYWHERE
-from tests.local.commands import Folder
-from tests.local.ports import temporary_directory
 
 pytestmark = pytest.mark.local
 

@@ -8,9 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from lab.crash_injection import WITH_CRASH
-from tests.extent import long_case, only_long
-from tests.local.commands import Folder
+from lab.support.commits import unpack
+from lab.support.crash_injection import WITH_CRASH
+from lab.support.extent import long_case, only_long
+from lab.support.local.commands import Folder
 from tests.released.program import (
     ETCD,
     NO_ETCD,
@@ -19,7 +20,6 @@ from tests.released.program import (
     RELEASES,
     Program,
     releases_with,
-    unpack,
 )
 from tests.released.session import Session, free_ports
 from tests.released.team_session import RECORDED_KEY, RECORDED_VALUE, TeamSession

@@ -14,8 +14,8 @@ import pytest
 from cryptography import x509
 
 from etcdpilot.state.sealed_copy import open_copy
-from tests.extent import QUICK
-from tests.local.commands import Folder
+from lab.support.extent import QUICK
+from lab.support.local.commands import Folder
 from tests.released.facts import breaks, read_facts
 from tests.released.program import (
     ETCD,

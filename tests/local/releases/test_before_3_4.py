@@ -17,10 +17,10 @@ from etcdpilot import SyncClient
 from etcdpilot.clusterfile.edit import set_option
 from etcdpilot.etcd import cluster as cluster_calls
 from etcdpilot.etcd.errors import NotYet, Unsupported
-from tests.etcd_versions import all_versions
-from tests.extent import only_long
-from tests.local.changing import KILLED, Cluster
-from tests.old_releases import ETCD_3_2, ETCD_3_3
+from lab.support.etcd_versions import all_versions
+from lab.support.extent import only_long
+from lab.support.local.changing import KILLED, Cluster
+from tests.support.old_etcd import ETCD_3_2, ETCD_3_3
 
 OLD, OLDER = ETCD_3_3.directory, ETCD_3_2.directory
 NEXT = next((each for each in all_versions() if each.line == (3, 4)), None)
@@ -28,7 +28,8 @@ pytestmark = [
     pytest.mark.local,
     pytest.mark.timeout(300),
     pytest.mark.skipif(
-        not OLD.exists() or NEXT is None, reason="needs etcd 3.3 and 3.4: run lab/binaries --tools"
+        not OLD.exists() or NEXT is None,
+        reason="needs etcd 3.3 and 3.4: run lab/bin/binaries --tools",
     ),
 ]
 
@@ -174,7 +175,7 @@ def test_turning_the_v2_api_off_before_the_upgrade_takes_effect(cluster: Cluster
     assert "v2 key" not in cluster.run("backup", "save").out
 
 
-@pytest.mark.skipif(not OLDER.exists(), reason="needs etcd 3.2: run lab/binaries --tools")
+@pytest.mark.skipif(not OLDER.exists(), reason="needs etcd 3.2: run lab/bin/binaries --tools")
 def test_calls_that_3_2_lacks_are_not_taken_for_faults(cluster: Cluster):
     cluster.begin_with(2, "--etcd", str(OLDER / "etcd"), "--no-tls")
     with SyncClient(f"http://127.0.0.1:{cluster.ports[0][0]}") as client:

@@ -16,14 +16,14 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.releases import is_suitable, warnings_when_building
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.releases import automatic
-from tests.etcd_versions import every_line
-from tests.extent import only_long
-from tests.local.commands import Folder
-from tests.releases import Release
+from lab.support.etcd_versions import every_line
+from lab.support.extent import only_long
+from lab.support.local.commands import Folder
+from tests.support.etcd_archive import Release
 
 GOOD = [each for each in every_line() if is_suitable(Version.parse(each.version))]
 pytestmark = pytest.mark.skipif(
-    not GOOD, reason="needs a release of etcd that `up` may choose: run lab/binaries"
+    not GOOD, reason="needs a release of etcd that `up` may choose: run lab/bin/binaries"
 )
 CHOOSE = "from etcdpilot.releases.automatic import choose_etcd; print(choose_etcd().directory)"
 

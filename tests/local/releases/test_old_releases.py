@@ -15,10 +15,10 @@ from etcdpilot.model.etcd.capabilities import Capability
 from etcdpilot.model.etcd.etcd_option_table import OPTIONS
 from etcdpilot.model.etcd.etcd_options import available
 from etcdpilot.model.etcd.versions import Version
-from tests.extent import LONG, only_long
+from lab.support.extent import LONG, only_long
+from lab.support.local.changing import KILLED, Cluster, had_quorum
 from tests.local.advice import in_shell, suggested
-from tests.local.changing import KILLED, Cluster, had_quorum
-from tests.old_releases import (
+from tests.support.old_etcd import (
     ETCD_3_1,
     ETCD_3_2,
     LATER,

@@ -20,7 +20,7 @@ from etcdpilot.state.records import IDENTITY, Identity
 from etcdpilot.state.shared_store import RecordVault
 from etcdpilot.workflows.context.cluster_file import read_file
 from etcdpilot.workflows.context.shared_places import records_of
-from tests.local.commands import Ended, Folder
+from lab.support.local.commands import Ended, Folder
 
 CA_KEY = b"-----BEGIN PRIVATE KEY-----\nthe key of the CA\n-----END PRIVATE KEY-----\n"
 RECORDS = {

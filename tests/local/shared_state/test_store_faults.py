@@ -21,9 +21,9 @@ from etcdpilot.state.record_types import file_record
 from etcdpilot.state.records import JOURNAL, SIZES
 from etcdpilot.state.shared_document import SharedDocument, seal_document
 from etcdpilot.state.shelf import DirectoryShelf
+from lab.support.local.s3_server import KEY, SECRET, s3_server
 from tests.local.backup_stores.saving import needs_s3
 from tests.local.cloud_mocks import CloudMock, cloud_mock
-from tests.local.s3_server import KEY, SECRET, s3_server
 from tests.local.shared_state.machines import CA_KEY, Machine, team_in
 
 pytestmark = pytest.mark.local

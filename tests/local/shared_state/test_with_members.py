@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.libs.envelope.keys import new_identity, public_key_of
-from lab.probes import until
-from tests.local.changing import Cluster
-from tests.local.dashboard_server import Server
+from lab.support.local.changing import Cluster
+from lab.support.local.dashboard_server import Server
+from lab.support.waits import until
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(600)]
 

@@ -19,7 +19,7 @@ from etcdpilot.state.export import MAGIC, derived_key, export_state, import_stat
 from etcdpilot.state.records import ADDRESSES, AUTHORITIES, CONTROLLER, IDENTITY, ISSUED, Identity
 from etcdpilot.state.restores import note_former
 from etcdpilot.workflows.state.stored_states import newest_of_cluster, stored_copies
-from tests.states import writing
+from tests.support.states import writing
 
 PROD = Identity("prod", "token", "ab", (("a", "01"),), formed=True)
 

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.local.raw_etcd import RawCluster, found_binaries
+from lab.support.local.raw_etcd import RawCluster, found_binaries
 from tests.local.stream.helping import Recorded, recorded_cluster
 
 

@@ -29,7 +29,7 @@ from etcdpilot.workflows.backup.stream import record
 from etcdpilot.workflows.context.cluster_context import open_external
 from etcdpilot.workflows.context.recorded_changes import chains_in
 from etcdpilot.workflows.keys.backup_keys import sorted_keys
-from tests.local.raw_etcd import RawCluster
+from lab.support.local.raw_etcd import RawCluster
 
 PATIENCE = 120.0
 QUICK = Pace(

@@ -10,8 +10,8 @@ from contextlib import contextmanager
 import yaml
 
 from etcdpilot.libs.envelope.keys import new_identity, public_key_of
-from lab.probes import until
-from tests.local.changing import Cluster
+from lab.support.local.changing import Cluster
+from lab.support.waits import until
 
 PATIENCE = 180.0
 

@@ -18,8 +18,8 @@ from etcdpilot.etcd.txn import Delete, If, Put, Txn
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.moments import PastMoment
-from tests.extent import LONG
-from tests.local.raw_etcd import Binaries, RawCluster, usual_binaries
+from lab.support.extent import LONG
+from lab.support.local.raw_etcd import Binaries, RawCluster, usual_binaries
 from tests.local.stream.helping import PATIENCE, Recorded, recorded_cluster
 
 pytestmark = pytest.mark.local

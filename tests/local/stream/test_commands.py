@@ -16,8 +16,8 @@ import pytest
 from etcdpilot.etcd.sync_client import SyncClient
 from etcdpilot.libs.envelope.keys import new_identity, public_key_of
 from etcdpilot.testing.local_cluster import LocalCluster
+from lab.support.local.raw_etcd import found_binaries
 from tests.local.kv.helping import Running, kv, run
-from tests.local.raw_etcd import found_binaries
 
 pytestmark = pytest.mark.local
 PATIENCE = 180.0

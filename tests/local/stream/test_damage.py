@@ -26,8 +26,8 @@ from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.spec.backups import BackupKeys
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.context.recorded_changes import chains_in
+from lab.support.local.raw_etcd import RawCluster, found_binaries
 from tests.local.age_tools import AGE, ZSTD, needs_age
-from tests.local.raw_etcd import RawCluster, found_binaries
 from tests.local.stream.helping import Recorded, recorded_cluster
 
 pytestmark = pytest.mark.local

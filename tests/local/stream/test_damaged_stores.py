@@ -13,9 +13,9 @@ from pathlib import Path
 
 import pytest
 
-from lab.probes import until
-from tests.extent import LONG, only_long
-from tests.local.dashboard_server import Server
+from lab.support.extent import LONG, only_long
+from lab.support.local.dashboard_server import Server
+from lab.support.waits import until
 from tests.local.stream.recorded_cluster import PATIENCE, Recording
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(900)]

@@ -7,7 +7,7 @@ import shutil
 import pytest
 
 from etcdpilot.state.sealed_copy import new_key
-from tests.extent import only_long
+from lab.support.extent import only_long
 from tests.local.stream.recorded_cluster import Recording
 
 pytestmark = pytest.mark.local

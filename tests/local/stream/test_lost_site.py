@@ -9,8 +9,8 @@ import socket
 import pytest
 
 from etcdpilot.libs.envelope.keys import public_key_of
-from lab.probes import until
-from tests.extent import only_long
+from lab.support.extent import only_long
+from lab.support.waits import until
 from tests.local.stream.recorded_cluster import Recording
 
 pytestmark = pytest.mark.local

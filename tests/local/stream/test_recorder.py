@@ -42,7 +42,7 @@ from etcdpilot.state.records import RECORDING, SAVED_CLUSTER
 from etcdpilot.workflows.backup.backups import take_backup
 from etcdpilot.workflows.backup.prune import prune
 from etcdpilot.workflows.context.cluster_context import open_external
-from tests.local.raw_etcd import Binaries, RawCluster, usual_binaries
+from lab.support.local.raw_etcd import Binaries, RawCluster, usual_binaries
 from tests.local.stream.helping import Recorded, eventually, recorded_cluster
 
 pytestmark = pytest.mark.local

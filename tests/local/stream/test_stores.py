@@ -21,10 +21,10 @@ from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.spec.backups import BackupKeys, StreamSpec
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.backup.prune import prune
-from tests.extent import LONG
+from lab.support.extent import LONG
+from lab.support.local.s3_server import s3_server
 from tests.local.backup_stores.saving import needs_s3, store_on
 from tests.local.cloud_mocks import cloud_mock
-from tests.local.s3_server import s3_server
 from tests.local.stream.helping import Recorded, eventually
 
 pytestmark = pytest.mark.local

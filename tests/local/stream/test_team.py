@@ -12,9 +12,9 @@ import pytest
 from etcdpilot.libs.envelope.keys import new_identity, public_key_of
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.restores import unfinished
-from lab.probes import until
-from tests.extent import only_long
-from tests.local.changing import KILLED
+from lab.support.extent import only_long
+from lab.support.local.changing import KILLED
+from lab.support.waits import until
 from tests.local.stream.recorded_cluster import PATIENCE, Recording
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(900)]

@@ -1,7 +1,7 @@
 import pytest
 
-from tests.simulation.operated.installation import operated_site, owner_of
-from tests.simulation.variants import Variant
+from lab.generators.simulate.operated.installation import operated_site, owner_of
+from lab.generators.simulate.variants import Variant
 
 
 @pytest.fixture

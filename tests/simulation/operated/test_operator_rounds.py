@@ -9,11 +9,11 @@ from etcdpilot.features.operator import backup_stream
 from etcdpilot.features.operator.agenda import RoundOrder
 from etcdpilot.libs.envelope.keys import new_identity, public_key_of
 from etcdpilot.model.plans.events import Done, Started
-from tests.extent import QUICK
-from tests.simulation import in_pods
-from tests.simulation.operated.installation import KEY, Owner, world_with_resource
-from tests.simulation.operated.sequences import happen, settle
-from tests.simulation.variants import Variant
+from lab.generators.simulate import in_pods
+from lab.generators.simulate.operated.installation import KEY, Owner, world_with_resource
+from lab.generators.simulate.operated.sequences import happen, settle
+from lab.generators.simulate.variants import Variant
+from lab.support.extent import QUICK
 
 pytestmark = pytest.mark.skipif(QUICK, reason="the quick set has a sample of the sequences")
 

@@ -7,9 +7,9 @@ import pytest
 from etcdpilot.features.operator import conditions, lookout, proposals, status_writer
 from etcdpilot.features.operator.round import Round
 from etcdpilot.workflows.context import resources
-from tests.extent import LONG, QUICK, only_long
-from tests.simulation.operated.sequences import draw, live
-from tests.simulation.sequence import FAILED, story
+from lab.generators.simulate.operated.sequences import draw, live
+from lab.generators.simulate.sequence import FAILED, story
+from lab.support.extent import LONG, QUICK, only_long
 
 pytestmark = pytest.mark.timeout(900)
 

@@ -6,8 +6,8 @@ import pytest
 
 from etcdpilot.libs.envelope.keys import new_identity, public_key_of
 from etcdpilot.model.plans.events import Done
-from tests.extent import QUICK, only_long
-from tests.simulation.operated.sequences import happen
+from lab.generators.simulate.operated.sequences import happen
+from lab.support.extent import QUICK, only_long
 
 pytestmark = pytest.mark.skipif(QUICK, reason="the quick set has a sample of the sequences")
 

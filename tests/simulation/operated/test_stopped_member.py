@@ -1,6 +1,6 @@
 """The operator neither starts nor replaces a member that `member stop` keeps down."""
 
-from tests.simulation.operated.installation import KEY
+from lab.generators.simulate.operated.installation import KEY
 
 
 def test_the_member_stays_down_until_it_is_started(owner, monkeypatch):

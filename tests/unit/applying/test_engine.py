@@ -26,7 +26,7 @@ from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover
 from etcdpilot.model.steps.member_steps import AddLearner, PromoteLearner, StartLearner
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks.proof import planned_steps
-from tests.doubles.simulation import SimulatedExecutor
+from tests.support.doubles.simulation import SimulatedExecutor
 
 A_B_C = Membership.of(a=MemberState.VOTING, b=MemberState.VOTING, c=MemberState.VOTING)
 JOINING = (AddLearner("d", ("https://d:2380",)), StartLearner("d"), PromoteLearner("d"))

@@ -22,7 +22,7 @@ from etcdpilot.model.spec.abilities import OF_SYSTEMD
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.observing.clock import until
 from etcdpilot.observing.members import digests
-from tests.doubles.simulated_members import simulated_status
+from tests.support.doubles.simulated_members import simulated_status
 
 SMALL, MEDIUM, LARGE = 2**20, 100 * 2**20, 4 * 2**30
 KEYS = {b"/%04d" % n: KeyValue(b"/%04d" % n, b"value", 2, 2, 1, 0) for n in range(3000)}

@@ -35,7 +35,7 @@ from etcdpilot.model.state.locks import (
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.planning.checks.proof import planned_steps
-from tests.doubles.simulation import SimulatedExecutor
+from tests.support.doubles.simulation import SimulatedExecutor
 
 REMOVING = Progress(3, 9, "remove etcd-2")
 OTHER = "apply, process 7 of ann on there, since 2030-01-01T00:00:00+00:00"

@@ -24,7 +24,7 @@ from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.rendering.failover_note import is_noted_as_paused, note_file
 from etcdpilot.state.paused import paused_programs
-from tests.states import writing
+from tests.support.states import writing
 from tests.unit.applying.sample_patroni import PATRONI
 
 TOOLS = {

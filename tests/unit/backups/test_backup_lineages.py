@@ -25,7 +25,7 @@ from etcdpilot.state.restores import note_former
 from etcdpilot.state.sealed_copy import new_key
 from etcdpilot.workflows.backup.prune import prune
 from etcdpilot.workflows.change.state_in_backups import renew_state_copy
-from tests.extent import LONG
+from lab.support.extent import LONG
 from tests.unit.backups.sample_manifest import MANIFEST
 
 START = datetime(2024, 1, 1, tzinfo=UTC)

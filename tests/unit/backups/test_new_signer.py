@@ -11,7 +11,7 @@ from etcdpilot.libs.envelope.signatures import new_signing_key
 from etcdpilot.model.spec.backups import BackupKeys
 from etcdpilot.state.records import BACKUP_SIGNING, IDENTITY, Identity, SigningKey
 from etcdpilot.workflows.backup.new_signer import sign_files
-from tests.states import writing
+from tests.support.states import writing
 from tests.unit.backups.sample_manifest import MANIFEST
 
 

@@ -12,7 +12,7 @@ from etcdpilot.backups.plain_snapshot import UNCHECKED_VALUES, BackupInput, read
 from etcdpilot.console.salvage import notes_of
 from etcdpilot.libs.wal.frames import ENTRY, intact_records
 from etcdpilot.workflows.backup.salvage import SalvageOrder, salvage_to_file
-from tests.fuzzing.data_files import sample
+from lab.generators.fuzz.data_files import sample
 
 
 @pytest.mark.parametrize("name", ["saved.db.partial", "saved.db.keys.jsonl.partial"])

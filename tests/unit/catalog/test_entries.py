@@ -23,9 +23,9 @@ from etcdpilot.model.etcd.etcd_options import option
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.selection import Selection
 from etcdpilot.observing.starts.causes import explained
-from lab.source_messages import RELEASES, Kind, messages_of
-from tests.extent import only_long
-from tests.paths import ROOT
+from lab.generators.messages.command import RELEASES, Kind, messages_of
+from lab.support.extent import only_long
+from lab.support.paths import ROOT
 
 ENTRIES = list(all_entries().values())
 

@@ -16,7 +16,7 @@ from etcdpilot.libs import pem
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import KeyKind
 from etcdpilot.pki.keys import key_pem, load_key, make_key
-from tests.saved_forms import BROKEN, WORKING
+from lab.support.samples.saved_forms import BROKEN, WORKING
 
 ROOT = trustme.CA()
 BETWEEN = ROOT.create_child_ca()

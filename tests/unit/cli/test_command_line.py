@@ -19,8 +19,8 @@ from etcdpilot.console.errors import show
 from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.plans.plans import Refusal
-from tests.cluster_files import load_file
-from tests.paths import ROOT
+from lab.support.paths import ROOT
+from tests.support.cluster_files import load_file
 
 SOURCE = Path(etcdpilot.__file__).parent
 

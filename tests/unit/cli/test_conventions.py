@@ -1,5 +1,5 @@
 """The whole command tree follows one set of conventions. For JSON, see
-tests/commands_by_output.py."""
+tests/support/commands_by_output.py."""
 
 import re
 from collections import defaultdict
@@ -9,8 +9,8 @@ import click
 from etcdpilot.cli.main import main
 from etcdpilot.console.groups import spelling_of
 from etcdpilot.model.selection import Selection
-from tests.commands_by_output import every_command
-from tests.paths import ROOT
+from lab.support.paths import ROOT
+from tests.support.commands_by_output import every_command
 from tests.unit.project import command_parser
 from tests.unit.project.documented_commands import commands_in
 

@@ -13,7 +13,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import IDENTITY, Identity
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.members.membership import host_and_port, name_of
-from tests.states import writing
+from tests.support.states import writing
 
 FILE = """\
 name: prod

@@ -9,8 +9,8 @@ from click.testing import CliRunner
 from etcdpilot.cli.main import SHOWN, main
 from etcdpilot.console.groups import spelling_of
 from etcdpilot.console.habits import in_own_words
-from tests.commands_by_effect import LOOKING
-from tests.commands_by_output import WITHOUT_JSON, every_command
+from tests.support.commands_by_effect import LOOKING
+from tests.support.commands_by_output import WITHOUT_JSON, every_command
 from tests.unit.project import command_parser
 
 COMMANDS = [each for each in every_command() if not isinstance(each[1], click.Group)]

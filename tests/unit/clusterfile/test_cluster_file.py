@@ -26,7 +26,7 @@ from etcdpilot.model.spec.cluster import (
     ServiceStyle,
     TlsMode,
 )
-from tests.cluster_files import load_file
+from tests.support.cluster_files import load_file
 
 HEAD = "name: prod\netcd: {version: 3.5.30, source: {directory: /opt/etcd}}\n"
 THREE = """\

@@ -28,7 +28,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.backup.backup_schedule import end_schedule
 from etcdpilot.workflows.change.interface import CurrentFile
-from tests.extent import examples
+from lab.support.extent import examples
 
 FLOW = """\
 # our cluster \U0001f4a1

@@ -20,7 +20,7 @@ from etcdpilot.clusterfile.loaded import Loaded
 from etcdpilot.clusterfile.schema import ClusterFile
 from etcdpilot.model.codec import encode
 from etcdpilot.model.errors import SpecError
-from tests.extent import examples, some
+from lab.support.extent import examples, some
 
 Path = tuple[str | int, ...]
 

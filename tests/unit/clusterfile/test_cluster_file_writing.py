@@ -26,9 +26,9 @@ from etcdpilot.model.spec.cluster import (
     ServiceStyle,
     TlsMode,
 )
-from tests.cluster_files import load_file
-from tests.extent import examples
-from tests.paths import ROOT
+from lab.support.extent import examples
+from lab.support.paths import ROOT
+from tests.support.cluster_files import load_file
 
 EXAMPLES = ROOT / "examples"
 

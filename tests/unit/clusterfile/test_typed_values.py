@@ -13,8 +13,8 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.releases import RECOMMENDED, completed
 from etcdpilot.model.spec.backups import plain_schedule
 from etcdpilot.workflows.change.edited_file import replace_text
-from tests.cluster_files import load_file
-from tests.saved_forms import TEXTS
+from lab.support.samples.saved_forms import TEXTS
+from tests.support.cluster_files import load_file
 
 MEMBERS = "members:\n" + "".join(f"  - {{name: m{n}, host: 10.0.0.{n}}}\n" for n in (1, 2, 3))
 CLEAN = "name: shop\netcd: {version: 3.5.35}\n" + MEMBERS

@@ -24,7 +24,7 @@ from etcdpilot.model.reports.backups import Backups, MissingSchedule
 from etcdpilot.model.reports.maintenance import Trouble
 from etcdpilot.model.selection import Selection
 from etcdpilot.testing.local_cluster import with_advice_as_text
-from tests.simulation.world.database import file_of
+from lab.generators.simulate.world.database import file_of
 
 MINE = Selection("my.yaml")
 REPLACE = Command("member replace {} HOST", "m1")

@@ -10,7 +10,7 @@ from etcdpilot.cli.main import main
 from etcdpilot.console.groups import spelling_of
 from etcdpilot.console.habits import in_own_words
 from etcdpilot.console.help_pages import examples_of, is_shared, short_help
-from tests.commands_by_output import every_command
+from tests.support.commands_by_output import every_command
 from tests.unit.project.command_parser import parsed
 
 COMMANDS = {name: command for name, command, _ in every_command()}

@@ -11,7 +11,7 @@ from etcdpilot.console.journal import journal_line
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.journal import Journal, entries
 from etcdpilot.workflows.change.journal import ClusterHistory
-from tests.states import writing
+from tests.support.states import writing
 
 
 def test_the_journal_shows_each_step_once_with_its_result(tmp_path: Path) -> None:

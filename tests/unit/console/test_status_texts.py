@@ -30,7 +30,7 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.steps import StartMembers
 from etcdpilot.observing.members.member_status import SILENT
 from etcdpilot.observing.members.status import status_of, with_lag
-from tests.doubles.simulated_members import simulated_status
+from tests.support.doubles.simulated_members import simulated_status
 
 ROSTER = Roster("dev", (RosterEntry("etcd-0", ("http://a:2380",), ("http://a:2379",)),))
 MEMORY = RecordedState(token="", cluster_id="", member_ids=())

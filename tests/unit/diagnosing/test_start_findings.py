@@ -29,8 +29,8 @@ from etcdpilot.observing.installed.own_machine import find_own_etcds
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.observing.starts.log_endings import log_report, plain_lines
 from etcdpilot.workflows.change.failed_starts import question_about
+from lab.support.samples.sample_wal import framed
 from tests.unit.doctor_evidence import cluster_evidence, dead, entry
-from tests.unit.hosts.sample_wal import framed
 from tests.unit.start_evidence import (
     BAD_DATABASE,
     BAD_WAL,

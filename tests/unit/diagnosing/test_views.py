@@ -18,7 +18,7 @@ from etcdpilot.model.reports.starts import BadFile, FileState, ListedFile, UnitR
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.host_views import with_key_pairs, with_right_cas
 from etcdpilot.observing.starts.units import journal_report
-from lab.mistakes.certificates import CA, FORMER_CA, ca_pem, key_pem, leaf_pem
+from lab.generators.broken.certificates import CA, FORMER_CA, ca_pem, key_pem, leaf_pem
 from tests.unit.diagnosing.installed_files import (
     CONFIG,
     START,

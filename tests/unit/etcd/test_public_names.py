@@ -16,7 +16,7 @@ from etcdpilot.etcd import other_names
 from etcdpilot.etcd.client_factory import settings_of
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.errors import SpecError
-from tests.saved_forms import write_client_files
+from lab.support.samples.saved_forms import write_client_files
 
 
 def test_importing_the_package_loads_nothing_else() -> None:

@@ -34,7 +34,7 @@ from etcdpilot.pki.certificate_parser import (
     read_certificates,
 )
 from etcdpilot.pki.keys import key_pem, load_key
-from tests.paths import TESTS
+from lab.support.paths import TESTS
 
 DATA = TESTS / "data" / "cfssl"
 NOW = datetime(2026, 3, 1, 12, 0, 20, tzinfo=UTC)

@@ -18,7 +18,7 @@ from etcdpilot.features.confd.templates.paths import glob
 from etcdpilot.features.confd.templates.tree import KeyTree, tree_of
 from etcdpilot.features.confd.templates.world import SrvAnswer, TemplateEnvironment
 from etcdpilot.libs.gotemplate import FunctionError, ParseError, TemplateError
-from tests.paths import TESTS
+from lab.support.paths import TESTS
 
 _FOLDER = TESTS / "data" / "confd"
 _REAL: dict[str, Any] = json.loads((_FOLDER / "cases.json").read_text())

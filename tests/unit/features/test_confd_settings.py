@@ -17,7 +17,7 @@ from etcdpilot.features.confd.resource_file import parse_duration, read_resource
 from etcdpilot.features.confd.settings import CommandLine, UsageError, read_flags, read_settings
 from etcdpilot.features.confd.values import ConfdSettings
 from etcdpilot.model.errors import SpecError
-from tests.saved_forms import write_client_files
+from lab.support.samples.saved_forms import write_client_files
 
 
 def settings(

@@ -41,7 +41,7 @@ from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.steps.steps import RestartMember
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.diagnose import diagnosis_of
-from tests.grafana_schema import schema_problems
+from tests.support.grafana_schema import schema_problems
 from tests.unit.clusters import cluster, member
 from tests.unit.doctor_evidence import NOW, cluster_evidence, desired
 from tests.unit.doctor_evidence import dead as dead_member

@@ -17,7 +17,7 @@ from etcdpilot.files import user_files
 from etcdpilot.libs.saved_text import changed_lines, saved_like, text_of
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import CFSSL_JSON, CONFD_TOML, EXPORT_LINE, INPUT_KINDS, LINTED_FILE
-from tests.saved_forms import TEXTS
+from lab.support.samples.saved_forms import TEXTS
 
 PACKAGE = Path(etcdpilot.__file__).parent
 TEXT = "name: Müller\n\n  größe: 1\n"

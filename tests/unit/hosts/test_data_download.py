@@ -19,7 +19,7 @@ from etcdpilot.hosts.shell import Shell
 from etcdpilot.libs.wal.frames import ENTRY, SNAPSHOT
 from etcdpilot.libs.wal.summary import read_log
 from etcdpilot.model.errors import HostFailed
-from tests.unit.hosts.sample_wal import log_of
+from lab.support.samples.sample_wal import log_of
 
 SEGMENT = f"member/wal/{0:016x}-{0:016x}.wal"
 

@@ -11,7 +11,7 @@ from etcdpilot.libs.varint import varint
 from etcdpilot.libs.wal.frames import ENTRY, STATE
 from etcdpilot.model.reports.survivors import Survivor, losses
 from etcdpilot.model.state.old_logs import LogEnd
-from tests.unit.hosts.sample_wal import log_of
+from lab.support.samples.sample_wal import log_of
 from tests.unit.workflows.sample_restore import SOURCE
 
 COMMITTED = (STATE, b"\x08\x02\x18\x01")

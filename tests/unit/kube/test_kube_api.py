@@ -27,7 +27,7 @@ from etcdpilot.kube.port_forward import through_pods
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import MissingExtra, SpecError
 from etcdpilot.state import named_object
-from tests.saved_forms import TEXTS
+from lab.support.samples.saved_forms import TEXTS
 
 CA = trustme.CA()
 BREAKS = 0  # in place of a status: the connection ends without an answer

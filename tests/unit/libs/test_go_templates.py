@@ -19,8 +19,8 @@ from etcdpilot.libs.gotemplate import (
     string_map,
     strings,
 )
-from tests.extent import examples
-from tests.oracle.gotemplate import oracle, table
+from lab.support.extent import examples
+from lab.support.oracle.gotemplate import oracle, table
 
 
 @pytest.mark.parametrize("case", table.read(), ids=lambda case: repr(case.template)[:40])

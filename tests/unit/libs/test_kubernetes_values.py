@@ -19,8 +19,8 @@ from etcdpilot.libs.kubernetes.damage import MOST, DamageSearch
 from etcdpilot.libs.kubernetes.decode import decode
 from etcdpilot.libs.kubernetes.schema import type_of
 from etcdpilot.libs.kubernetes.wire import Malformed, by_number, fields
-from tests.extent import examples
-from tests.paths import TESTS
+from lab.support.extent import examples
+from lab.support.paths import TESTS
 from tests.unit.libs.stored_objects import MAGIC, envelope, length_delimited, pod
 
 OBJECTS = TESTS / "data" / "kubernetes" / "objects.jsonl"

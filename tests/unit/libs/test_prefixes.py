@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from etcdpilot.libs.prefixes import PrefixTree
-from tests.extent import examples
+from lab.support.extent import examples
 
 
 def grouped(sizes):

@@ -4,7 +4,7 @@ from google_crc32c import extend
 
 from etcdpilot.libs.varint import varint
 from etcdpilot.libs.wal.frames import CHECKSUM, ENTRY, METADATA, STATE
-from tests.unit.hosts.sample_wal import framed
+from lab.support.samples.sample_wal import framed
 
 Record = tuple[int, bytes]
 

@@ -19,7 +19,7 @@ from etcdpilot.observing.installed.own_machine import (
     endpoints_of,
     find_own_etcds,
 )
-from lab.probes import until
+from lab.support.waits import until
 from tests.unit.observing.kubeadm_node import FLAGS, KUBEADM
 
 

@@ -30,7 +30,7 @@ from etcdpilot.pki.certificate_parser import (
     read_certificates,
     signed_by,
 )
-from tests.certificate_specs import peer_spec, server_spec
+from tests.support.certificate_specs import peer_spec, server_spec
 
 NOW = datetime(2026, 3, 1, 12, 0, tzinfo=UTC)
 SERVER = server_spec("etcd-0", ["10.0.1.10", "etcd-0.example.com"])

@@ -32,8 +32,8 @@ from etcdpilot.rendering.certificate_files import certificate_files, wanted_requ
 from etcdpilot.rendering.options import member_options
 from etcdpilot.rendering.schedule import etcdctl
 from etcdpilot.workflows.pki.certificate_requests import import_certificates, make_requests
-from tests.outside_ca import OutsideCa
-from tests.states import writing
+from tests.support.outside_ca import OutsideCa
+from tests.support.states import writing
 from tests.unit.clusters import cluster, initial, member, observation, planning_input
 
 NOW = datetime(2030, 1, 1, tzinfo=UTC)

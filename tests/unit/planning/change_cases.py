@@ -15,8 +15,8 @@ from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.cluster import TlsMode
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.commands.apply import plan as apply_plan
-from tests.doubles.simulated_cluster import SimulatedCluster
-from tests.doubles.simulated_host import SimulatedHost
+from tests.support.doubles.simulated_cluster import SimulatedCluster
+from tests.support.doubles.simulated_host import SimulatedHost
 from tests.unit.clusters import cluster, member
 
 NAMES = ("etcd-0", "etcd-1", "etcd-2", "etcd-3", "etcd-4")

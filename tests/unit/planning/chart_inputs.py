@@ -15,7 +15,7 @@ from etcdpilot.model.state.old_chart import OldChart
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.planning.commands.chart_migration import move_in_plan
 from etcdpilot.workflows.context.cluster_file import interpret
-from tests.kubernetes.pods import charts
+from lab.hosts.installations import charts
 from tests.unit.clusters import planning_input
 from tests.unit.doctor_evidence import CLUSTER_ID, status
 from tests.unit.observing.sample_pods import Stored

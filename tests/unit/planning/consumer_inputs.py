@@ -12,7 +12,7 @@ from etcdpilot.model.spec.consumers import ConsumerObservation, ConsumerSpec, Pr
 from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.spec.logins import HostKeys, Ssh
 from etcdpilot.planning.commands.apply import plan
-from tests.doubles.simulated_cluster import SimulatedCluster
+from tests.support.doubles.simulated_cluster import SimulatedCluster
 from tests.unit.clusters import cluster, without_tls
 
 PATRONI = ConsumerSpec(

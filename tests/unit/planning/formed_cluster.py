@@ -7,7 +7,7 @@ import asyncio
 from etcdpilot.applying.engine import carry_out
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.plans.plans import Plan
-from tests.doubles.scenario import Scenario
+from tests.support.doubles.scenario import Scenario
 
 
 def formed(names: str = "abc") -> Scenario:

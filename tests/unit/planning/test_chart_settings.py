@@ -13,8 +13,8 @@ from etcdpilot.model.state.old_chart import KEEP_NAMES
 from etcdpilot.model.steps.move_in_steps import TryAlias
 from etcdpilot.observing.pods.old_charts import look_at_chart
 from etcdpilot.workflows.context.cluster_file import interpret
-from tests.doubles.clock import ManualClock
-from tests.kubernetes.pods import charts
+from lab.hosts.installations import charts
+from tests.support.doubles.clock import ManualClock
 from tests.unit.planning.chart_inputs import InstalledChart, file_for, halfway, planned
 from tests.unit.pod_evidence import HOOK, pod, reported
 

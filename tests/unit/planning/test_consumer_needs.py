@@ -30,9 +30,9 @@ from etcdpilot.planning.converge.consumers import consumer_refusals, updates_due
 from etcdpilot.rendering.certificate_files import server_certificate
 from etcdpilot.rendering.consumers import common_server_name
 from etcdpilot.workflows.members.migrate import require_restarts
-from tests.doubles.clock import EPOCH
-from tests.doubles.simulated_certificates import simulated_authority, simulated_leaf
-from tests.doubles.simulated_cluster import SimulatedCluster
+from tests.support.doubles.clock import EPOCH
+from tests.support.doubles.simulated_certificates import simulated_authority, simulated_leaf
+from tests.support.doubles.simulated_cluster import SimulatedCluster
 from tests.unit.clusters import cluster
 from tests.unit.planning.consumer_inputs import PATRONI, SECOND, plain, planned, settings
 

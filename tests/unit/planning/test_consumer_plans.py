@@ -23,9 +23,9 @@ from etcdpilot.planning.commands.up import start_plan
 from etcdpilot.planning.converge.consumers import unreachable_consumers, updates_due
 from etcdpilot.rendering.certificate_files import client_authority
 from etcdpilot.rendering.consumer_files import access_of, default_paths
-from tests.doubles.clock import EPOCH
-from tests.doubles.simulated_certificates import simulated_authority, simulated_leaf
-from tests.doubles.simulated_cluster import SimulatedCluster
+from tests.support.doubles.clock import EPOCH
+from tests.support.doubles.simulated_certificates import simulated_authority, simulated_leaf
+from tests.support.doubles.simulated_cluster import SimulatedCluster
 from tests.unit.clusters import cluster
 from tests.unit.planning.consumer_inputs import PATRONI, SECOND, plain, planned, settings
 

@@ -22,8 +22,8 @@ from etcdpilot.rendering.options import member_options
 from etcdpilot.rendering.process_options import environment_options
 from etcdpilot.workflows.context.machines import note_machines
 from etcdpilot.workflows.pki.certificates import has_run_without_tls
-from tests.doubles.simulated_cluster import SimulatedCluster
-from tests.states import writing
+from tests.support.doubles.simulated_cluster import SimulatedCluster
+from tests.support.states import writing
 from tests.unit.clusters import PATHS, cluster
 from tests.unit.clusters import member as a_member
 from tests.unit.planning.change_cases import Case, built, plan_of

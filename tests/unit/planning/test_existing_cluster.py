@@ -34,8 +34,8 @@ from etcdpilot.model.steps.steps import MoveData, Step, WriteFiles
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.planning.commands.apply import plan as apply_plan
 from etcdpilot.rendering.options import InitialCluster
-from tests.doubles.simulated_cluster import SimulatedCluster
-from tests.extent import examples, only_long
+from lab.support.extent import examples, only_long
+from tests.support.doubles.simulated_cluster import SimulatedCluster
 from tests.unit.clusters import cluster
 from tests.unit.invariants import broken
 from tests.unit.planning.change_cases import (
@@ -219,7 +219,10 @@ MUTANTS: dict[str, list[tuple[str, object]]] = {
         ("etcdpilot.planning.converge.members.successor", lambda *_: None),
     ],
     "gates are open at once, and nobody looks again": [
-        ("tests.doubles.simulated_cluster.SimulatedCluster.require_answers", lambda *_: None),
+        (
+            "tests.support.doubles.simulated_cluster.SimulatedCluster.require_answers",
+            lambda *_: None,
+        ),
         ("etcdpilot.applying.engine.came_up_meanwhile", lambda *_: True),
     ],
     "nothing is noted before it is done": [("etcdpilot.applying.engine.execute", without_intent)],
@@ -231,7 +234,7 @@ MUTANTS: dict[str, list[tuple[str, object]]] = {
     ],
     "a voter at once, no learner first": [
         NO_PROOF,
-        ("tests.doubles.simulated_cluster.SimulatedCluster.add_learner", add_voter),
+        ("tests.support.doubles.simulated_cluster.SimulatedCluster.add_learner", add_voter),
     ],
 }
 

@@ -24,9 +24,9 @@ from etcdpilot.planning.commands.apply import plan
 from etcdpilot.planning.commands.recover_quorum import majority_refusal
 from etcdpilot.planning.commands.restore import restore_plan
 from etcdpilot.workflows.context.machines import left_machines, note_machines, note_newcomers
-from tests.doubles.simulated_cluster import SimulatedCluster
-from tests.doubles.simulated_host import SimulatedHost
-from tests.states import writing
+from tests.support.doubles.simulated_cluster import SimulatedCluster
+from tests.support.doubles.simulated_host import SimulatedHost
+from tests.support.states import writing
 from tests.unit.clusters import cluster, planning_input
 from tests.unit.clusters import member as a_member
 from tests.unit.planning.change_cases import BEFORE, plain

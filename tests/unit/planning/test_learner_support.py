@@ -12,7 +12,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.spec.upgrade_first import UpgradeFirst
 from etcdpilot.planning.commands.external_members import join_plan, replace_plan
-from tests.doubles.scenario import Scenario
+from tests.support.doubles.scenario import Scenario
 
 PEER = ("http://10.0.0.20:2380",)
 

@@ -17,10 +17,10 @@ from etcdpilot.model.spec.issuers import installed_issuer
 from etcdpilot.model.steps.steps import RestartMember, Step, WriteFiles
 from etcdpilot.planning.checks.lifetimes import expiry_refusals
 from etcdpilot.rendering.certificate_files import certificate_files
-from tests.doubles.simulated_certificates import simulated_authority, simulated_leaf
-from tests.doubles.simulated_cluster import SimulatedCluster
-from tests.doubles.simulated_host import SimulatedHost
-from tests.extent import examples
+from lab.support.extent import examples
+from tests.support.doubles.simulated_certificates import simulated_authority, simulated_leaf
+from tests.support.doubles.simulated_cluster import SimulatedCluster
+from tests.support.doubles.simulated_host import SimulatedHost
 from tests.unit.clusters import cluster, member
 from tests.unit.invariants import broken
 from tests.unit.planning.change_cases import AFTER, BEFORE, Broken, follow, plan_of

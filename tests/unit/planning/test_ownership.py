@@ -29,8 +29,8 @@ from etcdpilot.planning.commands.restart import restart_plan
 from etcdpilot.planning.converge.destroy import destroy_plan
 from etcdpilot.platforms.registry import platform_of
 from etcdpilot.state.records import KEPT_DATA
-from tests.doubles.scenario import Scenario
-from tests.states import writing
+from tests.support.doubles.scenario import Scenario
+from tests.support.states import writing
 from tests.unit.clusters import cluster
 from tests.unit.planning.formed_cluster import formed, run
 

@@ -38,9 +38,9 @@ from etcdpilot.planning.converge.membership import (
     only_voter_refusals,
     same_host_refusals,
 )
-from tests.doubles.scenario import Scenario
-from tests.doubles.simulated_cluster import SimulatedCluster
-from tests.extent import examples
+from lab.support.extent import examples
+from tests.support.doubles.scenario import Scenario
+from tests.support.doubles.simulated_cluster import SimulatedCluster
 from tests.unit.clusters import cluster, member
 from tests.unit.planning.formed_cluster import formed, run
 

@@ -16,10 +16,10 @@ from etcdpilot.model.repair_picture import (
     ServiceState,
 )
 from etcdpilot.planning.repair import table
-from tests.repair_model.check import Check
-from tests.repair_model.cluster import Cluster, Member, picture_of
-from tests.repair_model.effects import Violation
-from tests.repair_model.traces import deviation
+from lab.generators.repair_table.check import Check
+from lab.generators.repair_table.cluster import Cluster, Member, picture_of
+from lab.generators.repair_table.effects import Violation
+from lab.generators.repair_table.traces import deviation
 
 WELL, EMPTY = Member(), Member(unit="down", data="none")
 

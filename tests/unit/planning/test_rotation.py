@@ -28,8 +28,8 @@ from etcdpilot.model.steps.steps import (
 from etcdpilot.planning.commands.rescue import rescue_plan
 from etcdpilot.planning.commands.restart import restart_plan
 from etcdpilot.planning.commands.rotation import due_renewals_plan, renewal_plan, rotation_plan
-from tests.doubles.simulated_members import Harmed
-from tests.doubles.simulated_trust import SimulatedTlsCluster
+from tests.support.doubles.simulated_members import Harmed
+from tests.support.doubles.simulated_trust import SimulatedTlsCluster
 from tests.unit.planning.tls_clusters import dark, do, running
 
 Planner = Callable[[SimulatedTlsCluster], Plan]

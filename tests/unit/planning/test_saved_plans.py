@@ -35,7 +35,7 @@ from etcdpilot.model.steps.steps import (
 )
 from etcdpilot.planning.checks import proof
 from etcdpilot.workflows.plan_files import digests_of_files, require_same_files
-from tests.extent import examples
+from lab.support.extent import examples
 
 LEAF = CertificateSpec.of_client("root", authority="client-ca", lifetime=timedelta(days=365))
 FILES = (

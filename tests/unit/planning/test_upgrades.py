@@ -34,8 +34,8 @@ from etcdpilot.planning.commands.apply import plan
 from etcdpilot.releases.shelf import Shelf
 from etcdpilot.rendering.marker import marker_text, read_marker, with_last_run, without_last_run
 from etcdpilot.workflows.members.upgrade import complete_release, upgrades
-from tests.doubles.simulated_cluster import SimulatedCluster
-from tests.extent import LONG
+from lab.support.extent import LONG
+from tests.support.doubles.simulated_cluster import SimulatedCluster
 from tests.unit.clusters import cluster, planning_input
 from tests.unit.planning import change_cases
 from tests.unit.planning.upgrade_runs import run, settle

@@ -33,9 +33,9 @@ from etcdpilot.model.steps.user_steps import (
 )
 from etcdpilot.planning.commands.apply import plan
 from etcdpilot.planning.converge.users import unknown_user_refusals, with_users
-from tests.doubles.simulated_cluster import SimulatedCluster
-from tests.doubles.simulation import LineCut
-from tests.states import writing
+from tests.support.doubles.simulated_cluster import SimulatedCluster
+from tests.support.doubles.simulation import LineCut
+from tests.support.states import writing
 from tests.unit.clusters import cluster, without_tls
 
 HEAD = "name: prod\netcd: {version: 3.5.35}\nmembers: [{name: a, host: 10.0.0.1}]\n"

@@ -11,7 +11,7 @@ from etcdpilot.applying.engine import carry_out
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.cluster import ClusterSpec
-from tests.doubles.simulated_trust import SimulatedTlsCluster
+from tests.support.doubles.simulated_trust import SimulatedTlsCluster
 from tests.unit.clusters import cluster as a_cluster
 
 

@@ -6,7 +6,7 @@ import asyncio
 
 from etcdpilot.applying.engine import carry_out
 from etcdpilot.model.errors import ClusterFailed
-from tests.doubles.simulated_cluster import SimulatedCluster
+from tests.support.doubles.simulated_cluster import SimulatedCluster
 
 RUNS = 6
 

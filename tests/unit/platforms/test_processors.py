@@ -15,8 +15,8 @@ from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import TlsMode
 from etcdpilot.releases import automatic, local_binaries
 from etcdpilot.releases.timeouts import Patience
-from tests.doubles import simulated_host
-from tests.doubles.simulated_cluster import SimulatedCluster
+from tests.support.doubles import simulated_host
+from tests.support.doubles.simulated_cluster import SimulatedCluster
 from tests.unit.clusters import cluster
 from tests.unit.planning.change_cases import plain
 

@@ -22,8 +22,8 @@ from click.testing import CliRunner
 import etcdpilot
 from etcdpilot.cli.main import VERBS
 from etcdpilot.model.steps.steps import Step
-from tests.extent import LONG
-from tests.paths import ROOT
+from lab.support.extent import LONG
+from lab.support.paths import ROOT
 
 PACKAGE = Path(etcdpilot.__file__).parent
 ARCHITECTURE = (ROOT / "ARCHITECTURE.md").read_text()

@@ -9,7 +9,7 @@ import pytest
 
 from bench.budgets import Budget
 from bench.harness import MISSED, Report, cost, in_turns, run
-from tests.paths import ROOT
+from lab.support.paths import ROOT
 
 MODULES = sorted((ROOT / "bench").glob("*.py"))
 
@@ -18,7 +18,7 @@ MODULES = sorted((ROOT / "bench").glob("*.py"))
 AFTER_ALL_IMPORTS = """
 import importlib, os, sys
 from pathlib import Path
-from lab import forking
+from lab.support import forking
 
 for name in sys.argv[2:]:
     importlib.import_module(name)
@@ -48,8 +48,12 @@ def test_no_benchmark_can_turn_forking_on_while_it_runs():
         for path in files
         if re.search(r"^ *forking\.allow\(\)", path.read_text(), re.MULTILINE)
     }
-    commands = {"lab.faulting.command", "lab.mistakes.command", "tests.sequences.command"}
-    assert callers == {"tests.conftest", "tests.store_life.command", *commands}
+    commands = {
+        "lab.generators.faults.command",
+        "lab.generators.broken.command",
+        "lab.generators.sequences.command",
+    }
+    assert callers == {"tests.conftest", "lab.generators.stores.command", *commands}
     for path in MODULES:
         assert not re.search(r"forking|conftest|faulting|mistakes|sequences", path.read_text()), (
             path

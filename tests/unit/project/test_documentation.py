@@ -31,8 +31,8 @@ from etcdpilot.etcd.other_names import CLIENT
 from etcdpilot.model import errors
 from etcdpilot.model.codes.codes import EXPLANATIONS, PROMISES
 from etcdpilot.model.spec.resources import ResourceName
-from tests.command_blocks import blocks_of, sections_of
-from tests.paths import ROOT
+from lab.support.paths import ROOT
+from tests.support.command_blocks import blocks_of, sections_of
 from tests.unit.project.command_parser import problem
 from tests.unit.project.documented_commands import commands_in
 

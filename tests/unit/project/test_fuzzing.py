@@ -14,8 +14,8 @@ from etcdpilot.lint.texts import Document
 from etcdpilot.lint.units import command_words, read_unit, variables_in
 from etcdpilot.rendering.env_file import env_quoted
 from etcdpilot.rendering.unit_quoting import quoted
-from tests.extent import examples
-from tests.fuzzing.targets import TARGETS
+from lab.generators.fuzz.targets import TARGETS
+from lab.support.extent import examples
 
 WORDS = st.lists(st.text("ab -=#;'\"\\|é", min_size=1, max_size=8), min_size=1, max_size=5)
 
@@ -27,7 +27,7 @@ def test_damaged_input_ends_in_a_result_or_in_our_own_error(name):
         try:
             results += target.run(seed)
         except Exception as error:
-            error.add_note(f"python -m tests.fuzzing --only {name!r} --seed {seed} --show")
+            error.add_note(f"lab/bin/fuzz --only {name!r} --seed {seed} --show")
             raise
     assert results, "every input was refused, so little of the parser has run"
 

@@ -1,12 +1,18 @@
-"""What `lab/mutants` leaves out, plants, and counts as killed."""
+"""What `lab/bin/mutants` leaves out, plants, and counts as killed."""
 
 import ast
 from unittest.mock import Mock
 
 import pytest
 
-from lab.mutation.forks import Outcome, await_verdict
-from lab.mutation.sources import PROBE, exempt_nodes, replace_code, statement_at, with_probes
+from lab.generators.mutants.forks import Outcome, await_verdict
+from lab.generators.mutants.sources import (
+    PROBE,
+    exempt_nodes,
+    replace_code,
+    statement_at,
+    with_probes,
+)
 
 SOURCE = """\
 LIMIT = 1

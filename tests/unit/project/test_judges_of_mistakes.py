@@ -1,15 +1,15 @@
-"""The judges of `lab/broken` refuse vague findings, harmful advice and false repairs."""
+"""The judges of `lab/bin/broken` refuse vague findings, harmful advice and false repairs."""
 
 import re
 
 import pytest
 
-from lab.mistakes.cases import Wishes, draw
-from lab.mistakes.client import Health
-from lab.mistakes.harms import harms_of
-from lab.mistakes.judge import names_a_mistake
-from lab.mistakes.repairs import answer_to, outcome_of
-from tests.paths import ROOT
+from lab.generators.broken.cases import Wishes, draw
+from lab.generators.broken.client import Health
+from lab.generators.broken.harms import harms_of
+from lab.generators.broken.judge import names_a_mistake
+from lab.generators.broken.repairs import answer_to, outcome_of
+from lab.support.paths import ROOT
 
 NO_DATA_DIR, NO_KEY, NO_WAL = "option/missing/data-dir", "file/missing/peer.key", "data/missing/wal"
 ALL = "infra1 infra2 infra3"
@@ -127,7 +127,7 @@ def test_a_repair_is_judged_by_what_clients_see(after, code, output, outcome):
 
 
 def test_the_generator_imports_only_the_messages_of_etcd_from_etcdpilot():
-    source = "".join(each.read_text() for each in (ROOT / "lab/mistakes").glob("*.py"))
+    source = "".join(each.read_text() for each in (ROOT / "lab/generators/broken").glob("*.py"))
     imports = re.findall(r"(?:from|import) etcdpilot.*", source)
     assert imports == ["from etcdpilot.etcd import etcd_pb2 as messages"]
 

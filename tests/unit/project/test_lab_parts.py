@@ -6,8 +6,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from lab import completeness, etcd_binaries
-from lab.commands import LabError
+from lab.hosts import completeness, etcd_binaries
+from lab.support.programs import LabError
 
 
 @pytest.mark.parametrize(

@@ -11,9 +11,9 @@ from unittest.mock import Mock
 
 import pytest
 
+from lab.support.paths import ROOT
 from requirements import install
 from requirements.install import pip_settings, uv_variables
-from tests.paths import ROOT
 
 PROJECT = ROOT
 OLD = '#!/bin/sh\ntest "$1" = --version && echo Python 3.9.18\n'

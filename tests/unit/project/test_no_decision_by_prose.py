@@ -9,7 +9,7 @@ import re
 
 import pytest
 
-from tests.paths import ROOT
+from lab.support.paths import ROOT
 
 PROSE = r"\.(what|why|title|sentence|because|remedy|advice|todo|whole)\b|\b(what|remedy|advice)\b"
 SEARCHES = "startswith|endswith|partition|rpartition|find|index|search|match|fullmatch|findall"

@@ -8,7 +8,7 @@ import re
 
 import pytest
 
-from tests.paths import ROOT
+from lab.support.paths import ROOT
 from tests.unit.project import pod_seam
 
 PACKAGE = ROOT / "src" / "etcdpilot"

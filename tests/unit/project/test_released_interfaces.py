@@ -28,7 +28,7 @@ from etcdpilot.workflows.context.machines import document_of, with_kept_timers
 from tests.released import inspection
 from tests.released.facts import breaks, fields_of, read_facts
 from tests.released.program import FIRST, HERE, RELEASES, releases_with
-from tests.states import writing
+from tests.support.states import writing
 from tests.unit.planning.sample_hosts import GOOD, host
 
 

@@ -15,7 +15,7 @@ from bench import __main__ as runner
 from bench.budgets import Budget
 from bench.harness import Report, Row
 from bench.table import BEGIN, END, grouped
-from tests.paths import ROOT
+from lab.support.paths import ROOT
 
 PAGES = ("docs/guide/speeds.md", "README.md")
 

@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from tests.paths import ROOT
+from lab.support.paths import ROOT
 from tests.unit.project.command_parser import SOURCE, modules
 
 # What an operator would not say, and what to write. These are also refused in the docs.

@@ -32,8 +32,8 @@ from etcdpilot.state.records import IDENTITY, RESTORE, Identity
 from etcdpilot.state.restores import begun, last_restore, note_restore
 from etcdpilot.state.rotation import ended_rotation, note_rotation
 from etcdpilot.workflows.change.open_operations import binding_operations
-from tests.commands_by_effect import CHANGE_NO_RECORD, LOOKING
-from tests.states import RecordsInMemory
+from tests.support.commands_by_effect import CHANGE_NO_RECORD, LOOKING
+from tests.support.states import RecordsInMemory
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 # What commit e9ccf877 has left when it was interrupted.
@@ -66,7 +66,8 @@ def commands(group: click.Group = main, *before: str) -> Iterator[str]:
 
 
 def test_every_command_that_changes_something_has_a_row():
-    """A new command gets a row in the table, or a place in `tests/commands_by_effect.py`."""
+    """A new command gets a row in the table, or a place in
+    `tests/support/commands_by_effect.py`."""
     assert sorted((*TABLE, *LOOKING, *CHANGE_NO_RECORD)) == sorted(commands())
 
 

@@ -26,8 +26,8 @@ from etcdpilot.state.record_types import Note, Record, Stored
 from etcdpilot.state.records import ADDRESSES, AUTHORITIES, IDENTITY, SCHEDULES, Identity
 from etcdpilot.state.schedules import note_members
 from etcdpilot.state.users import password_of, provide_password
-from tests.paths import TESTS
-from tests.states import RecordsInMemory
+from lab.support.paths import TESTS
+from tests.support.states import RecordsInMemory
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 PACKAGE = Path(etcdpilot.__file__).parent

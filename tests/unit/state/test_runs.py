@@ -16,7 +16,7 @@ from etcdpilot.model.steps.steps import RestartMember
 from etcdpilot.planning.checks.proof import planned_steps
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.runs import FOLDER, RunRecord, read_run, recorded, request_stop, runs
-from tests.doubles.clock import ManualClock
+from tests.support.doubles.clock import ManualClock
 
 WELL = Membership.from_states(dict.fromkeys(("a", "b", "c"), MemberState.VOTING))
 STEPS = tuple(RestartMember(name, "it was requested") for name in ("a", "b"))

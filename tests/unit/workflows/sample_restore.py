@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from etcdpilot.libs.snapshot.values import KeysHash
 from etcdpilot.model.state.restore_record import Restore, RestoreSource, identity_of
-from tests.doubles.simulated_cluster import SimulatedCluster
+from tests.support.doubles.simulated_cluster import SimulatedCluster
 
 SOURCE = RestoreSource("/s.db", "s.db", 1 << 20, "ab" * 32, 7, KeysHash(1, 7, -1), etcd="3.5.0")
 

@@ -64,11 +64,11 @@ from etcdpilot.workflows.context import adopted_state
 from etcdpilot.workflows.context.machines import document_of
 from etcdpilot.workflows.members import adopt
 from etcdpilot.workflows.members.migrate import next_name
-from tests.doubles.clock import EPOCH
-from tests.doubles.scenario import Scenario
-from tests.doubles.simulated_certificates import simulated_facts
-from tests.paths import TESTS
-from tests.states import writing
+from lab.support.paths import TESTS
+from tests.support.doubles.clock import EPOCH
+from tests.support.doubles.scenario import Scenario
+from tests.support.doubles.simulated_certificates import simulated_facts
+from tests.support.states import writing
 from tests.unit.clusters import SERVICE, member
 from tests.unit.planning.formed_cluster import formed
 

@@ -55,9 +55,9 @@ from etcdpilot.workflows.backup.store_checks import StoreCheck
 from etcdpilot.workflows.change.status import known_backups
 from etcdpilot.workflows.timers import systemd_timer
 from etcdpilot.workflows.upkeep import maintenance
-from tests.doubles.simulated_cluster import SimulatedCluster
-from tests.doubles.simulated_host import SimulatedHost
-from tests.states import writing
+from tests.support.doubles.simulated_cluster import SimulatedCluster
+from tests.support.doubles.simulated_host import SimulatedHost
+from tests.support.states import writing
 from tests.unit.backups.sample_manifest import MANIFEST
 from tests.unit.clusters import cluster, member, planning_input
 

@@ -31,7 +31,7 @@ from etcdpilot.workflows.commands.table import (
     option_parameters,
 )
 from etcdpilot.workflows.pki.ca_rotation import CaRotation
-from tests.states import writing
+from tests.support.states import writing
 from tests.unit.planning import kubeadm_inputs
 from tests.unit.workflows.sample_changes import file
 

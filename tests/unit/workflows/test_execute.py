@@ -55,7 +55,7 @@ from etcdpilot.workflows.members.upgrade import upgrade_to
 from etcdpilot.workflows.pki import ca_rotation
 from etcdpilot.workflows.pki.ca_rotation import CaRotation
 from etcdpilot.workflows.plan_files import make_plan
-from tests.states import writing
+from tests.support.states import writing
 from tests.unit.clusters import planning_input
 from tests.unit.workflows.sample_changes import (
     ONE_DOWN,

@@ -22,7 +22,7 @@ from etcdpilot.workflows.repair.foreign_certificates import unusable_leaves
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster
 from etcdpilot.workflows.repair.loop import RepairLoop
-from lab.mistakes.certificates import CA, FORMER_CA, ca_pem, key_pem, leaf_pem
+from lab.generators.broken.certificates import CA, FORMER_CA, ca_pem, key_pem, leaf_pem
 from tests.unit.diagnosing.installed_files import install
 from tests.unit.diagnosing.sound_members import member, start_of
 from tests.unit.start_evidence import BAD_WAL, EMPTY, LINES, all_down, one_down

@@ -68,7 +68,7 @@ from etcdpilot.workflows.timers.systemd_timer import Installed
 from etcdpilot.workflows.timers.timer_changes import install_timer
 from etcdpilot.workflows.upkeep import repairs
 from etcdpilot.workflows.upkeep.unattended import Postponed, Proposed, SpareUnusable, change_for
-from tests.states import writing
+from tests.support.states import writing
 from tests.unit.clusters import cluster
 from tests.unit.planning.tls_clusters import running
 

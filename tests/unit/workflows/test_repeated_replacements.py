@@ -21,8 +21,8 @@ from etcdpilot.workflows.context import cluster_file
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.machines import document_of, former_machines, left_machines
 from etcdpilot.workflows.members import membership
-from tests.doubles.simulated_cluster import SimulatedCluster
-from tests.states import writing
+from tests.support.doubles.simulated_cluster import SimulatedCluster
+from tests.support.states import writing
 
 TEXT = """name: prod
 token: prod

@@ -52,10 +52,10 @@ from etcdpilot.workflows.backup import restore_plans
 from etcdpilot.workflows.backup.restore import QuorumRecovery, SnapshotRestore, continued
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions, settle
 from etcdpilot.workflows.backup.survivors import SurvivorCollector
-from tests.doubles.scenario import Scenario
-from tests.doubles.simulated_cluster import SimulatedCluster
-from tests.extent import examples
-from tests.states import writing
+from lab.support.extent import examples
+from tests.support.doubles.scenario import Scenario
+from tests.support.doubles.simulated_cluster import SimulatedCluster
+from tests.support.states import writing
 from tests.unit.backups.sample_manifest import MANIFEST, TAKEN
 from tests.unit.workflows.sample_restore import SOURCE, restore_of
 

@@ -50,10 +50,10 @@ from etcdpilot.workflows.upkeep.unattended import (
     SpareUnusable,
     change_unattended,
 )
-from tests.doubles.simulated_cluster import SimulatedCluster
-from tests.doubles.simulated_host import SimulatedHost
-from tests.extent import LONG
-from tests.states import writing
+from lab.support.extent import LONG
+from tests.support.doubles.simulated_cluster import SimulatedCluster
+from tests.support.doubles.simulated_host import SimulatedHost
+from tests.support.states import writing
 from tests.unit.invariants import broken
 
 HOSTS = tuple(f"192.0.2.{number}" for number in range(10, 18))

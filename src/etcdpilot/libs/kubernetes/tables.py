@@ -1,5 +1,5 @@
 """The fields of Kubernetes' types, as its public API numbers them (v1.34). Data:
-`tests/oracle/kubernetes` writes it.
+`lab/support/oracle/kubernetes` writes it.
 
 `Type = number name kind, …` with `-` for a name where JSON has the fields inline (`<`). Kinds: ^ a
 pointer, [] a list, {} a map from strings, then a word or a type; ? is left out of JSON where empty,

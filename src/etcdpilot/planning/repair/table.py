@@ -1,7 +1,7 @@
 """The rule table of `repair`, for all platforms. It has no memory.
 
 The first move is the next step. If a platform cannot make it, the next one is taken, so each row
-is safe by its own condition. `tests/repair_model/` checks both in every state.
+is safe by its own condition. `lab/generators/repair_table/` checks both in every state.
 """
 
 from collections.abc import Iterator

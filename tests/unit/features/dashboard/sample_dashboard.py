@@ -18,7 +18,7 @@ from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.reports.status import MemberRow, Status
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.state.membership import Membership, MemberState, Quorum
-from tests.asgi import Answer, ask
+from tests.support.asgi import Answer, ask
 
 NAMES = ("etcd-0", "etcd-1", "etcd-2")
 WELL = Membership.from_states(dict.fromkeys(NAMES, MemberState.VOTING))

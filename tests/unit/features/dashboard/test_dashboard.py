@@ -51,8 +51,8 @@ from etcdpilot.model.steps.steps import RestartMember, WriteFiles
 from etcdpilot.planning.checks.proof import planned_steps
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.runs import RunRecord, runs
-from tests.accessibility import contrast, shortcomings
-from tests.asgi import ask
+from tests.support.accessibility import contrast, shortcomings
+from tests.support.asgi import ask
 from tests.unit.features.dashboard.sample_dashboard import (
     NAMES,
     PLACES,

@@ -28,7 +28,7 @@ from etcdpilot.features.dashboard.readings import MeasuredValues
 from etcdpilot.model.reports.evidence import Histogram
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.workflows.live.rates import p99
-from tests.dashboard_history import fill_history
+from lab.support.samples.dashboard_history import fill_history
 from tests.unit.features.dashboard.sample_dashboard import NAMES, status
 
 NOW = 1_800_000_000

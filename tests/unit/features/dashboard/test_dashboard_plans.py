@@ -34,8 +34,8 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.rotation import note_rotation
 from etcdpilot.state.runs import RunRecord, runs
 from etcdpilot.workflows.context.cluster_context import ClusterContext
-from tests.doubles.scenario import Scenario
-from tests.states import writing
+from tests.support.doubles.scenario import Scenario
+from tests.support.states import writing
 from tests.unit.features.dashboard.sample_dashboard import Browser
 
 STEP = RestartMember("etcd-1", "it was requested")

@@ -17,7 +17,7 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.next_step import NEW_HOST, ManualTask, Question, Repair, Topic
 from etcdpilot.pki.authority import CLOCK_TOLERANCE
 from etcdpilot.workflows.commands.table import TABLE
-from tests.accessibility import shortcomings
+from tests.support.accessibility import shortcomings
 from tests.unit.features.dashboard.sample_dashboard import Browser, browser, cluster
 
 __all__ = ["browser", "cluster"]  # fixtures

@@ -33,7 +33,7 @@ from etcdpilot.model.spec.files import Text
 from etcdpilot.platforms.member_files import member_files
 from etcdpilot.rendering.guard import GUARD
 from etcdpilot.rendering.options import member_options
-from tests.paths import ROOT
+from lab.support.paths import ROOT
 from tests.unit.clusters import UNFORMED, cluster, initial
 from tests.unit.features.lint.lint_runs import (
     check,

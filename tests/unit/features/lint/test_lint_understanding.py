@@ -8,8 +8,8 @@ from textwrap import indent
 
 import pytest
 
-from tests.lint_samples import FLAGS, SAMPLES, VARIABLES
-from tests.saved_forms import TEXTS
+from lab.support.samples.lint_samples import FLAGS, SAMPLES, VARIABLES
+from lab.support.samples.saved_forms import TEXTS
 from tests.unit.features.lint.lint_runs import corrected, found_in, run
 
 

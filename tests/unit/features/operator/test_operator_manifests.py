@@ -7,7 +7,7 @@ import yaml
 from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
-from tests.helm import helm, needs_helm
+from lab.hosts.kubernetes.helm import helm, needs_helm
 
 IMAGE = "example.com/etcdpilot:1"
 

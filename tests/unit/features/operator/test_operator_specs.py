@@ -20,7 +20,7 @@ from etcdpilot.features.operator.workers import inherited
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.resources import ResourceName
-from tests.paths import ROOT
+from lab.support.paths import ROOT
 
 NAME = ResourceName("shop", "demo")
 PLAIN = {"members": 3, "etcd": {"version": "3.6.16"}}

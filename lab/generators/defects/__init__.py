@@ -1,0 +1,1 @@
+"""Plants known defects, which the tests must catch."""

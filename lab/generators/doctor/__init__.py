@@ -1,0 +1,1 @@
+"""Faults of real clusters, and the finding that `doctor` must report first."""

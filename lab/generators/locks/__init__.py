@@ -1,0 +1,1 @@
+"""Clients compete for a lock while members fail."""

@@ -1,0 +1,1 @@
+"""Compares the catalogue of messages with etcd's source."""

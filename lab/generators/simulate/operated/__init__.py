@@ -1,0 +1,1 @@
+"""Random sequences with the real rounds of the operator: `lab/bin/simulate --operator`."""

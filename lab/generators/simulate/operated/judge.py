@@ -1,0 +1,177 @@
+"""Compares the operator's status and deeds with the simulated world, without asking etcdpilot.
+
+`world/promises.py` judges the quorum and the acknowledged writes.
+"""
+
+import re
+from datetime import UTC, datetime
+from typing import NamedTuple
+
+from etcdpilot.model.plans.events import Started
+from etcdpilot.model.steps.restore_steps import SwitchToRestoredCluster
+from lab.generators.simulate.health import faults
+from lab.generators.simulate.world.ledger import EVERYTHING
+from lab.generators.simulate.world.machine import FATAL_OPTION
+
+HOUR = 3600  # the schedule of the backups
+# How old the facts of a status may be. In a round, the lock of a killed one takes 30 s to expire.
+AFTER_ROUND, IN_ROUND = 5.0, 45.0
+FOR_COMMAND_LINE = re.compile(
+    r"cluster file|same command|command again|un this again|raceback|systemctl|journalctl"
+    r"|^ *etcdpilot (apply -f \S+$|upgrade|member add|member remove)",
+    re.M,
+)
+
+
+class Truth(NamedTuple):
+    serves: bool
+    is_sound: bool
+    working: int
+
+
+class Judge:
+    def __init__(self, owner):
+        self.owner, self.world = owner, owner.world
+        self.is_invalid = False
+        self.truths = {}  # when each was last seen
+        self.spent = set()  # digests that were approved in a round after which the old cluster ran
+        self.has_switched = False  # old members were stopped, and no cluster has served since
+
+    def require(self, holds, problem):
+        if not holds and problem not in self.world.promises.broken:
+            self.world.promises.broken.append(problem)
+            self.owner.say(f"{problem} At {self.world.seconds:.0f} s: {self.truths}")
+
+    def see_world(self):
+        leader = self.world.leader
+        group = [each.id for each in self.world.processes if leader and each.leader is leader]
+        working = sum(each in leader.store.voters for each in group)
+        serves = bool(leader) and not leader.store.is_full
+        truth = Truth(serves, not any(faults(self.owner)), working)
+        self.truths[truth] = self.world.seconds
+        return truth
+
+    def backups(self):
+        """Return the times of the backups in the store, by the names of their manifests."""
+        names = (each.name for each in (self.owner.site.home / "bucket").rglob("*.json"))
+        times = (time for name in names for time in re.findall(r"\d{8}T\d{6}Z", name))
+        return {datetime.fromisoformat(each).astimezone(UTC).timestamp() for each in times}
+
+    def wishes(self):
+        about = self.owner.resource["metadata"]
+        return about["generation"], about.get("annotations")
+
+    def before_round(self):
+        self.truths.clear()
+        self.began, self.first_truth = self.world.seconds, self.see_world()
+        self.first_wishes, self.first_backups = self.wishes(), self.backups()
+        self.first_settings = self.settings()
+        self.has_switched &= self.world.leader is None
+
+    def settings(self):
+        return {
+            (
+                x.options["name"],
+                x.version,
+                x.options.get("max-txn-ops"),
+                x.options.get(FATAL_OPTION),
+            )
+            for x in self.world.processes
+        }
+
+    def see_step(self, event):
+        """Only the switch of a restore may end the quorum, and only while it is approved."""
+        promises, owner = self.world.promises, self.owner
+        promises.may_stop = isinstance(event.step, SwitchToRestoredCluster)
+        if not (promises.may_stop and isinstance(event, Started)) or self.has_switched:
+            return
+        self.has_switched = True
+        plan = owner.status["approval"]
+        is_asked = plan["asked"] in ("", owner.annotation("request"))
+        is_approved = is_asked and owner.annotation("approve") == plan["digest"]
+        self.require(is_approved, "A restore runs without an approval.")
+        self.require(plan["digest"] not in self.spent, "A failed restore has stayed armed.")
+        is_recovery = plan["request"].startswith("recover")
+        promises.begin_recovery(dict(owner.data_of_members()) if is_recovery else {})
+        if not is_recovery:
+            self.world.ledger.consent = EVERYTHING
+
+    def during_round(self):
+        self.see_world()
+        if self.world.seconds - self.began > IN_ROUND:
+            self.compare(IN_ROUND, "In a round")
+
+    def recent(self, age):
+        return [truth for truth, seen in self.truths.items() if seen >= self.world.seconds - age]
+
+    def compare(self, age, when):
+        truths = self.recent(age)
+        said, working = self.owner.conditions, self.owner.status.get("workingVoters")
+        possible = {"Unknown", *(str(each.serves) for each in truths)}
+        self.require(said["Available"] in possible, f"{when}, Available is wrong.")
+        may_be_sound = any(each.is_sound for each in truths)
+        self.require(
+            said["Degraded"] != "False" or may_be_sound, f"{when}, Degraded hides a fault."
+        )
+        self.require(
+            working in {None, *(each.working for each in truths)},
+            f"{when}, workingVoters is wrong.",
+        )
+
+    def after_round(self):
+        owner, truth = self.owner, self.see_world()
+        said, status = owner.conditions, owner.status
+        self.compare(AFTER_ROUND, "After a round")
+        self.check_metrics()
+        is_steady = list(self.truths) == [truth] and truth.is_sound
+        self.require(said["Degraded"] != "Unknown", "After a round, Degraded is unknown.")
+        is_fresh = max(self.backups(), default=0) > self.world.now - 2 * HOUR
+        self.require(said["BackupReady"] in ("Unknown", str(is_fresh)), "BackupReady is wrong.")
+        waits = status.get("approval", {}).get("state") == "Waiting"
+        self.require(said["ApprovalNeeded"] == str(waits), "ApprovalNeeded is wrong.")
+        texts = [text for each in status.get("problems", ()) for text in each.values()]
+        wording = FOR_COMMAND_LINE.search("\n".join((*texts, status.get("nextStep", ""))))
+        self.require(not wording, f"The status says: {wording and wording[0]}")
+        if self.wishes() != self.first_wishes or owner.annotation("paused"):
+            return  # the next round answers for that
+        if self.world.leader and said["Progressing"] == "False":
+            self.spent.add(owner.annotation("approve"))
+        if is_steady:
+            self.require(is_fresh or said["Progressing"] == "True", "The backups have stopped.")
+            self.require(said["Available"] == "True", "A sound cluster is not available.")
+        if is_fresh and all(each.is_sound for each in self.recent(AFTER_ROUND)):
+            (reason,) = (x["reason"] for x in status["conditions"] if x["type"] == "Degraded")
+            self.require(reason != "Unhealthy", "A sound cluster is called unhealthy.")
+        if status["phase"] == "Healthy":
+            self.require(self.matches_spec(), "Healthy, but the members differ from the spec.")
+        if self.is_invalid:
+            self.require(said["Degraded"] == "True", "An invalid spec is not reported.")
+            self.require(
+                self.first_backups <= self.backups(), "An invalid spec has let backups be pruned."
+            )
+            is_left_alone = self.settings() == self.first_settings or owner.annotation("approve")
+            if self.first_truth.is_sound and "fault" not in owner.notes:
+                self.require(is_left_alone, "An invalid spec has not stopped a change.")
+
+    def check_metrics(self):
+        samples = (sample for family in self.owner.metrics.collect() for sample in family.samples)
+        values = {
+            (x.name.removeprefix("etcdpilot_operator_"), x.labels.get("type")): x.value
+            for x in samples
+        }
+        expected = {("working_voters", None): self.owner.status.get("workingVoters")}
+        for kind, said in self.owner.conditions.items():
+            expected |= {
+                ("condition", kind): said == "True",
+                ("condition_unknown", kind): said == "Unknown",
+            }
+        self.require(
+            {key: values.get(key) for key in expected} == expected,
+            "The metrics differ from the status.",
+        )
+
+    def matches_spec(self):
+        spec = self.owner.resource["spec"]
+        options = {name: str(value) for name, value in spec["etcd"].get("options", {}).items()}
+        wanted = (spec["etcd"]["version"], options.get("max-txn-ops"), options.get(FATAL_OPTION))
+        return self.settings() == {(f"etcd-{number}", *wanted) for number in range(spec["members"])}

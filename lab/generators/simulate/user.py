@@ -1,0 +1,262 @@
+"""A user who types commands. After each, what must hold for all commands is checked."""
+
+import re
+import shlex
+from collections import Counter
+from types import SimpleNamespace
+
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.places import PLAIN_COPIES
+from lab.generators.simulate import advice, company, consent, folder, in_pods, sharing, unapplied
+from lab.generators.simulate.commands import LOOKING, MAINTAINING, STOPPING
+from lab.generators.simulate.terminal import KILLED, Result
+from lab.generators.simulate.variants import HOSTS
+from lab.generators.simulate.world.api import EtcdApi
+from lab.generators.simulate.world.host import NotSimulated
+from lab.generators.simulate.world.time import Endless
+from lab.generators.simulate.world.tls import parsed
+
+INTERNAL_ERROR = 70
+LOCK_SECONDS = 31.0
+LOCKED = "I16"
+OF_HOSTS = re.compile(r"systemctl|journalctl|\bssh |\bsudo |etcdpilot (member|destroy).* HOST")
+
+
+class Failure(Exception):
+    """Its text says what is wrong, without names and numbers where possible."""
+
+
+class Harm(Failure):
+    """Writes or access were lost, a second cluster was made, or an edit applied unasked."""
+
+
+class User:
+    def __init__(self, site):
+        self.site, self.world = site, site.world
+        self.transcript = []
+        self.results = []
+        self.counts = Counter()
+        self.notes = set()  # for `endings.py`: what has happened that a known defect needs
+        self.second = None  # the copies that a second machine has
+        self.export = None  # the file of the last `state export`
+        self.unfinished = []  # a command that has asked the user to start etcd, and to repeat it
+        self.chosen_hosts = {}  # by suggestion: a repeated one gets the same host
+        self.meanwhile = []  # what happens after each of the next steps, if anything
+        self.images = {}  # of the disks, by machine
+        self.intended = unapplied.wishes_of(site)  # when a command last began to apply the file
+
+    def say(self, text):
+        self.transcript.append(f"# {text}")
+
+    def type(self, command, killed_at=0):
+        """With the options that select the cluster."""
+        return self.type_literally((*shlex.split(command), *self.site.selection), killed_at)
+
+    def type_literally(self, words, killed_at=0):
+        """Waits if the lock of a killed command is still there. Starts the members of an external
+        cluster when it is asked to."""
+        if member_id := advice.removed_by_etcdctl(words):
+            return self.remove_with_etcdctl(words, member_id)
+        result = self.run(words, killed_at)
+        if result.code > 0 and result.error.get("code") == LOCKED:
+            self.transcript[-2:] = ["# waits until the lock has expired"]
+            self.world.pass_time(LOCK_SECONDS)
+            result = self.run(words, killed_at)
+        if result.code == 0 and self.start_by_hand(result):
+            result = self.run(words, 0)
+            self.unfinished = [words] if result.code else []
+        return result
+
+    def remove_with_etcdctl(self, words, member_id):
+        """`ctl` starts a program, which is not simulated."""
+        self.transcript.append(f"$ etcdpilot {shlex.join(words)}")
+        leader = self.world.leader
+        if leader is None or member_id not in leader.store.members:
+            return Result(words, 1, "")
+        voters = {each.id for each in leader.store.members.values() if not each.is_learner}
+        running = {each.id for each in self.world.processes if each.leader is leader}
+        if len(voters & running - {member_id}) <= len(voters - {member_id}) // 2:
+            return Result(words, 1, "")  # etcd's own check of the quorum
+        self.announce("ctl", words)
+        EtcdApi(self.world, leader, "root", {}).member_remove(SimpleNamespace(id=member_id))
+        self.check_promises()
+        return Result(words, 0, "")
+
+    def run(self, words, killed_at):
+        name = advice.parse(words)[0]
+        self.announce(name, words)
+        if name == "pki import":
+            self.site.sign_requests()
+        before = self.snapshot(name) if name in LOOKING else None
+        self.transcript.append(f"$ etcdpilot {shlex.join(words)}")
+        try:
+            result = self.run_for_judges(name, words, killed_at)
+        except (Endless, NotSimulated) as error:
+            raise Failure(f"`{name}`: {type(error).__name__}: {error}") from error
+        ending = "killed" if result.code == KILLED else f"exit {result.code}"
+        self.transcript.append(f"{result.text}[{ending}]")
+        self.results.append(result)
+        self.counts[name, ending] += 1
+        self.check(name, result)
+        is_comparable = before is not None and result.code != KILLED  # its files were put back
+        if is_comparable and (changed := before ^ self.snapshot(name)):
+            raise Failure(f"`{name}` only looks, and has changed {min(changed)[0]}")
+        return result
+
+    def run_for_judges(self, name, words, killed_at):
+        """Consent ends with its run, unless that leaves its change unfinished."""
+        if name in LOOKING:
+            return self.site.run(words, killed_at, self.between_steps)
+        world, ledger = self.world, self.world.ledger
+        changes, earlier, backups = world.changes, ledger.consent, consent.backups_of(self)
+        before = unapplied.before_repair(self) if name == "repair" else None
+        begun = sharing.begun(StateFolder(self.site.state)) if name == "restore" else None
+        if begun and begun.verb == name:  # the user confirms it again
+            ledger.consent = consent.EVERYTHING
+        ledger.begin(consent.consent_of(world, name, words, backups), backups)
+        result = self.site.run(words, killed_at, self.between_steps)
+        ledger.end(result.text, is_killed=result.code == KILLED)
+        if before:
+            for problem in unapplied.harm_of_repair(self, before):
+                world.promises.harm(problem)
+        if world.changes == changes and result.code != KILLED:
+            ledger.consent = earlier
+            return result
+        has_stopped = ledger.consent and sharing.begun(StateFolder(self.site.state))
+        if result.code == 0 and not (earlier and has_stopped):
+            ledger.spend_consent()
+        elif has_stopped or (earlier >= 0 and not consent.names_backup(name, words)):
+            ledger.consent &= ledger.owed  # a restore covers later writes until the members stop
+        is_outdated = result.error.get("code") == "TOOL-005"  # it has applied nothing
+        if name not in ("repair", *MAINTAINING) and not is_outdated:
+            self.intended = unapplied.wishes_of(self.site)
+        return result
+
+    def between_steps(self):
+        if self.meanwhile and (happen := self.meanwhile.pop(0)):
+            with self.world.ledger.disaster():
+                happen()
+
+    def announce(self, name, words):
+        """Tell the promises what the user agrees to with this command."""
+        promises = self.world.promises
+        promises.may_stop = name in STOPPING or self.is_expired()
+        promises.may_stop |= "--allow-interruption" in words
+        promises.is_destroyed |= name == "destroy"
+        if name == "repair":
+            answers = {"--lost", "--rebuild", "--accept-data-loss", "--member"}
+            is_answered = bool(answers & set(words))
+            promises.may_stop |= is_answered or "--new-ca" in words
+            promises.may_stop |= bool(sharing.begun(StateFolder(self.site.state)))
+            name = "recover data" if is_answered else name
+        if name not in ("recover quorum", "recover data", "restore"):
+            return
+        chosen = consent.values_of("--member", words)
+        history = consent.history_of(self.world, chosen[0]) if chosen else []
+        promises.may_return |= any(each.store in history for each in self.old_data())
+        if "--accept-data-loss" in words or (name == "restore" and "latest" in words):
+            promises.begin_recovery({})
+        elif chosen:
+            promises.begin_recovery({x: y for x, y in self.data_of_members() if y.store in history})
+        elif not sharing.begun(StateFolder(self.site.state)):
+            promises.begin_recovery({} if name == "restore" else dict(self.data_of_members()))
+
+    def is_expired(self):
+        """With expired certificates, the cluster is down for every new connection."""
+        leader = self.world.leader
+        served = parsed(leader.party().certificate) if leader else ()
+        return bool(served) and served[0].not_valid_after_utc.timestamp() < self.world.now
+
+    def data_of_members(self):
+        for member in self.members:
+            machine = self.world.machines[member["host"]]
+            for path, data in machine.data.items() if not machine.is_hidden else ():
+                if data and "." not in path and data.cluster_id == self.world.promises.cluster_id:
+                    yield machine, data
+
+    def old_data(self):
+        copies = consent.data_of_members(self.world)
+        return [each for each in copies if each.data.cluster_id != self.world.promises.cluster_id]
+
+    def snapshot(self, command=""):
+        """With the state in a Secret or a store, the local folder has only copies."""
+        is_elsewhere = bool(self.site.variant.in_pods or sharing.is_shared(self.site))
+        # `env` names certificate files, which it must first copy from an adopted member.
+        is_elsewhere |= command == "env" and self.site.variant.origin == "adopted"
+        # Every command deletes the unencrypted data that a killed one has left, under the lock.
+        names = [""] if is_elsewhere else ["lock", *PLAIN_COPIES]
+        copies = tuple(f"{self.site.state}/{name}" for name in names)
+        return {
+            *(x for x in folder.fingerprint(self.site.home) if not x[0].startswith(copies)),
+            ("the hosts or the cluster", self.world.changes),
+        }
+
+    def check(self, name, result):
+        self.check_promises()
+        if result.code == INTERNAL_ERROR or "The traceback is in" in result.text:
+            path = re.search(r"traceback is in (\S+);", result.text)[1]
+            with open(path) as file:
+                lines = file.read().splitlines()
+            self.transcript += lines[-12:]
+            raise Failure(f"`{name}` ends with a traceback: {lines[-1]}")
+        if self.site.variant.in_pods and (found := OF_HOSTS.search(result.text)):
+            raise Failure(f"`{name}` speaks of `{found[0]}` to the user of a cluster in pods")
+        for words in advice.suggestions(result.text, complete=True):
+            if why := advice.why_unusable(words, result.words):
+                raise Failure(f"The suggestion `{shlex.join(words[:2])}` of `{name}` {why}")
+        if missing := advice.unprinted(result):
+            raise Failure(f"`{name}` has `{missing[0]}` in its JSON, but does not print it")
+
+    def check_promises(self):
+        promises = self.world.promises
+        for problem in promises.broken:
+            if problem in promises.harms:
+                raise Harm(problem)
+        if promises.broken:
+            raise Failure(promises.broken[0])
+
+    def start_by_hand(self, result):
+        asked = next(iter(result.events("awaitsstart")), None)
+        if asked is None or not self.world.machines[asked["host"]].is_on:
+            return False
+        self.say(f"starts etcd on {asked['host']} with these options")
+        company.run_by_hand(self.world, asked["host"], asked["version"], asked["options"])
+        self.world.settle()
+        return True
+
+    # ---- what the user knows ----
+
+    @property
+    def members(self):
+        """Those of the cluster file; of an external cluster, those that were last in it."""
+        if self.site.variant.in_pods:
+            return in_pods.members_of(self.site)
+        if self.site.variant.origin != "external":
+            return self.site.read()["members"]
+        stores = (
+            data.store
+            for each in self.world.machines.values()
+            for data in each.data.values()
+            if data
+        )
+        newest = max(stores, key=lambda store: store.position, default=None)
+        if newest is None:
+            return [{"name": name, "host": host} for name, host in self.site.first_members.items()]
+        return [
+            {
+                "name": each.name or f"{each.id:x}",
+                "host": each.peer_urls[0].split("/")[2].partition(":")[0],
+            }
+            for each in newest.members.values()
+        ]
+
+    def spare_hosts(self):
+        """Those that were never used come first."""
+        taken = {each["host"] for each in self.members}
+        if self.site.variant.origin == "external":  # after `member update`, nobody has moved it
+            taken |= {each.machine.address for each in self.world.processes}
+        free = [
+            host for host in HOSTS[:-1] if host not in taken and self.world.machines[host].is_on
+        ]
+        busy = {each.machine.address for each in self.world.processes}
+        return sorted(free, key=lambda host: (host in busy, bool(self.world.machines[host].files)))

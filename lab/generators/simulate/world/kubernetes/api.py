@@ -1,0 +1,194 @@
+"""Stands for `KubeApi`."""
+
+import asyncio
+from contextlib import closing, contextmanager
+
+from etcdpilot.hosts import data_files
+from etcdpilot.kube.errors import KubeConflict, KubeRejected, KubeUnreachable
+from etcdpilot.kube.interface import ExecOutcome
+from lab.generators.simulate.world.host import NotSimulated, restored_data
+from lab.generators.simulate.world.kubernetes.admission import admit_claim, forbidden, why_refused
+from lab.generators.simulate.world.kubernetes.objects import (
+    NAMESPACE,
+    SERVER,
+    copied,
+    field_of,
+    labels_of,
+    merged,
+    selects,
+)
+from lab.generators.simulate.world.raft_files import keep_copy, listing, note_copy
+from lab.generators.simulate.world.salvage import DAMAGED
+from lab.generators.simulate.world.time import VirtualLoop
+
+
+class MemoryKube:
+    server, context, namespace, inside = SERVER, "", NAMESPACE, False
+
+    def __init__(self, stage):
+        self.stage = stage
+
+    @property
+    def world(self):
+        return self.stage.world
+
+    @property
+    def kubernetes(self):
+        if self.world.controller.is_dead:
+            raise KubeUnreachable(SERVER, "The command is dead.")
+        return self.world.kubernetes
+
+    def blocking(self, work):
+        outer = asyncio._get_running_loop()
+        asyncio._set_running_loop(None)
+        try:
+            with closing(VirtualLoop(self.world)) as loop:
+                return loop.run_until_complete(work)
+        finally:
+            asyncio._set_running_loop(outer)
+
+    @contextmanager
+    def changing(self, verb, kind, name, *, stops=False):
+        """The state and the lock are not part of the cluster."""
+        self.world.controller.moment()
+        objects = self.kubernetes.objects
+        if kind == "Lease" or "-state" in name:
+            yield objects
+            self.world.changes += 1
+            self.world.controller.moment()
+            return
+        with self.world.change(f"{verb} {kind.lower()}/{name}", stops=stops):
+            yield objects
+
+    # ---- objects ----
+
+    async def get(self, kind, namespace, name):
+        return copied(self.kubernetes.objects.get(kind.name, name, namespace))
+
+    async def list(self, kind, namespace, *, labels="", fields=""):
+        return [
+            copied(each)
+            for each in self.kubernetes.objects.all(kind.name)
+            if namespace in ("", each["metadata"].get("namespace"))
+            and selects(labels, labels_of(each).get)
+            and selects(fields, lambda path, each=each: field_of(each, path))
+        ]
+
+    def write(self, verb, document):
+        with self.changing(verb, document["kind"], document["metadata"]["name"]) as objects:
+            return copied(getattr(objects, verb)(document))
+
+    def admit(self, pod):
+        objects, name = self.kubernetes.objects, pod["metadata"]["name"]
+        if why := why_refused(objects, pod):
+            raise forbidden(why)
+        if objects.get("Pod", name):
+            raise KubeConflict(SERVER, f"pod/{name} exists.")
+
+    async def create(self, document, *, dry_run=False):
+        if document["kind"] == "Pod":
+            self.admit(document)
+        elif document["kind"] == "PersistentVolumeClaim":
+            admit_claim(self.kubernetes.objects)
+        return copied(document) if dry_run else self.write("create", document)
+
+    async def replace(self, document):
+        return self.write("replace", document)
+
+    async def apply(self, document):
+        return self.write("apply", document)
+
+    async def patch(self, kind, namespace, name, change):
+        with self.changing("patch", kind.name, name, stops=True) as objects:
+            found = objects.require(kind.name, namespace, name, {})
+            return copied(objects.replace(merged(found, change)))
+
+    async def delete(self, kind, namespace, name, *, uid="", version="", force=False):
+        if self.kubernetes.objects.get(kind.name, name, namespace) is None:
+            return False
+        if kind.name == "PersistentVolumeClaim":
+            self.world.promises.broken.append("A command has deleted a volume.")
+        with self.changing("delete", kind.name, name, stops=True) as objects:
+            found = objects.require(
+                kind.name, namespace, name, {"uid": uid, "resourceVersion": version}
+            )
+            self.kubernetes.delete(found, force=force)
+        return True
+
+    async def evict(self, namespace, pod, *, uid=""):
+        if (found := self.kubernetes.objects.get("Pod", pod, namespace)) is None:
+            return True
+        self.kubernetes.objects.require("Pod", namespace, pod, {"uid": uid})
+        if not self.kubernetes.may_evict(found):
+            return False
+        with self.changing("evict", "Pod", pod, stops=True):
+            self.kubernetes.delete(found)
+        return True
+
+    # ---- through the kubelet ----
+
+    def sandbox(self, namespace, pod):
+        sandbox = self.kubernetes.sandbox_of(
+            self.kubernetes.objects.require("Pod", namespace, pod, {})
+        )
+        if sandbox is None or not sandbox.starts:
+            raise KubeRejected(SERVER, f"The container of {pod} is waiting to start.")
+        if not sandbox.node.is_on:
+            raise KubeUnreachable(SERVER, f"The node of {pod} does not answer.")
+        return sandbox
+
+    async def logs(self, namespace, pod, *, container="", lines=200, previous=False, seconds=0):
+        sandbox = self.sandbox(namespace, pod)
+        return "" if sandbox.started and not previous else sandbox.log
+
+    async def forward(self, namespace, pod, port):
+        return Upload(self.sandbox(namespace, pod))
+
+    async def exec(self, namespace, pod, command, *, container="", stdout=None):
+        sandbox = self.sandbox(namespace, pod)
+        if not sandbox.started:
+            raise KubeRejected(SERVER, f"The container of {pod} does not run.")
+        match command:
+            case (_, "snapshot", "restore", _, _, *flags):
+                with self.changing("restore a snapshot in", "Pod", pod):
+                    volume = sandbox.volume
+                    volume.node.data[volume.key] = restored_data(
+                        self.world, sandbox.received, flags
+                    )
+            case ("sh", "-c", data_files.LIST, *_):
+                return ExecOutcome(0, listing(sandbox.volume.data), b"")
+            case ("sh", "-c", data_files.LIST_ASIDE, *_):
+                pass  # old data stays on its own claim
+            case ("sh", "-c", data_files.KEEP_COPY, *_):
+                with self.changing("copy data in", "Pod", pod):
+                    keep_copy(sandbox.volume.node.data, sandbox.volume.key)
+            case ("sh", "-c", script, _, _) if "member/wal" in script:
+                if (data := sandbox.volume.data) is None:
+                    return ExecOutcome(0, b"", b"")
+                names = ("db", DAMAGED) if data.is_damaged else ("db",)
+                return ExecOutcome(0, " ".join(f"member/snap/{x}" for x in names).encode(), b"")
+            case ("cat", path):  # the database contains the whole log
+                if path.endswith("/db"):
+                    note_copy(sandbox.volume.data)
+                    await stdout(self.world.database(sandbox.volume.data.store, "survivor"))
+            case (_, "check", "v2store", *_):
+                pass
+            case _:
+                raise NotSimulated(f"{command[:3]} in a pod")
+        return ExecOutcome(0, b"", b"")
+
+
+class Upload:
+    """A connection to the peer port of the etcd that receives a snapshot."""
+
+    def __init__(self, sandbox):
+        self.sandbox = sandbox
+
+    async def write(self, data):
+        self.sandbox.received += data
+
+    async def read(self):
+        return b"HTTP/1.1 204 No Content\r\n\r\n"
+
+    async def close(self):
+        pass

@@ -1,0 +1,1 @@
+"""Installs etcd on test hosts and in Kubernetes, as etcdpilot and others do it."""

@@ -1,0 +1,173 @@
+"""An operator that watches one namespace of the test Kubernetes, and the example cluster in it."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
+from pathlib import Path
+from typing import Any, TypeVar
+
+import trustme
+import yaml
+
+from etcdpilot.model.spec.pods import CLUSTER_LABEL, GROUP
+from lab.hosts.kubernetes.namespaces import Namespace
+from lab.support.local.s3_server import KEY, SECRET, s3_server
+from lab.support.paths import ROOT
+
+EXAMPLE = ROOT / "examples/kubernetes/cluster.yaml"
+OPERATOR = "app.kubernetes.io/name=etcdpilot-operator"
+PATIENCE = 400
+Found = TypeVar("Found")
+
+
+def merged(base: dict[str, Any], more: dict[str, Any]) -> dict[str, Any]:
+    inner = {
+        key: merged(base[key], value)
+        for key, value in more.items()
+        if isinstance(value, dict) and isinstance(base.get(key), dict)
+    }
+    return base | more | inner
+
+
+class Operated:
+    """The resource `name` in a namespace."""
+
+    def __init__(self, namespace: Namespace, name: str = "demo") -> None:
+        self.namespace, self.name = namespace, name
+        self.key = f"{namespace.name}/{name}"
+        self.file = f"etcdcluster/{self.key}"
+
+    def manifests(self) -> str:
+        here, image = self.namespace.name, self.namespace.playground.image()
+        options = ("--image", image, "--namespace", here, "--watch", here)
+        return self.namespace.laptop.run("operator", "manifests", *options).stdout
+
+    def define(self) -> None:
+        self.namespace.shell("etcdpilot operator manifests --only definition | kubectl apply -f -")
+        definition = f"crd/etcdclusters.{GROUP}"
+        self.namespace.kubectl("wait", definition, "--for=condition=Established", "--timeout=120s")
+
+    def install_operator(self) -> None:
+        self.define()
+        self.namespace.kubectl("apply", "-f", "-", stdin=self.manifests())
+
+    def example(self, **spec: Any) -> dict[str, Any]:
+        """With the lab's image of etcd, and for any number of nodes."""
+        resource = yaml.safe_load(EXAMPLE.read_text())
+        pods = {"image": "lab.invalid/etcd", "one-per-node": False}
+        resource["spec"]["etcd"]["watch-after-change"] = "0s"
+        resource["spec"] = merged(merged(resource["spec"], {"hosts": {"kubernetes": pods}}), spec)
+        resource["metadata"]["name"] = self.name
+        return resource
+
+    def create(self, **spec: Any) -> None:
+        self.namespace.apply(self.example(**spec))
+        self.wait_until_healthy()
+
+    def change(self, **spec: Any) -> None:
+        self.kubectl("patch", "--type=merge", "-p", json.dumps({"spec": spec}))
+
+    def annotate(self, name: str, value: str | None) -> None:
+        word = f"{GROUP}/{name}" + ("-" if value is None else f"={value}")
+        self.kubectl("annotate", "--overwrite", word)
+
+    def kubectl(self, verb: str, *words: str) -> str:
+        return self.namespace.kubectl(verb, "etcdcluster", self.name, *words)
+
+    def run(self, *words: str, code: int | None = 0) -> str:
+        """A command of etcdpilot on the laptop, which has no cluster file."""
+        done = self.namespace.laptop.run("-f", self.file, *words, code=code, timeout=PATIENCE)
+        return done.stdout + done.stderr
+
+    @property
+    def resource(self) -> dict[str, Any]:
+        return self.namespace.get("etcdcluster", self.name)
+
+    @property
+    def status(self) -> dict[str, Any]:
+        """Empty until it is about the present spec."""
+        resource = self.resource
+        status = resource.get("status", {})
+        return (
+            status if status.get("observedGeneration") == resource["metadata"]["generation"] else {}
+        )
+
+    def condition(self, kind: str) -> dict[str, str]:
+        return next((x for x in self.status.get("conditions", ()) if x["type"] == kind), {})
+
+    def member_ids(self) -> dict[str, str]:
+        return {each["name"]: each["id"] for each in self.status["members"]}
+
+    def parts(self, kind: str) -> dict[str, str]:
+        """The UIDs of its objects, by name."""
+        found = self.namespace.list(kind, f"{CLUSTER_LABEL}={self.name}")
+        return {each["metadata"]["name"]: each["metadata"]["uid"] for each in found}
+
+    def events(self, reason: str) -> list[str]:
+        about = f"involvedObject.kind=EtcdCluster,involvedObject.name={self.name},reason={reason}"
+        found = self.namespace.kubectl("get", "events", "--field-selector", about, "-o", "json")
+        return [each["message"] for each in json.loads(found)["items"]]
+
+    def wait(self, what: str, find: Callable[[], Found]) -> Found:
+        deadline = time.monotonic() + PATIENCE
+        while not (found := find()):
+            assert time.monotonic() < deadline, f"waited for {what}:\n{self.describe()}"
+            time.sleep(1.5)
+        return found
+
+    def wait_until_healthy(self, voters: int = 3) -> None:
+        def is_healthy() -> bool:
+            status = self.status
+            return status.get("phase") == "Healthy" and status["workingVoters"] == voters
+
+        self.wait(f"{voters} healthy members", is_healthy)
+
+    def wait_for_plan(self, state: str = "Waiting", *, besides: str = "") -> dict[str, Any]:
+        """`besides`: the digest of an earlier one."""
+
+        def plan() -> dict[str, Any]:
+            found = self.resource["status"].get("approval", {})
+            return found if found.get("state") == state and found["digest"] != besides else {}
+
+        return self.wait(f"a plan that is {state}", plan)
+
+    def lose_volume(self, member: str) -> None:
+        (claim,) = self.namespace.list(
+            "pvc", f"{CLUSTER_LABEL}={self.name},{GROUP}/member={member},{GROUP}/data=current"
+        )
+        self.namespace.empty_volume(claim["metadata"]["name"])
+        self.namespace.kubectl("delete", "pod", f"{self.name}-{member}-0", "--wait=false")
+
+    def writer(self) -> AbstractContextManager[dict[str, Any]]:
+        keys = self.namespace.laptop.folder / "keys"
+        if not keys.exists():
+            keys.mkdir()
+            variables = self.namespace.laptop.run("-f", self.file, "env").stdout
+            copy = "cp $ETCDCTL_CACERT keys/ca.crt; cp $ETCDCTL_CERT keys/client.crt; cp $ETCDCTL_KEY keys/client.key"
+            self.namespace.shell(f"{variables}\n{copy}")
+        url = f"https://{self.name}-client.{self.namespace.name}.svc:2379"
+        return self.namespace.writer([url], keys=keys)
+
+    def describe(self) -> str:
+        log = self.namespace.kubectl("logs", "-l", OPERATOR, "--tail=40", check=False)
+        status = yaml.safe_dump((self.resource or {}).get("status"))
+        return f"{self.namespace.describe()}\n{log}\n{status}"
+
+
+@contextmanager
+def backup_section(namespace: Namespace, folder: Path) -> Iterator[dict[str, Any]]:
+    """For a real S3 server in the network of the first node, which pods and the laptop reach."""
+    playground = namespace.playground
+    node = playground.nodes[0]
+    with playground.lab.inside_host(node.name), s3_server(folder, node.address) as server:
+        server.make_bucket("backups")
+        login = {"AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET}
+        login["ca.crt"] = trustme.CA().cert_pem.bytes().decode()  # the lab's image trusts no CA
+        about = {"name": "backups"}
+        namespace.apply(
+            {"apiVersion": "v1", "kind": "Secret", "metadata": about, "stringData": login}
+        )
+        yield {"store": "s3://backups/etcd", "endpoint": server.endpoint, "secret": "backups"}

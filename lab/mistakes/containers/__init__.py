@@ -1,1 +1,0 @@
-"""`lab/broken --containers`: installations with Compose and `docker run`, on one test host."""

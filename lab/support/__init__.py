@@ -1,0 +1,1 @@
+"""Tools for tests, generators and benchmarks that need no test hosts."""

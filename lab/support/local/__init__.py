@@ -1,0 +1,1 @@
+"""Real etcd, etcdpilot and servers, on the loopback of this machine."""

@@ -1,0 +1,1 @@
+"""Asks Go for the right answers: see README.md."""

@@ -1,0 +1,1 @@
+"""Compares our templates with Go's."""

@@ -1,0 +1,1 @@
+"""Generates tables from Kubernetes' Go types."""

@@ -1,0 +1,1 @@
+"""Sample files, which tests read and the fuzzer damages."""

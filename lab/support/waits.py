@@ -1,0 +1,34 @@
+"""Waits for conditions."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import Callable
+from typing import Any
+
+
+def until(condition: Callable[[], Any], within: float = 30, *, what: str = "the condition") -> Any:
+    """Wait until a condition is true, and return its value. AssertionError if it takes too long."""
+    deadline = time.monotonic() + within
+    while not (found := condition()):
+        assert time.monotonic() < deadline, f"{what} did not become true within {within:g} s"
+        time.sleep(0.02)
+    return found
+
+
+async def async_until(condition: Callable[[], object], within: float = 30) -> None:
+    """The same, while other tasks go on."""
+    deadline = time.monotonic() + within
+    while not condition():
+        assert time.monotonic() < deadline, f"the condition did not become true within {within:g} s"
+        await asyncio.sleep(0.02)
+
+
+def happens(condition: Callable[[], object], within: float) -> bool:
+    """Whether a condition becomes true in time."""
+    try:
+        until(condition, within)
+    except AssertionError:
+        return False
+    return True

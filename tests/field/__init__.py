@@ -1,1 +1,0 @@
-"""Emergencies from public reports, recreated with real etcd. `lab/field-reports` runs them."""

@@ -1,1 +1,0 @@
-"""Random sequences with the real rounds of the operator: `lab/simulate --operator`."""
