@@ -8,7 +8,7 @@ STAMP   := $(VENV)/.installed
 CHECKS  := $(VENV)/.check
 
 .DEFAULT_GOAL := help
-.PHONY: help up down test test-unit test-all test-latest lab docs dist release image check format lock proto bench bench-setup faults clean
+.PHONY: help up down test test-unit test-all test-long test-latest lab docs dist release image check format lock proto bench bench-setup faults clean
 
 help:                   ## list these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' Makefile | while IFS="$$(printf '\t')" read -r name text; do \
@@ -38,7 +38,7 @@ test-unit: $(STAMP)     ## test without etcd, also the conventions
 .PHONY: test-local test-hosts test-kubernetes test-without-etcd lab-releases lab-hosts
 
 # The tests on Kubernetes leave a processor idle, so those without etcd run beside them.
-test-all: test lab      ## run all tests but the long ones, as root also on real hosts; takes half an hour
+test-all: test lab      ## run what CI runs: all tests but the long ones, as root also on real hosts; up to an hour
 	@$(MAKE) --no-print-directory -j 1 test-local test-hosts
 	@$(MAKE) --no-print-directory -j 2 test-kubernetes test-without-etcd
 
@@ -62,6 +62,13 @@ test-kubernetes: $(STAMP)
 test-without-etcd: $(STAMP)
 	@$(PYTEST) -m "not quick" tests/unit
 	@nice $(PYTEST) -n 2 tests/simulation
+
+# ONLY="hosts tests/local/pki" selects parts, folders or files, and SHARE=2/20 the second twentieth of them. With MINUTES=30, no test
+# begins after that time. CONTINUE=yes leaves out what has passed.
+LONG_RUN = $(BIN)/python -m tests.support.long_run --share $(SHARE) $(if $(MINUTES),--minutes $(MINUTES)) $(if $(CONTINUE),--continue)
+
+test-long: $(STAMP) lab ## run all tests with all their variants; takes many hours, so see SHARE and MINUTES in tests/README.md
+	@$(LONG_RUN) $(ONLY)
 
 # Gets several releases of etcd. As root on Debian or Ubuntu, also installs packages with apt-get and builds the image of the test
 # hosts. ETCDPILOT_LAB=no skips all of this. With ETCDPILOT_LAB=must, it fails if a part is missing (lab/README.md).
@@ -93,7 +100,7 @@ $(VENV)/.browser-test: $(STAMP) requirements/browser-test.txt
 		|| echo "There is no Playwright for this machine. Tests in a browser are skipped."
 
 # Each part is also a target, so that several machines can share the work (.github/workflows/long.yml). SEED selects the random
-# moments and sequences. With SHARE=2/3, faults-changes runs the second third of its runs.
+# moments and sequences. With SHARE=2/3, faults-changes and the tests run their second third.
 FAULTS := faults-tests faults-tests-hosts faults-kubernetes faults-changes faults-locks faults-simulation faults-sequences faults-sequences-hosts
 FAULTS += faults-table
 FAULTS += faults-parsers faults-salvage faults-stores faults-defects faults-mutants faults-power faults-installations faults-release
@@ -101,19 +108,18 @@ SEED   ?= 1
 SHARE  ?= 1/1
 .PHONY: $(FAULTS)
 
-faults: $(FAULTS)       ## run the long tests: each change with each fault, and random sequences; takes hours
+faults: $(FAULTS)       ## run the long tests, and the generators of faults and random sequences; takes many hours
 
 faults-tests: $(STAMP) lab
-	@ETCDPILOT_LONG=1 $(BIN)/python -m pytest -q --timeout 1800 $(WITHOUT_HOSTS)
+	@$(LONG_RUN) unit simulation local
 
 faults-tests-hosts: $(STAMP) lab
 	@$(BIN)/python lab/bin/require hosts
-	@ETCDPILOT_LONG=1 $(BIN)/python -m pytest -q --timeout 1800 tests/hosts
+	@$(LONG_RUN) hosts
 
 faults-kubernetes: $(STAMP) lab
 	@$(BIN)/python lab/bin/require kubernetes
-	@ETCDPILOT_LONG=1 $(BIN)/python -m pytest -q --exitfirst tests/kubernetes --ignore tests/kubernetes/pods
-	@ETCDPILOT_LONG=1 $(BIN)/python -m pytest -q tests/kubernetes/pods
+	@$(LONG_RUN) kubeadm pods
 
 faults-changes: $(STAMP) lab
 	@$(BIN)/python lab/bin/faults --seed $(SEED) --share $(SHARE)

@@ -16,9 +16,10 @@ from lab.support import forking
 from lab.support.etcd_versions import usual_etcd
 from lab.support.extent import LONG, QUICK, examples
 from tests.support.durations import FileTimes, put_slowest_first
+from tests.support.long_results import reason_of
 
 # No time limit for an example: on a busy machine, a slow one does not mean that the code is slow.
-# Only `make faults` draws new examples, so that a commit that has passed once passes again.
+# Only the long tests draw new examples, so that a commit that has passed once passes again.
 settings.register_profile(
     "etcdpilot",
     deadline=None,
@@ -61,6 +62,7 @@ SLOW_UNIT_TESTS = (
     "tests/unit/cli/test_conventions.py",
     "tests/unit/files/test_one_reader.py",
     "tests/unit/project/test_fuzzing.py",
+    "tests/unit/project/test_long_run.py",
     "tests/unit/project/test_platform_seam.py",
     "tests/unit/project/test_suggested_commands.py",
     "tests/unit/project/test_terms.py",
@@ -148,9 +150,6 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     for reason, number in reasons.most_common():
         terminalreporter.line(f"{number:>5}  {reason}")
     if QUICK:
-        terminalreporter.line("These were the quick tests. `make test-all` runs all of them.")
-
-
-def reason_of(report: pytest.TestReport) -> str:
-    said = report.longrepr[2] if isinstance(report.longrepr, tuple) else str(report.longrepr)
-    return said.removeprefix("Skipped: ")
+        terminalreporter.line(
+            "These were the quick tests. `make test-all` runs those of CI, and `make test-long` all their variants."
+        )

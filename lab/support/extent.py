@@ -1,6 +1,6 @@
 """Decides how thoroughly the tests run. `make test` sets ETCDPILOT_QUICK=1: fewer random examples,
-and only one release of etcd. `make faults` sets ETCDPILOT_LONG=1: all examples, every minor version
-of etcd, and also the tests that take long."""
+and only one release of etcd. `make test-long` sets ETCDPILOT_LONG=1: all examples, every minor
+version of etcd, and also the tests that take long."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ only_long = pytest.mark.skipif(not LONG, reason="runs only with ETCDPILOT_LONG=1
 
 
 def long_case(*values: object):
-    """Return a case for `parametrize` that only `make faults` runs."""
+    """Return a case for `parametrize` that only `make test-long` runs."""
     return pytest.param(*values, marks=only_long)
 
 

@@ -16,8 +16,7 @@ from pathlib import Path
 from etcdpilot.clusterfile.local_cluster import FIRST_PORT, HIGHEST_PORT, is_free
 from etcdpilot.hosts.port_reservations import Reservations, opened
 
-# Some tests need the default ports, which are below. tests.local.raw_etcd and tests.local.changing
-# use those above.
+# Some tests need the default ports, which are below. raw_etcd.py and changing.py use those above.
 BEGIN, END = (
     2500,
     12000,
