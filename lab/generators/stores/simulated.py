@@ -1,4 +1,4 @@
-"""Runs a sequence on the hosts of `tests/simulation`, in this process."""
+"""Runs a sequence on the hosts of `lab/generators/simulate`, in this process."""
 
 import hashlib
 import io

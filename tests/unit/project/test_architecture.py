@@ -283,6 +283,14 @@ def test_nothing_imports_a_test_file():
             assert not re.search(r"^ *(from|import) tests\b.*\btest_", path.read_text(), re.M), path
 
 
+def test_each_generator_has_the_name_of_its_command():
+    names = [path.parent.name for path in ROOT.glob("lab/generators/*/__init__.py")]
+    assert names
+    for name in names:
+        command = ROOT / "lab/bin" / name.replace("_", "-")
+        assert f"from lab.generators.{name}.command import" in command.read_text()
+
+
 def test_no_module_is_named_by_a_bare_gerund():
     names = {path.stem for path in PACKAGE.rglob("*ing.py") if "_" not in path.stem}
     assert names == {"keyring"}

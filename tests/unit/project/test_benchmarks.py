@@ -55,9 +55,7 @@ def test_no_benchmark_can_turn_forking_on_while_it_runs():
     }
     assert callers == {"tests.conftest", "lab.generators.stores.command", *commands}
     for path in MODULES:
-        assert not re.search(r"forking|conftest|faulting|mistakes|sequences", path.read_text()), (
-            path
-        )
+        assert not re.search(r"forking|lab\.generators", path.read_text()), path
 
 
 def test_ways_take_turns_and_the_warm_up_does_not_count():

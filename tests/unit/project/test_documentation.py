@@ -63,7 +63,8 @@ def anchors_of(page: Path) -> set[str]:
 
 def test_every_link_leads_to_a_file_and_a_heading_that_exist() -> None:
     dead = []
-    for page in [*PAGES, *(ROOT / "docs/reference").glob("*.md"), ROOT / "lab/README.md"]:
+    readmes = [ROOT / folder / "README.md" for folder in ("bench", "lab", "tests")]
+    for page in [*PAGES, *(ROOT / "docs/reference").glob("*.md"), *readmes]:
         for path, anchor in re.findall(r"\]\((?!https?:)([^)#]*)#?([^)]*)\)", page.read_text()):
             target = page.parent / path if path else page
             if not target.exists() or (anchor and anchor not in anchors_of(target)):
