@@ -1,7 +1,10 @@
 """Short sequences, each with one thing that must hold."""
 
+from unittest.mock import patch
+
 import pytest
 
+from etcdpilot.model.errors import ClusterFailed
 from lab.generators.simulate.actions import edit, fault
 from lab.generators.simulate.health import why_unhealthy
 from lab.generators.simulate.sequence import followable, settle
@@ -159,3 +162,16 @@ def test_an_interrupted_restore_is_continued_although_an_earlier_one_is_complete
     assert user.type("restore latest", killed_at="configure").code == KILLED
     follow(user, user.type("apply"))
     assert why_unhealthy(user) == ""
+
+
+@pytest.mark.parametrize("is_taken_back", [False, True])
+def test_repair_settles_a_learner_of_its_own_without_a_question(begin, is_taken_back):
+    user = begin(tls="off")
+    interrupt_join(user)
+    if is_taken_back:
+        with patch("etcdpilot.applying.members.remove", side_effect=ClusterFailed("No answer.")):
+            user.type("member remove etcd-3")
+        assert learners(user) and len(user.members) == 3
+    done = user.type("repair --yes")
+    assert done.code == 0, done.text
+    assert not learners(user) and len(user.world.leader.store.voters) == 4 - is_taken_back

@@ -48,7 +48,7 @@ class MemberPicture(NamedTuple):
     service: ServiceState
     data: Data
     seat: Seat
-    stays: bool = True  # False if a command has begun to remove it
+    stays: bool = True  # False if the cluster file does not have it
 
     @property
     def works(self) -> bool:

@@ -133,13 +133,19 @@ def duplicate_name_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
         )
 
 
-def unknown_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """Members that etcdpilot did not add are never removed without asking."""
+def is_added_by_others(name: str, inputs: PlanningInput) -> bool:
+    """Tell whether a listed member is neither in the cluster file nor in the state."""
     ours = {*inputs.wanted.names, *(machine.name for machine in inputs.wanted.former)}
     ours |= {retired(name) for name in inputs.wanted.names}
     ids = set(dict(inputs.recorded.member_ids).values())
+    entry = inputs.entries.get(name)
+    return entry is not None and name not in ours and as_hex(entry.id) not in ids
+
+
+def unknown_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    """Members that etcdpilot did not add are never removed without asking."""
     for name, entry in inputs.entries.items():
-        if name not in ours and as_hex(entry.id) not in ids:
+        if is_added_by_others(name, inputs):
             remove = Remedy(
                 Command("ctl -- member remove {}", as_hex(entry.id)),
                 "" if inputs.observed.membership.quorum.is_complete else START_FIRST,

@@ -93,7 +93,7 @@ def rejoin_plan(inputs: PlanningInput, old_id: str, name: str = "") -> Plan:
         if as_hex(entry.id) == old_id or (old == name and old in learners_to_add_again(inputs)):
             steps += hand_over(old, inputs)
             steps += (
-                RemoveMember(old, as_hex(entry.id), "it cannot run with its data"),
+                RemoveMember(old, as_hex(entry.id), removal_reason(old, inputs)),
                 *clear(old, inputs),
             )
             after = replace(after, observed=without_member(old, after))
@@ -111,6 +111,14 @@ def rejoin_plan(inputs: PlanningInput, old_id: str, name: str = "") -> Plan:
         refusals += data_refusals(after, formed=True, only_starting=True)
     warnings = (*removal_warnings(inputs, tuple(steps)), *client_warnings(inputs, tuple(steps)))
     return with_differences(plan_of(inputs, steps, refusals, warnings), inputs, tuple(steps))
+
+
+def removal_reason(name: str, inputs: PlanningInput) -> str:
+    members = inputs.observed.membership
+    is_working_learner = name in members.learners and members.standing_of(name).works
+    if is_working_learner and name not in inputs.wanted.names:
+        return "it is a learner that the cluster file does not have"
+    return "it cannot run with its data"
 
 
 def overdue_certificates(inputs: PlanningInput) -> Iterator[WriteFiles]:

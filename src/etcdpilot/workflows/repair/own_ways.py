@@ -44,6 +44,7 @@ from etcdpilot.planning.commands.rescue import no_authority_to_sign, rescue_step
 from etcdpilot.planning.commands.space import disarm_steps
 from etcdpilot.planning.converge.encryption import needs_tls_migration
 from etcdpilot.planning.converge.members import voting
+from etcdpilot.planning.converge.membership import is_added_by_others
 from etcdpilot.workflows.repair.symptoms import (
     DISK_FAULT,
     FULL,
@@ -112,7 +113,9 @@ class OwnWays:
 
     def rejoining(self, cause: Finding, cure: Cure, member: MemberPicture) -> Iterator[NextStep]:
         name = member.name
-        if cure is Cure.REMOVE:
+        if cure is Cure.REMOVE and member.is_well and is_added_by_others(name, self.inputs):
+            yield self.about_learner_of_others(cause, name)
+        elif cure is Cure.REMOVE:
             later = ", and let it rejoin later" if member.stays else ""
             yield Repair.by(cause, REPAIR, f"Remove {name}{later}. The others keep the data")
         elif needs_tls_migration(self.inputs):
@@ -121,6 +124,18 @@ class OwnWays:
             yield Repair.by(cause, Command("member replace {}", name))
         else:
             yield Repair.by(cause, APPLY, f"Let {name} join")
+
+    def about_learner_of_others(self, cause: Finding, name: str) -> Question:
+        """Ask before the removal: it may be a standby, or the first step of a migration."""
+        urls = ", ".join(self.inputs.entries[name].peer_urls)
+        text = f"{name} is a working learner that etcdpilot did not add. May it be removed?"
+        keep = Remedy(
+            "No: Ask whoever added it. No member can join until it is promoted or removed.",
+            f"To keep it for good, add it to the cluster file with the peer URL {urls}.",
+        )
+        remove = Repair.by(cause, REPAIR, f"Yes: Remove {name}. Its etcd exits")
+        answers = (ManualTask(cause, keep), replace(remove, options=(ACCEPT_GUESS,)))
+        return Question(cause, Topic.CONSENT, text, answers)
 
     def after_change_of_tls(self, cause: Finding, name: str) -> NextStep:
         text = f"{name} cannot join during the change of tls.mode. May the others finish it first?"

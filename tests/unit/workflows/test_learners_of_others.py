@@ -1,0 +1,36 @@
+"""`repair --yes` removes a working learner only if etcdpilot has added it."""
+
+from dataclasses import replace
+from unittest.mock import Mock
+
+import pytest
+
+from etcdpilot.model.next_step import ACCEPT_GUESS, ACCEPT_LOSS, REBUILD, Question, Repair
+from etcdpilot.model.repair_picture import Cure, Data, HostState, MemberPicture, Seat, ServiceState
+from etcdpilot.workflows.repair.own_ways import OwnWays
+from etcdpilot.workflows.repair.symptoms import INTERRUPTED
+from tests.unit.clusters import cluster, member
+from tests.unit.planning.checks.inputs import inputs, status
+
+LEARNER = MemberPicture("etcd-3", HostState.UP, ServiceState.WORKS, Data.SOUND, Seat.LEARNER, False)
+
+
+def way_to_remove(**known):
+    seen = inputs(states="vvvl", answers=[status(0)], **known)
+    (way,) = OwnWays(Mock(), seen, (), (), {}).rejoining(INTERRUPTED, Cure.REMOVE, LEARNER)
+    return way
+
+
+def test_a_learner_that_no_record_has_is_asked_about():
+    question = way_to_remove()
+    assert isinstance(question, Question)
+    assert not question.answered_by([ACCEPT_LOSS, REBUILD])
+    assert question.answered_by([ACCEPT_GUESS])
+
+
+@pytest.mark.parametrize(
+    "known",
+    [{"wanted": replace(cluster(), former=(member(3),))}, {"member_ids": (("etcd-3", "3eb"),)}],
+)
+def test_a_learner_that_was_in_the_cluster_file_is_removed(known):
+    assert isinstance(way_to_remove(**known), Repair)
