@@ -96,6 +96,16 @@ def test_members_that_are_only_behind_may_start():
     assert fates(member("a", "p"), member("b", "pqr"), member("c", "pqr")) == [CONTAINS] * 3
 
 
+def test_a_member_that_is_read_at_its_old_and_its_new_address_has_one_vote():
+    def read_twice(*copies):
+        return [*copies, *(replace(each, name=f"{each.name} (before)") for each in copies)]
+
+    behind, ahead = member("a", "p"), member("b", "pqr")
+    assert fates(*read_twice(behind, ahead, member("c", "pqr"))) == [CONTAINS] * 6
+    assert fates(*read_twice(behind, ahead, member("c", "p")))[1] is DIFFERS
+    assert fates(behind, *read_twice(ahead))[1] is UNKNOWN
+
+
 def test_two_older_disks_would_outvote_the_only_copy():
     assert fates(member("a", "p"), member("b", "pq"), member("c", "pqr"))[2] is DIFFERS
 

@@ -176,14 +176,21 @@ def before_election(copy: DataCopy, copies: Sequence[DataCopy]) -> DataCopy:
     voters = len(copy.voter_ids) or len(others) + 1
     related = with_relations(copy, peers)
     lacking = [each for each in peers if each.name in related.missing_in]
-    if len(lacking) >= majority(voters) or any(x.log.could_outvote(copy.log) for x in lacking):
+    is_outnumbered = len(votes_of(lacking)) >= majority(voters)
+    if is_outnumbered or any(x.log.could_outvote(copy.log) for x in lacking):
         return replace(related, fate=Relation.DIFFERS)
-    doubtful_voters = voters - 1 - len(related.found_in) - len(unable)
+    having = (each for each in peers if each.name in related.found_in)
+    doubtful_voters = voters - len(votes_of((copy, *having, *unable)))
     are_all_compared = len(related.found_in) + len(lacking) == len(peers)
     is_safe = are_all_compared and (copy.runs or doubtful_voters < majority(voters))
     fate = Relation.CONTAINS if is_safe else Relation.UNKNOWN
     salvageable = with_relations(copy, [x for x in unable if x.may_share_lineage(copy)])
     return replace(copy, found_in=related.found_in | salvageable.found_in, fate=fate)
+
+
+def votes_of(copies: Iterable[DataCopy]) -> set[str]:
+    """Count each member once. One whose address changes is read at the old and the new one."""
+    return {each.member_id or each.name for each in copies}
 
 
 def may_vote_with(peer: DataCopy, copy: DataCopy) -> bool:
