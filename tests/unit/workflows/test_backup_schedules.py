@@ -49,7 +49,7 @@ from etcdpilot.state.schedules import (
     note_members,
     note_scheduled_run,
 )
-from etcdpilot.workflows.backup.backup_schedule import collect
+from etcdpilot.workflows.backup.backup_schedule import collect, edit_file, set_schedule
 from etcdpilot.workflows.backup.prune import Pruned
 from etcdpilot.workflows.backup.store_checks import StoreCheck
 from etcdpilot.workflows.change.status import known_backups
@@ -370,6 +370,27 @@ def test_members_keep_their_interval_if_they_shared_the_removed_schedule(tmp_pat
     file.write_text(f"{ON_HOSTS}backup: {{schedule: 6h, on-members: {{keep: 10}}}}\n")
     assert run_schedule(tmp_path, "--remove").exit_code == 0
     assert file.read_text() == f'{ON_HOSTS}backup: {{on-members: {{keep: 10, schedule: "6h"}}}}\n'
+
+
+@pytest.mark.parametrize(
+    ("before", "given", "after"),
+    [
+        ("on-members: {schedule: daily}", "hourly", "on-members: {schedule: hourly}"),
+        ("on-members: {schedule: weekly}", "", "on-members: {schedule: weekly}"),
+        (
+            "schedule: daily, on-members: {keep: 3}",
+            "hourly",
+            "schedule: hourly, on-members: {keep: 3}",
+        ),
+    ],
+)
+async def test_the_schedule_of_the_members_changes_where_the_file_has_it(
+    tmp_path: Path, before: str, given: str, after: str
+) -> None:
+    file = tmp_path / "cluster.yaml"
+    file.write_text(f"{ON_HOSTS}backup: {{{before}}}\n")
+    await edit_file(file, AsyncMock(), set_schedule(given, {}, on_members=True))
+    assert file.read_text() == f"{ON_HOSTS}backup: {{{after}}}\n"
 
 
 EXTERNAL = """\

@@ -55,24 +55,19 @@ def set_schedule(schedule: str, keep: Mapping[str, int], *, on_members: bool) ->
     stays as it is."""
 
     async def edit(file: CurrentFile) -> str:
-        before = file.wanted.backup
+        text, before = file.text, file.wanted.backup
+        of_members = (read_document(text).get("backup") or {}).get("on-members") or {}
         named = plain_schedule(schedule or (before.schedule if before else DAILY))
-        settings: dict[str, Setting] = {"schedule": named}
+        settings: dict[str, Setting] = {}
         if on_members and (before is None or not before.on_members.scheduled):
-            settings = {"on-members": {"schedule": named}}
+            settings["on-members"] = {"schedule": named}
+        elif not (on_members and "schedule" in of_members):
+            settings["schedule"] = named
+        elif schedule:
+            text = set_value(text, ("backup", "on-members", "schedule"), named, file.place)
         if keep:
             settings["keep"] = keep
-        text = set_backup(file.text, settings, file.place)
-        after = cluster_file.interpret(text, file.path)[0].backup
-        if on_members and after is not None and after.on_members.schedule != named:
-            raise SpecError(
-                f"{file.path} has another schedule for members: {after.on_members.schedule}.",
-                remedy=Remedy(
-                    "Change or delete `schedule` below `on-members` there. Then run:",
-                    Command("backup schedule --on-members"),
-                ),
-            )
-        return text
+        return set_backup(text, settings, file.place)
 
     return edit
 
