@@ -6,19 +6,22 @@ from dataclasses import replace
 from etcdpilot.diagnosing.cluster_state import CLUSTER, quorum_of
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.plans.pod_claims import DELETED_CLAIM
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.managers import BACKUP_FIRST
 from etcdpilot.model.spec.pod_manager import InPods
+from etcdpilot.platforms.registry import platform_of
 
-FIRST_KEEP = "First follow the finding POD-009."
+FIRST_KEEP = f"First follow the finding {DELETED_CLAIM}."
 
 
 def with_claims(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
     """While a claim is Terminating, all other advice waits: most of it replaces pods."""
     manager = evidence.manager
     if not isinstance(manager, InPods):
-        return found
+        return with_own_claims(found, evidence)
     if doomed := [each for each in manager.volumes if each.doomed]:
         what = (
             f"The claim of {listed(tuple(x.pod for x in doomed))} was deleted, and is Terminating."
@@ -26,9 +29,26 @@ def with_claims(found: list[Finding], evidence: ClusterEvidence) -> list[Finding
         why = "As soon as such a pod is deleted or evicted, it loses its volume."
         task = "Delete no pod. To keep the data, bind each volume to a new claim. The pods keep running:"
         remedy = Remedy(task, *map(manager.claiming_again, doomed))
-        cause = Finding("POD-009", Severity.CRITICAL, CLUSTER, what, why, remedy)
+        cause = Finding(DELETED_CLAIM, Severity.CRITICAL, CLUSTER, what, why, remedy)
         return [cause, *(replace(each, remedy=FIRST_KEEP) for each in found)]
     return [*scaled_down(manager, evidence), *found]
+
+
+def with_own_claims(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
+    """Put the deleted claims of a cluster file's members first. Other advice for these waits."""
+    causes: dict[str, Finding] = {}
+    for host in evidence.hosts:
+        if evidence.wanted is None or not isinstance(host.observed, Known):
+            continue
+        for refusal in platform_of(evidence.wanted).volume_refusals(host.name, host.observed.value):
+            causes[host.name] = Finding.critical(
+                DELETED_CLAIM, host.name, refusal.what, refusal.why, refusal.remedy
+            )
+    if not causes:
+        return found
+    others = (each for each in found if each.rule != DELETED_CLAIM)
+    waiting = (replace(x, remedy=FIRST_KEEP) if x.where in causes else x for x in others)
+    return [*causes.values(), *waiting]
 
 
 def scaled_down(manager: InPods, evidence: ClusterEvidence) -> Iterator[Finding]:

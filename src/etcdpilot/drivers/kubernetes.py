@@ -30,6 +30,7 @@ from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.next_step import USE_REPAIR
+from etcdpilot.model.plans.pod_claims import claim_refusal
 from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.spec.files import FileObservation, FileSpec, FileToWrite
 from etcdpilot.model.spec.pods import (
@@ -257,6 +258,7 @@ class KubernetesDriver(PodData):
         is_up = pod and found.is_wanted_up and pod_facts.runs(pod) and not pod_facts.is_ending(pod)
         if pod and is_up and (pod_facts.is_ready(pod) or not found.is_outdated):
             return
+        self._require_lasting_volume(found)
         await self.helpers.remove_all()
         found = await self._write_stateful_set(found)
         has_failed = pod_facts.last_ending(pod) or pod_facts.obstacle_of(pod)
@@ -266,7 +268,9 @@ class KubernetesDriver(PodData):
 
     async def restart(self, voters: int = 0) -> None:
         await require_admission(self.api, await self.objects())
-        found = await self._write_stateful_set(await self.objects_to_change())
+        found = await self.objects_to_change()
+        self._require_lasting_volume(found)
+        found = await self._write_stateful_set(found)
         if (pod := found.pod) is None:
             return
         if pod_facts.is_ready(pod) and await self.shared.can_spare_one(voters):
@@ -274,6 +278,13 @@ class KubernetesDriver(PodData):
         else:
             await self._delete(pod)
         await self._wait_for_end(pod)
+
+    def _require_lasting_volume(self, found: MemberObjects) -> None:
+        """Call this before a pod is ended. Plans check the same, but a claim can be deleted while
+        one runs, and rollbacks and restarts of hung members are in no plan."""
+        if claim := pod_facts.deleted_claim(found):
+            refusal = claim_refusal(pods.pods_of(self.wanted), plain_name(self.name), claim)
+            raise HostFailed(self.name, refusal.what, why=refusal.why, remedy=refusal.remedy)
 
     async def _write_stateful_set(self, found: MemberObjects) -> MemberObjects:
         """Returns when its controller knows the template, from which it makes the next pod."""
@@ -320,7 +331,7 @@ class KubernetesDriver(PodData):
                 if not is_same(await self.own_pod(), pod):
                     return
             await asyncio.sleep(PAUSE_SECONDS)
-            await self._require_lock()
+            self._require_lasting_volume(await self.objects_to_change())
         raise HostFailed(
             self.name,
             f"{self.name} was not restarted, because the disruption budget does not allow it.",
@@ -353,7 +364,11 @@ class KubernetesDriver(PodData):
     async def stop(self, *, stay_down: bool = False) -> None:
         """It always stays down. A pod on a silent node is given up only after its member was
         removed: its etcd may still run, but no other member listens to it any more."""
-        if (await self.objects_to_change()).stateful_set is not None:
+        found = await self.objects_to_change()
+        has_left = stay_down and self.is_leaving
+        if not has_left:
+            self._require_lasting_volume(found)
+        if found.stateful_set is not None:
             change = {"spec": {"replicas": 0}}
             await self.api.patch(STATEFUL_SET, self.namespace, self.own_name, change)
         for _ in range(int(END_SECONDS / PAUSE_SECONDS)):
@@ -361,7 +376,7 @@ class KubernetesDriver(PodData):
             if found.pod is not None:
                 if found.stateful_set is None:
                     await self._delete(found.pod)
-                await self._wait_for_end(found.pod, may_force=stay_down and self.is_leaving)
+                await self._wait_for_end(found.pod, may_force=has_left)
             elif found.stateful_set is None or is_observed(found.stateful_set):
                 return
             await asyncio.sleep(PAUSE_SECONDS)

@@ -101,6 +101,12 @@ class Claim:
         return is_pending and not self.document["spec"].get("volumeName")
 
     @property
+    def bound_volume(self) -> str:
+        """Name its PersistentVolume, or return "" if it has none, or has lost it."""
+        is_bound = self.document.get("status", {}).get("phase") == "Bound"
+        return str(self.document["spec"].get("volumeName", "")) if is_bound else ""
+
+    @property
     def is_going(self) -> bool:
         """Somebody has deleted it or its volume. A pod that runs still has the files."""
         is_lost = self.document.get("status", {}).get("phase") == "Lost"

@@ -26,7 +26,7 @@ from etcdpilot.model.state.observation import (
     Process,
     ServiceObservation,
 )
-from etcdpilot.model.state.pods import MemberPod
+from etcdpilot.model.state.pods import DeletedClaim, MemberPod
 from etcdpilot.rendering.pods import NO_DATA, RELEASE_ANNOTATION, STATEFUL_SET_FILE, pods_of
 
 IMAGE_FAILURES = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
@@ -150,7 +150,8 @@ def data_in(found: MemberObjects) -> DataObservation:
     ready = (x.mark for x in found.claims if x.state is ClaimState.PREPARED and x.is_ready)
     claim, prepared = found.claim, next(reversed(list(ready)), "")
     if claim is None:
-        return DataObservation(False, False, False, 0, prepared=prepared)
+        is_held = deleted_claim(found) is not None  # so its pod is stopped for a new member
+        return DataObservation(is_held, False, False, 0, prepared=prepared, lacks_wal=is_held)
     is_mounted = found.pod is not None and claim.name in claims_in(found.pod)
     if (is_mounted and is_kept_down(found.pod)) or (claim.is_going and not runs(found.pod)):
         # Like a directory without its WAL, it is set aside for a new member.
@@ -158,6 +159,22 @@ def data_in(found: MemberObjects) -> DataObservation:
     return DataObservation(
         True, claim.has_run, False, 0, claim.member_id, claim.cluster_id, prepared
     )
+
+
+def deleted_claim(found: MemberObjects) -> DeletedClaim | None:
+    """Return the claim whose data would end with the pod. A crash-looping pod holds it too."""
+    pod, claim = found.pod, found.claim
+    if pod is None or is_ending(pod) or is_kept_down(pod) or is_on_silent_node(pod):
+        return None
+    existing = {each.name for each in found.claims}
+    for name in claims_in(pod):
+        is_going = claim is not None and claim.name == name and claim.is_going
+        if claim and is_going and claim.bound_volume and pod["spec"].get("nodeName"):
+            return DeletedClaim(name, claim.bound_volume, is_served=runs(pod))
+        is_gone = claim is None and name not in existing  # its finalizer was removed
+        if (is_going or is_gone) and runs(pod):
+            return DeletedClaim(name, "", is_served=True)
+    return None
 
 
 def release_in(pod: KubeObject) -> Known[Version] | Unknown:
@@ -198,7 +215,7 @@ def observation_of(
             size=claim.size if claim else "",
             capacity=claim.capacity if claim else "",
             storage_class=claim.document["spec"].get("storageClassName", "") if claim else "",
-            is_claim_going=claim is not None and claim.is_going,
+            deleted_claim=deleted_claim(found),
             node=pod["spec"].get("nodeName", "") if pod else "",
             is_ready=pod is not None and is_ready(pod),
             is_node_silent=pod is not None and is_on_silent_node(pod),

@@ -188,6 +188,10 @@ class Platform(ABC):
         """It seems to be stopped, but runs in a way that `stop` does not reach."""
         return iter(())
 
+    def volume_refusals(self, name: str, host: HostObservation) -> Iterator[Refusal]:
+        """Refuse if the platform would delete the member's volume as soon as it stops."""
+        return iter(())
+
     def removal_refusals(
         self, inputs: PlanningInput, member: MemberSpec, host: HostObservation
     ) -> Iterator[Refusal]:

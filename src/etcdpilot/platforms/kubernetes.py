@@ -4,7 +4,9 @@ import posixpath
 from collections.abc import Iterator, Sequence
 
 from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.plans.pod_claims import claim_refusal
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.files import FileSpec, Text
 from etcdpilot.model.spec.plan_phrases import FOR_PODS
@@ -116,23 +118,26 @@ class MemberPods(Platform):
                 members=(member.name,),
             )
 
+    def volume_refusals(self, name: str, host: HostObservation) -> Iterator[Refusal]:
+        if host.pod is not None and host.pod.deleted_claim is not None:
+            yield claim_refusal(pods.pods_of(self.wanted), plain_name(name), host.pod.deleted_claim)
+
     def place_warnings(self, member: MemberSpec, host: HostObservation) -> Iterator[Advice]:
         """A volume can only grow, and Kubernetes may take its time for that."""
         wanted, pod = pods.pods_of(self.wanted), host.pod
-        if pod is None or not (pod.capacity or pod.is_claim_going) or member.retire:
+        if pod is None or member.retire:
+            return
+        for refusal in self.volume_refusals(member.name, host):
+            yield Remedy(refusal.what, "See how to keep it:", Command("doctor"))
+        if pod.deleted_claim or not pod.capacity:
             return
         replacement = Command("member replace {} --allow-reduced-redundancy", member.name)
         replace = Remedy("Only a new volume gets it:", replacement)
-        if pod.is_claim_going and host.runs:
-            yield Remedy(
-                f"{pod.claim} was deleted, so {member.name} loses its data when its pod ends. Replace it:",
-                replacement,
-            )
-        elif wanted.storage_class not in ("", pod.storage_class):
+        if wanted.storage_class not in ("", pod.storage_class):
             yield f"{pod.claim} cannot change to the class {wanted.storage_class}. " + replace
         elif amount(wanted.storage_size) < amount(pod.size):
             yield f"{pod.claim} cannot shrink from {pod.size} to {wanted.storage_size}. " + replace
-        elif pod.capacity and amount(pod.capacity) < amount(pod.size):
+        elif amount(pod.capacity) < amount(pod.size):
             yield Remedy(
                 f"{pod.claim} has not grown from {pod.capacity} to {pod.size} yet. Some volumes grow only "
                 "when their member restarts. To see why:",

@@ -56,7 +56,8 @@ POD_CODES: dict[str, Explanation] = {
         "The data is deleted with the pod",
         "The data directory is in an `emptyDir`, on no volume, or on a deleted claim.",
         "A drain or a change of the template takes a member's data. If most pods are replaced at once, all data is gone.",
-        "Run `etcdpilot backup save FILE`, and move to a cluster with persistent volumes.",
+        "Run `etcdpilot backup save FILE`, and move to a cluster with persistent volumes. "
+        "For a deleted claim, `etcdpilot doctor` prints the command that keeps its volume.",
     ),
     "POD-010": Explanation(
         "A stopping pod removes its member",

@@ -37,6 +37,18 @@ class Kubectl:
         chosen = Command.shell("kubectl").option("--kubeconfig", self.kubeconfig)
         return chosen.option("--context", self.context).option("-n", self.namespace)
 
+    def claiming_again(self, claim: str, volume: str) -> Command:
+        """A deletion cannot be undone. So it is finished, and an equal claim gets the volume."""
+        kubectl = self.command
+        binding = kubectl.plus("get pvc {} -o {}", claim, BINDING)
+        return (
+            kubectl.plus("patch pv {} -p {}", volume, RETAIN)
+            .plus("&& {} patch pvc {} -p {} -o json", kubectl.words, claim, RELEASE)
+            .plus("| {} create -f -", kubectl.words)
+            .plus("&& {} patch pv {}", kubectl.words, volume)
+            .plus("-p {}", ShellSyntax(f'"$({binding.line()})"'))
+        )
+
 
 @dataclass(frozen=True, slots=True)
 class MemberVolume:
@@ -173,16 +185,7 @@ class InPods(Manager):
         return Remedy(when, release, kubectl.plus("delete pod {}", pod), self.refusal or REPAIR)
 
     def claiming_again(self, volume: MemberVolume) -> Command:
-        """A deletion cannot be undone. So it is finished, and an equal claim gets the volume."""
-        kubectl = self.kubectl.command
-        binding = kubectl.plus("get pvc {} -o {}", volume.claim, BINDING)
-        return (
-            kubectl.plus("patch pv {} -p {}", volume.doomed, RETAIN)
-            .plus("&& {} patch pvc {} -p {} -o json", kubectl.words, volume.claim, RELEASE)
-            .plus("| {} create -f -", kubectl.words)
-            .plus("&& {} patch pv {}", kubectl.words, volume.doomed)
-            .plus("-p {}", ShellSyntax(f'"$({binding.line()})"'))
-        )
+        return self.kubectl.claiming_again(volume.claim, volume.doomed)
 
     @property
     def restoring(self) -> Remedy:

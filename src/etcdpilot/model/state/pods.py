@@ -4,6 +4,15 @@ from etcdpilot.libs.values import dataclass
 
 
 @dataclass(frozen=True, slots=True)
+class DeletedClaim:
+    """Stands for a claim whose data lasts only as long as the pod that has mounted it."""
+
+    name: str
+    volume: str  # its PersistentVolume; empty if the two are no longer bound
+    is_served: bool  # etcd runs, so it can give a snapshot
+
+
+@dataclass(frozen=True, slots=True)
 class MemberPod:
     """Texts are empty if there is no such object."""
 
@@ -11,7 +20,7 @@ class MemberPod:
     size: str = ""  # that the claim requests
     capacity: str = ""  # that its volume has
     storage_class: str = ""
-    is_claim_going: bool = False  # it or its volume was deleted
+    deleted_claim: DeletedClaim | None = None
     node: str = ""
     is_node_silent: bool = False  # only for a member that leaves: others are not observed then
     is_ready: bool = False  # its probe has just read from the cluster

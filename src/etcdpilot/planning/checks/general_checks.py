@@ -18,6 +18,7 @@ from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import StartMembers, Step
 from etcdpilot.planning.checks.adopted import program_warnings, static_pod_refusals
 from etcdpilot.planning.checks.deleted_data import deleted_data_refusals
+from etcdpilot.planning.checks.deleted_volumes import deleted_volume_refusals
 from etcdpilot.planning.checks.failover import with_failover_paused
 from etcdpilot.planning.checks.learners import learner_support_refusals, upgrade_first
 from etcdpilot.planning.checks.lifetimes import (
@@ -66,6 +67,7 @@ CheckName = Literal[
     "clocks",
     "disk space",
     "deleted data",
+    "deleted volumes",
     "systems",
     "suspect change",
     "quorum",
@@ -109,6 +111,7 @@ CHECKS = (
     GeneralCheck("clocks", Trait.INSTALLS, late_clock_refusals),
     GeneralCheck("disk space", Trait.RESTARTS, full_disk_refusals),
     GeneralCheck("deleted data", EVERY_PLAN, deleted_data_refusals),
+    GeneralCheck("deleted volumes", EVERY_PLAN, deleted_volume_refusals),
     GeneralCheck("suspect change", Trait.STARTS, suspect_refusals),
     GeneralCheck("quorum", EVERY_PLAN, quorum_refusals),
 )

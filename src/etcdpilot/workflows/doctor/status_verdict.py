@@ -46,13 +46,21 @@ async def judged_cluster(context: ClusterContext, meanwhile: Meanwhile) -> Statu
     is_interrupted = not status.is_missing and unfinished_step(context.state)
     if not (work.destruction or work.restore or is_interrupted or gives_cause(status)):
         status, is_due = await status_certificates.of_cluster(status, context)
-        if not is_due:
+        if not (is_due or await may_lose_volumes(status, context)):
             return status
     from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
 
     look = partial(status_of_cluster, context, with_hosts=True)
     diagnose = partial(diagnose_cluster, context, effort=Effort.NONE)
     return await diagnosed(status, look, diagnose, meanwhile)
+
+
+async def may_lose_volumes(status: Status, context: ClusterContext) -> bool:
+    if status.is_missing or not context.wanted.abilities.provisions_volumes:
+        return False
+    from etcdpilot.workflows.doctor.pod_claims import may_lack_claims
+
+    return await may_lack_claims(context.wanted, status.quorum.voters)
 
 
 async def judged_external_cluster(config: ClientConfig, name: str, meanwhile: Meanwhile) -> Status:

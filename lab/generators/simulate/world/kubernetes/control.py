@@ -106,6 +106,12 @@ class Kubernetes:
         ready = filter(is_ready, self.objects.all("Pod"))
         return any(not self.sandbox_of(pod).node.is_on for pod in ready)
 
+    def has_doomed_volume(self):
+        """Tell whether only a ready pod keeps a deleted claim from going."""
+        deleted = {name_of(x) for x in self.objects.all("PersistentVolumeClaim") if is_ending(x)}
+        holders = (pod for pod in self.objects.all("Pod") if deleted & set(claims_in(pod)))
+        return bool(deleted) and any(is_ready(pod) and not is_ending(pod) for pod in holders)
+
     def look_after(self, pod):
         sandbox, owner = self.sandbox_of(pod), owner_of(pod)
         owners = {x["metadata"]["uid"]: x for x in self.objects.all("StatefulSet")}
@@ -148,6 +154,7 @@ class Kubernetes:
                 state = labels_of(claim).get("etcdpilot.invalid/data")
                 volume.rename(name if state == "current" else f"{name}.{state}")
                 size = claim["spec"]["resources"]["requests"]
+                claim["spec"]["volumeName"] = f"pvc-{claim['metadata']['uid']}"
                 claim["status"] = {"phase": "Bound", "capacity": dict(size)}
 
     def control(self, stateful_set):

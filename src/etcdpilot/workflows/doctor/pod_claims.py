@@ -1,0 +1,24 @@
+"""Looks at the claims for `status`: a member answers as usual after its claim is deleted."""
+
+import asyncio
+
+from etcdpilot.drivers.pod_claims import Claim
+from etcdpilot.hosts.cluster_hosts import kube_of
+from etcdpilot.kube.errors import KubeFailed
+from etcdpilot.kube.interface import CLAIM
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.pods import CLUSTER_LABEL, DATA_LABEL, ClaimState
+from etcdpilot.rendering.pods import pods_of
+from etcdpilot.workflows.change.returned_members import HOST_SECONDS
+
+
+async def may_lack_claims(wanted: ClusterSpec, members: int) -> bool:
+    """Tell whether a diagnosis is due, because not all members are known to have a sound claim."""
+    place = pods_of(wanted)
+    labels = f"{CLUSTER_LABEL}={wanted.name},{DATA_LABEL}={ClaimState.CURRENT.value}"
+    try:
+        async with asyncio.timeout(HOST_SECONDS):
+            claims = await kube_of(place).list(CLAIM, place.namespace, labels=labels)
+    except (KubeFailed, TimeoutError):
+        return True
+    return len(claims) < members or any(Claim(each).is_going for each in claims)
