@@ -2,6 +2,9 @@
 
 import pytest
 
+from etcdpilot.drivers.helper_pods import HelperPods
+from etcdpilot.workflows.backup import backups
+from etcdpilot.workflows.backup.backups import restore_as_test
 from lab.generators.simulate.actions import fault
 from lab.generators.simulate.health import why_unhealthy
 from lab.generators.simulate.terminal import KILLED
@@ -153,6 +156,23 @@ def test_a_removal_says_how_to_add_only_the_names_that_the_user_gave(begin, in_p
     assert user.type(adding).code == 0
     removed = user.type("member remove etcd-1")
     assert removed.code == 0 and "extra names" not in removed.text, removed.text
+
+
+@pytest.mark.quick
+def test_a_drill_runs_only_programs_that_the_image_of_etcd_has(begin, monkeypatch):
+    programs = []
+
+    async def run(helpers, pod, command, doing):
+        programs.append(command[0])
+        if "snapshot" not in command:
+            raise helpers.failed(doing, "The restored etcd is not simulated.")
+
+    user = begin(in_pods=True, members=1)
+    user.type("backup save")
+    monkeypatch.setattr(HelperPods, "run", run)
+    monkeypatch.setattr(backups, "restore_as_test", restore_as_test)  # the real one
+    result = user.type("backup drill")
+    assert programs == ["/usr/local/bin/etcdutl", "/usr/local/bin/etcd"], result.text
 
 
 @pytest.mark.parametrize(("pauses", "succeeds"), [(2, True), (99, False)])

@@ -45,6 +45,7 @@ _SHELL_TOOLS = (
     *("sh", "cat", "sleep", "mkdir", "gzip", "tar"),
     *("stat", "dd", "cksum", "cut", "du", "df", "cp", "mv", "rm", "sync"),
 )
+_TRUSTED_CAS = "/etc/ssl/certs/ca-certificates.crt"
 _USERS = b"root:x:0:0::/root:/sbin/nologin\nnonroot:x:65532:65532::/home/nonroot:/sbin/nologin\n"
 
 
@@ -92,7 +93,7 @@ def of_etcd(folder: Path, *, with_shell: bool = False) -> PodImage:
         f"usr/local/bin/{each.name}": each for each in folder.glob("etcd*")
     }
     if with_shell:
-        files |= {f"bin/{name}": Path("/bin", name) for name in _SHELL_TOOLS}
+        files |= _shell()
     files |= _libraries(each for each in files.values() if isinstance(each, Path))
     layer = PackedLayer({**files, "etc/passwd": _USERS})
     config = {"Env": ["PATH=/usr/local/bin:/usr/bin:/bin"], "Cmd": ["/usr/local/bin/etcd"]}
@@ -117,16 +118,19 @@ def etcdpilot_name() -> str:
 
 
 def of_etcdpilot() -> PodImage:
-    """The Python of this machine, the dependencies and this working copy. It has no shell."""
+    """Pack the Python of this machine, the dependencies and this working copy. Like the base of the
+    Containerfile, it trusts the public CAs, and has a shell for the pods that read volumes."""
     python, dependencies = _python(), _dependencies()
     programs = [
         each for each in (*python.values(), *dependencies.values()) if ".so" in each.suffixes
     ]
-    libraries = _libraries([_interpreter(), *programs])
+    libraries = _libraries([_interpreter(), *programs, *_shell().values()])
     files = {_in_image(name): path for name, path in (python | libraries).items()}
-    system = PackedLayer({**files, "etc/passwd": _USERS})
+    system = PackedLayer(
+        {**files, **_shell(), _TRUSTED_CAS: Path(_TRUSTED_CAS), "etc/passwd": _USERS}
+    )
     config = {
-        "Env": [f"PATH=/usr/local/bin:{_in_image(_interpreter().parent)}", "PYTHONPATH=/app"],
+        "Env": [f"PATH=/usr/local/bin:{_in_image(_interpreter().parent)}:/bin", "PYTHONPATH=/app"],
         "Entrypoint": ["etcdpilot"],
         "User": "65532:65532",
     }
@@ -183,6 +187,10 @@ def _json(**fields: object) -> bytes:
 
 def _digest(content: bytes) -> str:
     return f"sha256:{hashlib.sha256(content).hexdigest()}"
+
+
+def _shell() -> dict[str, Path]:
+    return {f"bin/{name}": Path("/bin", name) for name in _SHELL_TOOLS}
 
 
 def _interpreter() -> Path:

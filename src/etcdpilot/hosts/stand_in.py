@@ -80,13 +80,18 @@ class StandIn:
         return {CA: self.ca, CERTIFICATE: self.certificate, KEY: self.key}
 
     @property
+    def etcd_command(self) -> tuple[str, ...]:
+        """Return etcd with its flags. This needs no shell, which etcd's images lack."""
+        flags = (f"--{name}={value}" for name, value in self.options.items())
+        return (self.process.executable.removesuffix(" (deleted)"), *flags)
+
+    @property
     def command(self) -> tuple[str, ...]:
         """For `env`. Without its variable, etcd does not start on some processors."""
         process = self.process
         variables = (f"{x}={y}" for x, y in process.environment if x == "ETCD_UNSUPPORTED_ARCH")
-        flags = (f"--{name}={value}" for name, value in self.options.items())
         shell = ("/bin/sh", "-c", SUPERVISE, process.directory or "/")
-        return (*variables, *shell, process.executable.removesuffix(" (deleted)"), *flags)
+        return (*variables, *shell, *self.etcd_command)
 
 
 def arguments(unit: str, stand_in: StandIn) -> tuple[str, ...]:

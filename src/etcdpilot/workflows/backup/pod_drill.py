@@ -48,7 +48,7 @@ async def drill_in_pod(wanted: ClusterSpec, path: Path, name: str, terms: Terms)
     async with helpers.running(pod_name, drilling(wanted, pod_name), files=etcd.files) as pod:
         unchecked = () if source.has_checksum else ("--skip-hash-check=true",)
         await restore_in_pod(helpers, pod_name, path, (*IDENTITY, *unchecked))
-        words = [word.replace(PLACE, STAND_IN_FILES) for word in etcd.command]
+        words = [word.replace(PLACE, STAND_IN_FILES) for word in etcd.etcd_command]
         running = asyncio.ensure_future(helpers.run(pod_name, words, "running the restored etcd"))
         endpoint = Endpoint(helpers.host_of(pod), PORT, secure=True, name=NAME)
         connection = ClusterConnection({DRILL: endpoint}, credentials)
