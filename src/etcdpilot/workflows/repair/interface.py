@@ -126,6 +126,12 @@ class RepairRun:
     id: str = field(default_factory=lambda: secrets.token_hex(4))  # in the journal
     attempts: Attempts = field(default_factory=Attempts)
     report: RepairReport = field(default_factory=RepairReport)
+    has_allowed_lossy_start: bool = False  # by an answer, which covers no other question
+
+    @property
+    def may_start_with_loss(self) -> bool:
+        """Tell whether members may start behind their backup, or without room for a copy."""
+        return self.has_allowed_lossy_start or ACCEPT_LOSS in self.options
 
     def answer(self, question: Question) -> Repair:
         return question.answered_by(self.options) or self.user.ask(question, self.options)
@@ -135,5 +141,5 @@ class RepairRun:
 
     def as_repair(self, change: Change, repair: Repair) -> Change:
         """Give a change the consent of this run, and its place in the journal."""
-        consent = replace(repair.consent, accepts_loss=ACCEPT_LOSS in self.options)
+        consent = replace(repair.consent, accepts_loss=self.may_start_with_loss)
         return replace(change, consent=consent, effort=Effort.COMPLETE, repair_id=self.id)

@@ -278,12 +278,12 @@ class RepairLoop:
             if chosen == repair:
                 raise refusal
             self.attempt(chosen, platform)
-        elif topic is Topic.DATA_LOSS and ACCEPT_LOSS not in self.run.options:
+        elif topic is Topic.DATA_LOSS and not self.run.may_start_with_loss:
             answer = Repair(
                 repair.cause, Remedy(*refusal.advice.lines()[:-1]), options=(ACCEPT_LOSS,)
             )
             self.run.answer(Question(repair.cause, topic, text, (answer,)))
-            self.run.options.append(ACCEPT_LOSS)
+            self.run.has_allowed_lossy_start = True
         elif self.effort is not None and repair.consent.shown is None:
             raise refusal
         else:
