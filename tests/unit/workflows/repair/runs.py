@@ -1,0 +1,29 @@
+"""Builds runs of `repair`, with and without a person who answers."""
+
+from unittest.mock import Mock
+
+from etcdpilot.model.errors import Refused
+from etcdpilot.workflows.repair.interface import RepairRun
+from tests.unit.workflows.repair.broken_clusters import outcome
+
+
+def unattended(options="", **changes):
+    """Return a run with `--yes`, these options, and no terminal."""
+
+    def refuse(question, given):
+        raise Refused(question.text, code=question.code)
+
+    given = [tuple(f"--{each}".split()) for each in options.split("--")[1:]]
+    return RepairRun(Mock(ask=Mock(side_effect=refuse)), given, Mock(), **changes)
+
+
+def attended(options="", **changes):
+    """Return a run whose user takes the last answer of each question."""
+    run = unattended(options, **changes)
+    run.user.ask.side_effect = lambda question, given: question.answers[-1]
+    return run
+
+
+def asked(run):
+    """Name the options that would have answered each question of the run."""
+    return [outcome(call.args[0]) for call in run.user.ask.call_args_list]

@@ -1,0 +1,115 @@
+"""The last guards of a repair, after its move was chosen."""
+
+import os
+from contextlib import nullcontext
+from dataclasses import replace
+from datetime import UTC, datetime
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from etcdpilot.hosts.member_data import MemberData
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.edits import Rejoin
+from etcdpilot.model.next_step import Repair
+from etcdpilot.model.repair_picture import Cure, Move
+from etcdpilot.model.steps.member_steps import RemoveMember
+from etcdpilot.model.steps.volume_steps import JOINING, ChangeVolumes
+from etcdpilot.workflows.change.interface import Change
+from etcdpilot.workflows.repair import dialog, foreign_members, own_members, rejoin, volume_change
+from etcdpilot.workflows.repair.dialog import RepairDialog
+from etcdpilot.workflows.repair.foreign_members import ForeignMembers
+from etcdpilot.workflows.repair.interface import Attempts
+from etcdpilot.workflows.repair.own_members import OwnMembers
+from etcdpilot.workflows.repair.rejoin import VolumeRejoin
+from etcdpilot.workflows.repair.report import RepairReport
+from tests.unit.doctor_evidence import DAY, NOTHING_TO_DO, NOW
+from tests.unit.planning.checks.inputs import A, inputs, status
+from tests.unit.start_evidence import one_down, seen
+from tests.unit.tables import cases
+from tests.unit.workflows.repair.broken_clusters import M2, cluster_of, diagnosed, fault, three
+from tests.unit.workflows.repair.runs import unattended
+
+REPLACE = Repair(fault(), Remedy(), Command("member replace m2"), move=Move(Cure.REJOIN, ("m2",)))
+
+
+@cases(
+    "cure, states, state, removes, empties",
+    {
+        "it is down": (Cure.REJOIN, "dvv", {}, True, True),
+        "it only leaves": (Cure.REMOVE, "dvv", {}, True, False),
+        "it votes again": (Cure.REJOIN, "vvv", {}, False, False),
+        "it votes, but was given up": (Cure.REJOIN, "vvv", {"is_given_up": True}, True, True),
+        "it votes with its new data": (
+            Cure.REJOIN,
+            "vvv",
+            {"is_given_up": True, "old_data": ["old"]},
+            False,
+            False,
+        ),
+    },
+)
+async def test_a_volume_is_emptied_only_after_its_member_has_left(
+    monkeypatch, cure, states, state, removes, empties
+):
+    observed = inputs(states=states, answers=[None, status(1), status(2)])
+    monkeypatch.setattr(rejoin, "look", AsyncMock(return_value=observed))
+    data = MemberData(None, replace(seen(1).asked, name=A))
+    joining = VolumeRejoin(data, None, None, **state)
+    plan = await joining.plan(cure, Mock(wanted=observed.wanted))
+    assert joining.working == 2
+    expected = [RemoveMember] * removes + [ChangeVolumes] * len(JOINING) * empties
+    assert [type(each.step) for each in plan.steps] == expected
+
+
+@pytest.mark.parametrize("dry_run", [False, True])
+async def test_a_dry_run_changes_no_member_of_a_cluster_file(monkeypatch, dry_run):
+    monkeypatch.setattr(own_members, "execute", AsyncMock())
+    monkeypatch.setattr(own_members, "preview", AsyncMock())
+    platform = Mock(change_for=AsyncMock(), limited=lambda *_: Change("repair"))
+    await OwnMembers.carry_out(platform, REPLACE, unattended(dry_run=dry_run))
+    assert own_members.execute.called is not dry_run
+
+
+@pytest.mark.parametrize("dry_run", [False, True])
+async def test_a_dry_run_changes_no_unit_of_others(monkeypatch, dry_run):
+    monkeypatch.setattr(foreign_members, "correct_in_place", AsyncMock())
+    evidence = one_down(seen(2), installed=three())
+    platform = ForeignMembers(cluster_of(evidence), diagnosed(evidence), Attempts())
+    platform.preview = AsyncMock()
+    await platform.carry_out(Repair(fault(), Remedy(Rejoin(M2))), unattended(dry_run=dry_run))
+    assert foreign_members.correct_in_place.called is not dry_run
+
+
+@pytest.mark.parametrize("dry_run", [False, True])
+async def test_a_dry_run_changes_no_volume(monkeypatch, dry_run):
+    monkeypatch.setattr(volume_change, "run_external_stage", AsyncMock())
+    monkeypatch.setattr(volume_change, "plan_if_allowed", AsyncMock(return_value=NOTHING_TO_DO))
+    monkeypatch.setattr(volume_change, "recorded", lambda *_: nullcontext())
+    await volume_change.follow(Mock(), None, unattended(dry_run=dry_run), REPLACE)
+    assert volume_change.run_external_stage.called is not dry_run
+
+
+@cases(
+    "days, kept",
+    {
+        "few": ([30, 20, 10], [30, 20, 10]),
+        "many old ones": ([40, 30, 20, 10], [30, 20, 10]),
+        "many recent ones": ([8, 6, 3, 2, 1], [6, 3, 2, 1]),
+    },
+)
+async def test_a_repair_saves_one_snapshot_and_deletes_only_old_ones(
+    monkeypatch, tmp_path, days, kept
+):
+    monkeypatch.setattr(dialog, "save", AsyncMock())
+    files = {age: tmp_path / f"before-repair-{number}.db" for number, age in enumerate(days)}
+    files[99] = tmp_path / "a-backup-of-the-user.db"
+    for age, file in files.items():
+        file.touch()
+        os.utime(file, (0, datetime.now(UTC).timestamp() - age * DAY))
+    context = Mock(state=Mock(root=tmp_path), clock=Mock(now=lambda: NOW))
+    asking = RepairDialog(AsyncMock(), Mock(), RepairReport(), saves=True)
+    await asking.ask(context, NOTHING_TO_DO)
+    await asking.ask(context, NOTHING_TO_DO)
+    assert (asking.user.ask.call_count, dialog.save.call_count) == (2, 1)
+    assert [age for age, file in files.items() if file.exists()] == [*kept, 99]
