@@ -30,8 +30,9 @@ TARGETS = (
     "planning/repair/table.py",
     "model/repair_picture.py",
     "workflows/change/gate.py",
-    "workflows/repair/rebuild.py",
+    "workflows/repair/*.py",
     "planning/checks/*.py",
+    "planning/commands/corrections.py",
     "planning/commands/retention.py",
     "backups/stream/chain_retention.py",
 )
@@ -40,6 +41,8 @@ NEAREST_TESTS = (
     "tests/unit/workflows",
     "tests/unit/backups",
     "tests/unit/model",
+    "tests/unit/console/test_repair_questions.py",
+    "tests/unit/observing/test_containers.py",
     "tests/unit/hosts/test_unusual_hosts.py",
     "tests/scenarios",
     "tests/simulation",
@@ -121,6 +124,9 @@ def command() -> int:
     parser.add_argument("--runs", type=int, default=200, help="how many (default: 200)")
     parser.add_argument("--seconds", type=float, default=60, help="for each (default: 60)")
     parser.add_argument("--only", default="", metavar="TEXT", help="files with this in their path")
+    parser.add_argument(
+        "--tests", nargs="+", default=NEAREST_TESTS, metavar="PATH", help="instead of the nearest"
+    )
     run = MutationRun(parser.parse_args())
     with tempfile.TemporaryDirectory(prefix="mutants-") as folder, chdir(folder):
         copy = Path.cwd()
@@ -133,4 +139,4 @@ def command() -> int:
         sys.dont_write_bytecode = False
         os.environ.update(PYTHONPATH=sys.path[0], TMPDIR=tempfile.tempdir)
         os.environ.update(ETCDPILOT_QUICK="1", ETCDPILOT_LONG="0")
-        return pytest.main([*PYTEST_OPTIONS, "--basetemp=tmp/fork", *NEAREST_TESTS], [run])
+        return pytest.main([*PYTEST_OPTIONS, "--basetemp=tmp/fork", *run.options.tests], [run])
