@@ -70,9 +70,11 @@ class EmbeddedMembers(ForeignMembers):
         """The user does that."""
 
     async def is_still_stopped(self, remains: Remains) -> bool:
-        """etcd can outlast the unit of RKE2 or k0s."""
+        """Refuse while an etcd runs: it can outlast the unit of RKE2 or k0s."""
+        salvaged = {survivor.name: survivor for survivor in remains.found}
         for name in self.hosts:
-            await self.stop(name, runs=any(x.running for x in remains.found if x.name == name))
+            runs = salvaged[name].running if name in salvaged else await remains.is_running(name)
+            await self.stop(name, runs=runs)
         return True
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:

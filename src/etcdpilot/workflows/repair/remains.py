@@ -40,9 +40,12 @@ class Remains(SurvivorCollector):
         self, name: str, out: Path, base: BackupInput | None
     ) -> tuple[Salvage, Survivor]:
         self.results[name], survivor = await super().salvaged(name, out, base)
+        return self.results[name], replace(survivor, running=await self.is_running(name))
+
+    async def is_running(self, name: str) -> bool:
         member = self.members[name]
         seen = await examine(member.run_script, member.place, with_data=False)
-        return self.results[name], replace(survivor, running=bool(seen.runs))
+        return bool(seen.runs)
 
     async def own_snapshots(self) -> StoredCopies:
         """List those that k3s and RKE2 have saved beside the data."""

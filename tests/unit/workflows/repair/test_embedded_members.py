@@ -52,10 +52,14 @@ def servers(last_unit):
         "still stopping": (b"deactivating\n", False, True),
     },
 )
+@pytest.mark.parametrize("has_usable_data", [True, False])
 async def test_a_server_is_stopped_only_if_neither_its_unit_nor_its_etcd_runs(
-    unit, etcd_runs, is_refused
+    unit, etcd_runs, is_refused, has_usable_data
 ):
-    remains = Mock(found=[Survivor("m1", False, 2, 9, None), Survivor("m3", etcd_runs, 2, 9, None)])
+    remains = Mock(found=[Survivor("m1", False, 2, 9, None)])
+    remains.is_running = AsyncMock(side_effect={"m2": False, "m3": etcd_runs}.get)
+    if has_usable_data:
+        remains.found.append(Survivor("m3", etcd_runs, 2, 9, None))
     with refused_if(is_refused):
         assert await servers(unit).is_still_stopped(remains)
 
