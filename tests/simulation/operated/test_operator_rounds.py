@@ -98,6 +98,44 @@ def test_a_restore_is_proposed_if_no_member_has_data(owner):
     settle(owner)
 
 
+def advice_in(status):
+    return "\n".join((status["nextStep"], *(x.get("remedy", "") for x in status["problems"])))
+
+
+@pytest.mark.parametrize("loss", ["wipe", "delete claim"])
+def test_the_recording_is_proposed_when_the_last_survivor_loses_its_data(owner, loss):
+    owner.world.pass_time(60)
+    recording = owner.site.run(("backup", "stream", "-f", f"etcdcluster/{KEY}"))
+    assert list((owner.site.home / "bucket").glob("*.stream")), recording.text
+    for member in (1, 2):
+        happen(owner, loss, member)
+    assert after(owner)["approval"]["request"] == "recover quorum"
+    status = after(owner, loss)
+    assert status["approval"]["request"].startswith("restore --revision"), status
+    assert "recover quorum" not in advice_in(status)
+
+    for request in ("recover quorum", "restore latest"):
+        owner.annotate("request", request)
+        status = after(owner)
+        assert "request=restore --at latest" in status["problems"][0]["remedy"], status
+        assert "recover quorum" not in advice_in(status)
+    happen(owner, "withdraw request")
+    settle(owner)
+
+
+def test_a_change_waits_while_a_deleted_claim_is_reported(owner):
+    kubernetes, processes = owner.world.kubernetes, list(owner.world.processes)
+    claim = ("PersistentVolumeClaim", in_pods.claim_of(kubernetes, "etcd-1"))
+    kubernetes.delete(kubernetes.objects.get(*claim))
+    for happening in ("hours pass", "option"):
+        status = after(owner, happening)
+        assert (status["phase"], status["problems"][0]["code"]) == ("Degraded", "POD-009")
+        assert "patch pv" in status["nextStep"]
+    assert list(owner.world.processes) == processes
+    del kubernetes.objects.get(*claim)["metadata"]["deletionTimestamp"]  # as the advice leaves it
+    assert after(owner)["phase"] == "Healthy"
+
+
 def test_a_repair_that_did_not_last_is_proposed(owner):
     after(owner, "fill")
     assert after(owner, "fill")["approval"]["request"] == "nospace"

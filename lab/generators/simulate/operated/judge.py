@@ -47,7 +47,8 @@ class Judge:
         group = [each.id for each in self.world.processes if leader and each.leader is leader]
         working = sum(each in leader.store.voters for each in group)
         serves = bool(leader) and not leader.store.is_full
-        truth = Truth(serves, not any(faults(self.owner)), working)
+        has_fault = any(faults(self.owner)) or self.world.kubernetes.has_doomed_volume()
+        truth = Truth(serves, not has_fault, working)
         self.truths[truth] = self.world.seconds
         return truth
 

@@ -13,6 +13,7 @@ from enum import Enum
 from typing import TYPE_CHECKING, Any
 
 from etcdpilot.model.codec import decode
+from etcdpilot.model.reports.survivors import RECOVER_QUORUM
 from etcdpilot.model.spec.upkeep_policy import AutomaticChange
 
 if TYPE_CHECKING:
@@ -31,7 +32,8 @@ class Approval:
     """`request`: what is planned, with the name of the backup in place of `latest`. `asked`: the
     annotation that has led to it; empty for the operator's own proposals. `change`: one of the
     maintenance. `subject`: a digest of the spec, and of the data that is restored. `cluster`: the
-    ID of the cluster before the plan."""
+    ID of the cluster before the plan. `without_data`: the members that had lost theirs when the
+    operator proposed a recovery."""
 
     request: str
     asked: str = ""
@@ -44,6 +46,7 @@ class Approval:
     cluster: str = ""
     steps: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
+    without_data: tuple[str, ...] = ()
 
     @property
     def is_open(self) -> bool:
@@ -53,6 +56,11 @@ class Approval:
     def cause(self) -> str:
         """It stays the same when the plan is made again."""
         return self.asked or (self.change.key if self.change else self.request.split()[0])
+
+    def has_lost_a_survivor(self, without_data: tuple[str, ...]) -> bool:
+        """Tell whether this is a waiting recovery, and a further member has lost its data since."""
+        is_waiting = self.state is ApprovalState.WAITING and self.request == RECOVER_QUORUM
+        return is_waiting and not set(without_data) <= set(self.without_data)
 
 
 def approval_in(resource: dict[str, Any]) -> Approval | None:

@@ -24,7 +24,7 @@ from etcdpilot.features.operator.approval import (
 from etcdpilot.features.operator.conditions import approval_needed, timestamp
 from etcdpilot.features.operator.kubectl_advice import for_reader
 from etcdpilot.features.operator.requests import DESTROY, RESTORE, OperatorRequest, read_request
-from etcdpilot.features.operator.sources import source_of
+from etcdpilot.features.operator.sources import source_of, with_newest_data
 from etcdpilot.features.operator.status_writer import ResourceReport, StatusDialog
 from etcdpilot.kube.interface import CLAIM, KubeObject
 from etcdpilot.kube.objects import annotations_of
@@ -116,6 +116,7 @@ class ApprovalGate(StatusDialog):
             cluster=context.identity.cluster_id,
             steps=tuple(each.step.title for each in plan.steps),
             warnings=tuple(for_reader(each, name) for each in (*losses, *plan.warnings)),
+            without_data=self.wish.without_data,
         )
         record(self.report, proposed, version)
         if before and before.is_open and before.digest == self.report.annotation(APPROVE):
@@ -251,7 +252,11 @@ async def recover(request: OperatorRequest, cluster: SelectedCluster, gate: Appr
     gate.restore = lambda: recovery.restore
     warning = "Acknowledged writes that have reached no remaining member are lost."
     gate.wish = replace(gate.wish, warnings=(warning,))
-    await recover_quorum(cluster, recovery, gate)
+    try:
+        await recover_quorum(cluster, recovery, gate)
+    except EtcdpilotError as error:
+        error.advice = await with_newest_data(error.advice, cluster)
+        raise
 
 
 async def restore(request: OperatorRequest, cluster: SelectedCluster, gate: ApprovalGate) -> None:

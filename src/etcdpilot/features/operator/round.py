@@ -26,13 +26,14 @@ from etcdpilot.features.operator.log import log
 from etcdpilot.features.operator.lookout import run_with_status_updates, write_status
 from etcdpilot.features.operator.requests import DESTROY
 from etcdpilot.features.operator.setback import Setback
+from etcdpilot.features.operator.sources import newest_restore
 from etcdpilot.features.operator.status_writer import ResourceReport, SpecDialog, StatusDialog
 from etcdpilot.kube import api_factory
 from etcdpilot.kube.interface import STATEFUL_SET
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.codec import encode
 from etcdpilot.model.errors import Busy, EtcdpilotError, Refused, SpecError, StalePlanError
-from etcdpilot.model.next_step import ManualTask, Repair, first_repair
+from etcdpilot.model.next_step import RESTORES, ManualTask, NextStep, Repair, first_repair
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.status import Status
@@ -129,6 +130,8 @@ class Round:
     waits_for: str = ""  # another command, or a new plan
     changed: bool = False
     failed_request: str = ""
+    request_problems: tuple[StatusProblem, ...] = ()  # their remedies are about that request
+    failed_proposal: StatusProblem | None = None
     not_started: StatusProblem | None = None
     status: Status | None = None  # if nothing was changed since it was seen
 
@@ -161,6 +164,7 @@ class Round:
         with self.noting("RequestFailed"):
             await self.follow_request()
         self.failed_request = self.report.annotation(REQUEST) if self.problems else ""
+        self.request_problems = tuple(self.problems)
         if self.why_gone():
             return
         try:
@@ -173,12 +177,16 @@ class Round:
             await self.match_spec()
         if self.state.identity() is not None and not self.waits_for:
             await self.publish()  # the maintenance may take long
+            without_data = members_without_data(self.status)
             with self.noting("StartFailed"):
                 await self.start_members()
             with self.noting("UpkeepFailed"):
                 await self.maintain()
+            earlier = len(self.problems)
             with self.noting("ProposalFailed"):
-                await self.follow_own_proposal()
+                await self.follow_own_proposal(without_data)
+            if len(self.problems) > earlier:
+                self.failed_proposal = self.problems[-1]
 
     @contextmanager
     def noting(self, reason: str) -> Iterator[None]:
@@ -343,13 +351,15 @@ class Round:
         self.report.write({"setback": None})
         self.waits_for = "The cluster was repaired, and is planned again."
 
-    async def follow_own_proposal(self) -> None:
+    async def follow_own_proposal(self, without_data: tuple[str, ...]) -> None:
         """A request of a person goes first, because the status has one plan."""
         known = approval_in(self.report.resource)
         if known is not None and known.is_open and known.asked:
             return
+        if known is not None and known.has_lost_a_survivor(without_data):
+            proposals.record(self.report, None)
         try:
-            if wish := self.own_wish():
+            if wish := self.own_wish(without_data):
                 await self.keep_proposed(wish)
             elif known is not None and known.state is ApprovalState.WAITING:
                 proposals.record(self.report, None)
@@ -358,18 +368,19 @@ class Round:
             if not error.facts.get("no_data", needs_backup) or self.cluster.wanted.backup is None:
                 raise
             self.problems.append(StatusProblem.of_error("ProposalFailed", error))
-            await self.keep_proposed(Approval("restore latest"))
+            await self.keep_proposed(Approval(" ".join(await newest_restore(self.cluster))))
 
-    def own_wish(self) -> Approval | None:
+    def own_wish(self, without_data: tuple[str, ...]) -> Approval | None:
         """The rest of a restore, the recovery that a refusal advises, or the first proposal of the
         maintenance."""
+        recovery = Approval(RECOVER_QUORUM, without_data=without_data)
         if restore := begun(self.state):
             source = restore.source
             data = f"--revision {source.revision}" if source.moment else source.name
-            return Approval(f"restore {data}" if restore.verb == "restore" else RECOVER_QUORUM)
+            return Approval(f"restore {data}") if restore.verb == "restore" else recovery
         advised = (each for x in self.problems for each in Remedy(x.remedy).commands)
         if any(each.verb == RECOVER_QUORUM and not each.arguments for each in advised):
-            return Approval(RECOVER_QUORUM)
+            return recovery
         for proposal in read_proposals(self.state):
             change = proposal.change
             return Approval(f"{change.action.value} {change.member}".strip(), change=change)
@@ -384,15 +395,17 @@ class Round:
         status, identity = self.status, self.state.identity()
         if problems and not (identity and identity.formed):  # a diagnosis would only guess
             status = replace(status, findings=(), next_step=None)
-        step, waiting = status.next_step, approval_in(self.report.resource)
-        if step and waiting and waiting.state is ApprovalState.WAITING and not waiting.asked:
-            how = conditions.approval_needed(waiting, self.report.name).message
-            step = ManualTask(step.cause, Remedy(how))
-        problems = [each.in_line_with(step) for each in problems]
+        own_step = self.step_after_proposal(status.next_step)
+        step = own_step or status.next_step
+        problems = [x if x in self.request_problems else x.in_line_with(step) for x in problems]
         said = {each.what for each in problems}
         found = conditions.problems_of(status)
         found += upkeep.left_to_people(cluster, is_sick=not status.healthy)
-        problems += {each.what: each for each in found if each.what not in said}.values()
+        for problem in found:  # the present findings come before the stored ones
+            if problem.what not in said:
+                said.add(problem.what)
+                is_superseded = advises_rebuild(problem.remedy)
+                problems.append(problem.in_line_with(own_step) if is_superseded else problem)
         available = conditions.available(status.quorum, status.alarms)
         progressing = self.progressing()
         phase = "Degraded" if problems else "Waiting" if self.waits_for else "Healthy"
@@ -412,6 +425,19 @@ class Round:
         publish(self.report, fields, problems, available, progressing, backup)
         return is_sound
 
+    def step_after_proposal(self, diagnosed: NextStep | None) -> ManualTask | None:
+        """Return the next step if the operator's own proposal knows better than the diagnosis,
+        which has read neither the volumes nor the store."""
+        if diagnosed is None:
+            return None
+        plan = approval_in(self.report.resource)
+        if plan and plan.state is ApprovalState.WAITING and not plan.asked:
+            how = conditions.approval_needed(plan, self.report.name).message
+            return ManualTask(diagnosed.cause, Remedy(how))
+        if (failure := self.failed_proposal) and advises_rebuild(diagnosed.remedy):
+            return ManualTask(diagnosed.cause, Remedy(failure.remedy or failure.what))
+        return None
+
     def progressing(self) -> ResourceCondition:
         name, reason, message = self.report.name, "MatchesSpec", ""
         if is_paused(self.report.resource):
@@ -424,6 +450,15 @@ class Round:
         elif self.invalid:
             reason = "InvalidSpec"
         return ResourceCondition("Progressing", reason == "Waiting", reason, message)
+
+
+def members_without_data(status: Status | None) -> tuple[str, ...]:
+    desired = status.diagnosis.evidence.desired if status and status.diagnosis else None
+    return tuple(name for name, _ in desired.lost) if desired else ()
+
+
+def advises_rebuild(advice: Advice) -> bool:
+    return any(each.verb in RESTORES for each in Remedy(advice).commands)
 
 
 def only_waits(plan: Plan) -> bool:

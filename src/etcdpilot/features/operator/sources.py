@@ -1,21 +1,24 @@
 """Gets the snapshot that a requested restore names: a backup, or a recorded moment."""
 
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 
 from etcdpilot.backups.lineage import ANOTHER_CLUSTER, REQUESTED
 from etcdpilot.backups.stream.moments import locate
+from etcdpilot.backups.stream.newest import NewestData
 from etcdpilot.backups.stream.point_in_time import rebuilt
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.features.operator.conditions import timestamp
-from etcdpilot.features.operator.requests import OperatorRequest
-from etcdpilot.model.advice import Advice
+from etcdpilot.features.operator.requests import RESTORE, OperatorRequest
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.workflows.backup.restore import SnapshotFile, terms_for
 from etcdpilot.workflows.backup.restore_checks import require_newest
 from etcdpilot.workflows.context.backup_stores import store_of
 from etcdpilot.workflows.context.recorded_changes import chains_in
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.repair.backups import LATEST
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +28,29 @@ class RequestedSnapshot:
     snapshot: SnapshotFile
     pinned: OperatorRequest
     warnings: tuple[Advice, ...]
+
+
+async def newest_restore(cluster: SelectedCluster) -> tuple[str, ...]:
+    """Return the request for the newest data. `restore latest` is refused if a recording has it."""
+    with suppress(EtcdpilotError):  # the restore says what is wrong with the store
+        store = store_of(cluster.wanted, cluster.state)
+        chains = chains_in(store, cluster.wanted.name, cluster.state)
+        return (RESTORE, *NewestData.of(*await chains.own()).words)
+    return LATEST
+
+
+async def with_newest_data(advice: Remedy, cluster: SelectedCluster) -> Remedy:
+    """Replace `restore latest` in advice that was given without a look at the store."""
+    if not any(each.words[:2] == LATEST for each in advice.commands):
+        return advice
+    newest = await newest_restore(cluster)
+
+    def corrected(command: Command) -> Command:
+        if command.words[:2] != LATEST:
+            return command
+        return replace(command, words=(*newest, *command.words[2:]))
+
+    return advice.replacing(corrected)
 
 
 @asynccontextmanager
