@@ -11,14 +11,13 @@ import asyncio
 import socket
 import time
 from collections.abc import Iterator, Mapping
+from concurrent.futures import Future
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Protocol
 
 if TYPE_CHECKING:
-    from concurrent.futures import Future
-
     from etcdpilot.etcd.endpoints import Endpoint
 
 
@@ -33,10 +32,11 @@ class Detour(Protocol):
     def socket_to(self, host: str, port: int, *, for_http: bool) -> Future[socket.socket] | None:
         """It fails as a connection from the host would. None: connect directly."""
 
-    def port_to(self, host: str, port: int) -> int | None:
-        """A local port, for gRPC, which opens its own sockets. None: connect directly."""
+    def address_for(self, host: str, port: int) -> tuple[str, int] | None:
+        """Return where gRPC connects, which opens its own sockets. None: connect directly."""
 
 
+NOWHERE = ("127.0.0.1", 0)  # refuses every connection
 DETOURS: list[Detour] = []
 # By the address in a URL, where this machine reaches one of its containers.
 CONTAINERS: dict[tuple[str, int], tuple[str, int]] = {}
@@ -88,6 +88,13 @@ async def connect(
     return await asyncio.open_connection(sock=await asyncio.wrap_future(opening), **options)
 
 
+def no_connection(why: str) -> Future[socket.socket]:
+    """Fail for an address that a `Detour` has no way to. That says nothing about the member."""
+    failed: Future[socket.socket] = Future()
+    failed.set_exception(ConnectionAbortedError(why))
+    return failed
+
+
 def opening_seconds() -> float:
     """To be added to the time limit of a connection."""
     return max((each.opening_seconds for each in DETOURS), default=0.0)
@@ -102,9 +109,9 @@ def certified_name(endpoint: Endpoint) -> str:
 
 def near(endpoint: Endpoint) -> Endpoint:
     """Where this machine connects to reach it."""
-    if inner := CONTAINERS.get((endpoint.host, endpoint.port)):
-        return replace(endpoint, host=inner[0], port=inner[1], name=certified_name(endpoint))
-    port = DETOURS[-1].port_to(endpoint.host, endpoint.port) if DETOURS else None
-    if port is None:
+    address = CONTAINERS.get((endpoint.host, endpoint.port))
+    if address is None and DETOURS:
+        address = DETOURS[-1].address_for(endpoint.host, endpoint.port)
+    if address is None:
         return endpoint
-    return replace(endpoint, host="127.0.0.1", port=port, name=certified_name(endpoint))
+    return replace(endpoint, host=address[0], port=address[1], name=certified_name(endpoint))

@@ -6,12 +6,12 @@ import asyncio
 import re
 import socket
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from etcdpilot.etcd.dialer import NOWHERE
 from etcdpilot.etcd.probe_deadlines import IF_SLOW
-from etcdpilot.model.addresses import MemberUrl, is_address
+from etcdpilot.model.addresses import MemberUrl, is_address, is_own_machine
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.member_refs import earlier
 from etcdpilot.model.spec.cluster import ClusterSpec, HostKind, MemberSpec
@@ -119,15 +119,19 @@ async def open_tunnels(hosts: ClusterHosts) -> None:
 
 async def open_tunnel(name: str, member: MemberSpec, hosts: ClusterHosts) -> None:
     url = MemberUrl.parse(member.advertise_client_urls[0])
-    known = is_address(url.host) or await asyncio.to_thread(can_resolve, url.host)
-    if known and not url.is_loopback and not await is_behind_jump_host(member):
+    addresses = [url.host] if is_address(url.host) else await asyncio.to_thread(resolve, url.host)
+    leads_here = any(map(is_own_machine, addresses))
+    if addresses and not leads_here and not await is_behind_jump_host(member):
         return
     from etcdpilot.hosts.ssh import SshHost
 
-    with suppress(HostFailed):
+    try:
         host = await hosts.host(member.name)
         if isinstance(host, SshHost):
             hosts.tunnels[name] = await host.tunnel(url.host, url.port)
+    except HostFailed:
+        if leads_here:  # without a tunnel, the etcd of this machine would answer
+            hosts.tunnels[name] = NOWHERE[1]
 
 
 async def is_behind_jump_host(member: MemberSpec) -> bool:
@@ -145,12 +149,11 @@ async def is_behind_jump_host(member: MemberSpec) -> bool:
     return bool(jumps_of(login, settings) or (proxy and "sss_ssh_knownhostsproxy" not in proxy))
 
 
-def can_resolve(host: str) -> bool:
+def resolve(host: str) -> list[str]:
     try:
-        socket.getaddrinfo(host, None)
-    except OSError:
-        return False
-    return True
+        return [str(answer[4][0]) for answer in socket.getaddrinfo(host, None)]
+    except (OSError, UnicodeError):
+        return []
 
 
 def needs_tunnels(wanted: ClusterSpec) -> bool:
@@ -158,9 +161,8 @@ def needs_tunnels(wanted: ClusterSpec) -> bool:
     if any(has_jump(member) for member in wanted.members):
         return True
     urls = [MemberUrl.parse(member.advertise_client_urls[0]) for member in wanted.members]
-    if any(url.is_loopback for url in urls):
-        return True
-    return not all(is_address(url.host) or can_resolve(url.host) for url in urls)
+    resolved = ([url.host] if is_address(url.host) else resolve(url.host) for url in urls)
+    return any(not addresses or any(map(is_own_machine, addresses)) for addresses in resolved)
 
 
 def has_jump(member: MemberSpec) -> bool:

@@ -18,8 +18,9 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
-from etcdpilot.etcd.dialer import DETOURS, Detour, by_way_of
+from etcdpilot.etcd.dialer import DETOURS, NOWHERE, Detour, by_way_of, no_connection
 from etcdpilot.kube.background import background_loop, begin
+from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.errors import EtcdpilotError
 
 if TYPE_CHECKING:
@@ -85,6 +86,11 @@ class PodRoutes:
             return named["pod"] if named["namespace"] == self.namespace else ""
         return self._pods.get(host) or self._pods.get(host.partition(".")[0], "")
 
+    def _is_inside_a_pod(self, host: str) -> bool:
+        """Tell whether it is the loopback address of one of somebody else's pods. Here, it would
+        lead to the etcd of this machine."""
+        return bool(self._pods) and is_own_machine(host)
+
     def leads_to(self, host: str, port: int, *, for_http: bool = False) -> tuple[str, int]:
         if not self._pod(host) and self._before:
             return self._before.leads_to(host, port, for_http=for_http)
@@ -93,15 +99,19 @@ class PodRoutes:
     def socket_to(self, host: str, port: int, *, for_http: bool) -> Future[socket.socket] | None:
         if pod := self._pod(host):
             return begin(self._socket(pod, port))
+        if self._is_inside_a_pod(host):
+            return no_connection("this address works only inside its pod")
         return self._before.socket_to(host, port, for_http=for_http) if self._before else None
 
-    def port_to(self, host: str, port: int) -> int | None:
+    def address_for(self, host: str, port: int) -> tuple[str, int] | None:
         if not (pod := self._pod(host)):
-            return self._before.port_to(host, port) if self._before else None
+            if self._is_inside_a_pod(host):
+                return NOWHERE
+            return self._before.address_for(host, port) if self._before else None
         with self._opening:
             if (pod, port) not in self._listeners:
                 self._listeners[pod, port] = begin(self._listen(pod, port)).result()
-            return int(self._listeners[pod, port].sockets[0].getsockname()[1])
+            return "127.0.0.1", int(self._listeners[pod, port].sockets[0].getsockname()[1])
 
     async def _open(self, pod: str, port: int) -> NotingStream:
         began = time.monotonic()

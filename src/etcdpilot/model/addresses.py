@@ -57,7 +57,7 @@ def bracketed(host: str) -> str:
 
 
 def is_own_machine(host: str) -> bool:
-    return host in OWN_MACHINE or host.startswith("127.")
+    return host in OWN_MACHINE or host.startswith(("127.", "::ffff:127."))
 
 
 def host_part(url: str) -> str:

@@ -424,7 +424,7 @@ async def test_a_broken_forward_is_not_taken_for_a_closed_port(tmp_path, server)
             await dialer.connect("etcd-0.etcd.n.svc.cluster.local", 2379)
         assert not isinstance(raised.value, ConnectionRefusedError)
         assert "refused" not in str(raised.value)
-        assert dialer.DETOURS[-1].port_to("etcd-0.etcd.other.svc", 2379) is None
+        assert dialer.DETOURS[-1].address_for("etcd-0.etcd.other.svc", 2379) is None
 
 
 async def test_a_plugin_does_not_get_our_passphrase(tmp_path, server, monkeypatch):

@@ -30,3 +30,11 @@ async def test_members_get_the_time_that_the_api_server_needs(monkeypatch, needs
         forwarded = dialer.DETOURS[-1].socket_to("etcd-0.etcd.n.svc", 2379, for_http=False)
         (await asyncio.wrap_future(forwarded)).close()
         assert dialer.opening_seconds() == gets
+
+
+@pytest.mark.parametrize("host", ["localhost", "127.0.0.1", "0.0.0.0"])
+async def test_the_loopback_address_of_a_pod_does_not_lead_to_this_machine(host):
+    with port_forward.through_pods(SlowApi(0), "n", {"etcd-0": "etcd-0"}):
+        assert dialer.DETOURS[-1].address_for(host, 2379) == dialer.NOWHERE
+        with pytest.raises(ConnectionAbortedError):
+            await dialer.connect(host, 2379)

@@ -37,6 +37,15 @@ class ContainerPath:
 
 
 @dataclass(frozen=True, slots=True)
+class PortBinding:
+    """Describes a published TCP port."""
+
+    address: str  # of the host; empty for all
+    port: int
+    target: int  # in the container
+
+
+@dataclass(frozen=True, slots=True)
 class Engine(Manager):
     """`unit` is the name of the container."""
 
@@ -58,6 +67,7 @@ class Engine(Manager):
     user: str = ""  # a number, or a name in its image
     mounts: tuple[ContainerPath, ...] = ()  # those that last
     port_targets: tuple[int, ...] = ()  # where its published ports lead
+    bindings: tuple[PortBinding, ...] = ()  # as they are in effect, or else as configured
     networks: frozenset[str] = frozenset()
     aliases: frozenset[str] = frozenset()  # its names in them
     has_run: bool = True

@@ -20,7 +20,7 @@ from etcdpilot.hosts.script_output import answers
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.etcd_options import BY_NAME
 from etcdpilot.model.spec import bitnami
-from etcdpilot.model.spec.containers import OWN_ENGINE, ContainerPath, Engine, Storage
+from etcdpilot.model.spec.containers import OWN_ENGINE, ContainerPath, Engine, PortBinding, Storage
 from etcdpilot.model.state.installed import (
     FileRole,
     InstalledMember,
@@ -254,6 +254,7 @@ def engine_of(container: Inspected, program: str) -> Engine:
         address=None if is_on_host else address,
         published=tuple(int(each) for each in ports if each.isdecimal()),
         port_targets=tuple(int(each) for each in targets if each.isdecimal()),
+        bindings=port_bindings(container["NetworkSettings"].get("Ports") or bindings),
         networks=frozenset(networks),
         aliases=frozenset(() if is_on_host else aliases),
         image=config.get("Image", ""),
@@ -264,6 +265,17 @@ def engine_of(container: Inspected, program: str) -> Engine:
         lacks_program=container["Path"].startswith("-") and "etcd" in config.get("Image", ""),
         has_failed=status != "running" or bool(container.get("RestartCount")),
     )
+
+
+def port_bindings(ports: Inspected) -> tuple[PortBinding, ...]:
+    bindings = []
+    for name, published in ports.items():
+        target = name.removesuffix("/tcp")
+        for each in published or ():
+            if target.isdecimal() and each["HostPort"].isdecimal():
+                address = each.get("HostIp", "")
+                bindings.append(PortBinding(address, int(each["HostPort"]), int(target)))
+    return tuple(bindings)
 
 
 def with_creator(

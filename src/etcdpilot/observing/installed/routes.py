@@ -2,9 +2,11 @@
 
 from collections.abc import Sequence
 
+from etcdpilot.etcd.dialer import NOWHERE
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import is_own_machine
+from etcdpilot.model.spec.containers import PortBinding
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.own_machine import client_url, web_urls
 
@@ -19,6 +21,7 @@ class Route:
     grpc: Address
     http: Address
     inner: Address | None = None  # of its container; certificates name `grpc` all the same
+    bindings: tuple[PortBinding, ...] = ()  # of its container
 
 
 def routes_to(installed: Sequence[InstalledMember]) -> dict[Address, Route]:
@@ -29,23 +32,24 @@ def routes_to(installed: Sequence[InstalledMember]) -> dict[Address, Route]:
         own = address_of(client_url(member))
         apart = web_urls(member, "listen-client-http-urls") if member.manager.owns_members else []
         inner = in_container(member, "listen-client-urls", own)
-        route = Route(member.machine.name, own, next(map(address_of, apart), own), inner)
+        bindings = member.engine.bindings if member.engine else ()
+        route = Route(member.machine.name, own, next(map(address_of, apart), own), inner, bindings)
         routes.setdefault(address_of(distinct_url(member, installed)), route)
         for url in (client_url(member), *web_urls(member, "advertise-client-urls")):
             if address_of(url)[1] == own[1]:
                 routes.setdefault(address_of(url), route)
         for peer in peer_addresses(member):
             inner = in_container(member, "listen-peer-urls", peer)
-            routes.setdefault(peer, Route(member.machine.name, peer, peer, inner))
+            routes.setdefault(peer, Route(member.machine.name, peer, peer, inner, bindings))
     return routes
 
 
 def in_container(member: InstalledMember, option: str, advertised: Address) -> Address | None:
-    """A container that does not run has no address. Port 0 refuses every connection."""
+    """A container that does not run has no address."""
     if member.engine is None or member.engine.address is None:
         return None
     _, port = next(map(address_of, web_urls(member, option)), advertised)
-    return (member.engine.address, port) if member.engine.address else ("127.0.0.1", 0)
+    return (member.engine.address, port) if member.engine.address else NOWHERE
 
 
 def distinct_url(member: InstalledMember, installed: Sequence[InstalledMember]) -> str:
@@ -85,5 +89,5 @@ class DirectRoutes:
     def socket_to(self, host: str, port: int, *, for_http: bool) -> None:
         return None
 
-    def port_to(self, host: str, port: int) -> None:
+    def address_for(self, host: str, port: int) -> None:
         return None

@@ -141,7 +141,7 @@ async def run_through_hosts(
         if takes_one_endpoint(argv[1:]):
             members = (context.wanted.member(await choose_source(context.connection)),)
         urls = [
-            tunnelled_url(url, context.hosts.tunnels.get(member.name) or forwarded_port(url))
+            tunnelled_url(url, context.hosts.tunnels.get(member.name, forwarded_port(url)))
             for member in members
             for url in first_client_url(member)
         ]
@@ -176,7 +176,7 @@ def forwarded_port(url: str) -> int | None:
 
 def tunnelled_url(url: str, port: int | None) -> str:
     """The URL of a member, or of the port on this machine that is tunnelled to it."""
-    return f"{url.partition('://')[0]}://127.0.0.1:{port}" if port else url
+    return f"{url.partition('://')[0]}://127.0.0.1:{port}" if port is not None else url
 
 
 def require_loopback_named(chosen: SelectedCluster) -> None:

@@ -4,10 +4,7 @@ Nothing is written there, and nothing that is read there is written here."""
 from __future__ import annotations
 
 import asyncio
-import socket
-import threading
 from collections.abc import Iterator, Mapping, Sequence
-from concurrent.futures import Future
 from contextlib import ExitStack, contextmanager, suppress
 from importlib import import_module
 
@@ -21,7 +18,6 @@ from etcdpilot.hosts.login import SSH_PORT, SshLogin, has_answered
 from etcdpilot.hosts.remote_machine import RemoteMachine, SshThread
 from etcdpilot.libs import pem
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.model.selection import HostsAsked
@@ -29,6 +25,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import HostKeys
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.consumers import FILES
+from etcdpilot.observing.installed.host_addresses import HostAddresses
 from etcdpilot.observing.installed.installations import MENTIONS, USUAL_FILES, find_etcds
 from etcdpilot.observing.installed.own_machine import (
     access_at,
@@ -40,9 +37,18 @@ from etcdpilot.observing.installed.own_machine import (
     or_containers,
     serves,
 )
-from etcdpilot.observing.installed.routes import Address, Route, address_of, distinct_url, routes_to
+from etcdpilot.observing.installed.routes import distinct_url
 from etcdpilot.observing.installed.stray_data import stray_data_advice
+from etcdpilot.workflows.context.ssh_routes import (
+    SshRoutes,
+    client_route,
+    is_reached_directly,
+    needs_forwarding,
+)
 
+OWN_ADDRESSES = r"""
+hostname -I 2>/dev/null || ip -o addr show scope global | sed 's|.* inet6* \([^/ ]*\).*|\1|'
+"""
 FIRST_SECONDS = 8.0  # for any host to accept the login
 LATE_SECONDS = 3.0  # for the other hosts to accept the login, once one has answered
 PROBE_SECONDS = 1.0
@@ -57,12 +63,12 @@ NEEDED_NEXT = (
 
 @dataclass(frozen=True, slots=True)
 class HostFindings:
-    """`forwards`: whether its sshd opens connections for us."""
+    """Holds what was read on one host."""
 
     machine: RemoteMachine
     members: tuple[InstalledMember, ...]
     credentials: Mapping[str, TlsCredentials]  # by the `where` of a member
-    forwards: bool
+    addresses: HostAddresses | None = None  # only if its sshd forwards no connections
     strays: Advice = ""  # about data without a service
 
 
@@ -87,7 +93,9 @@ def through_hosts(asked: HostsAsked, endpoints: tuple[str, ...] = ()) -> Iterato
         seen = [each for each in answers if isinstance(each, HostFindings)]
         failed = [each for each in answers if isinstance(each, HostFailed)]
         members = chosen_members(seen, failed, endpoints)
-        stack.enter_context(by_way_of(SshRoutes(members, seen, thread)))
+        require_routes(members, seen)
+        hosts = {each.machine.name: each.addresses or each.machine for each in seen}
+        stack.enter_context(by_way_of(SshRoutes(members, hosts, thread)))
         unread = [(each.host, each.why.splitlines()[0]) for each in failed]
         unread += [(x.machine.name, "no etcd was found there.") for x in seen if not x.members]
         yield ClientConfig(
@@ -157,20 +165,32 @@ async def look_at(machine: RemoteMachine) -> HostFindings:
     members, credentials = await asyncio.to_thread(read_files, machine)
     if not members:
         strays = await asyncio.to_thread(stray_data_advice, machine)
-        return HostFindings(machine, (), {}, forwards=False, strays=strays)
-    own = address_of(client_url(members[0]))
-    host, port = routes_to(members)[own].inner or own
-    forwards = (
-        await machine.host.why_it_does_not_reach(host, port, scaled(PROBE_SECONDS)) is not None
-    )
-    if not forwards and is_own_machine(host):
-        raise HostFailed(
-            machine.name,
-            f"The etcd of {machine.name} cannot be reached.",
-            why="It listens only on the loopback address, and sshd does not forward connections.",
-            remedy="Set `AllowTcpForwarding local` in its sshd_config, or run etcdpilot on that host.",
-        )
-    return HostFindings(machine, members, credentials, forwards)
+        return HostFindings(machine, (), {}, strays=strays)
+    route = client_route(members[0])
+    host, port = route.inner or route.grpc
+    if await machine.host.why_it_does_not_reach(host, port, scaled(PROBE_SECONDS)) is not None:
+        return HostFindings(machine, members, credentials)
+    addresses = await addresses_of(machine)
+    for member in members:
+        if await asyncio.to_thread(is_reached_directly, member, addresses):
+            return HostFindings(machine, members, credentials, addresses)
+    raise needs_forwarding(members[0])
+
+
+async def addresses_of(machine: RemoteMachine) -> HostAddresses:
+    peer = (await machine.host.shell.open()).get_extra_info("peername")
+    printed = await machine.run("reading its addresses", OWN_ADDRESSES)
+    own = frozenset(printed.decode(errors="replace").split())
+    return HostAddresses(peer[0] if peer else "", own)
+
+
+def require_routes(members: Sequence[InstalledMember], seen: Sequence[HostFindings]) -> None:
+    """Refuse if only some members of a host can be reached: the others would seem to hang."""
+    by_host = {each.machine.name: each.addresses for each in seen}
+    for member in members:
+        addresses = by_host[member.machine.name]
+        if addresses and not is_reached_directly(member, addresses):
+            raise needs_forwarding(member)
 
 
 def read_files(
@@ -268,42 +288,3 @@ def best_credentials(
         whole = [each for each in whole if chain(each.certificate, each.ca)] or whole
     best = max(whole, key=lambda each: pem.periods(each.certificate)[0][1], default=None)
     return best or next(iter(found), None)
-
-
-class SshRoutes:
-    """The `Detour` through hosts. Addresses of no known member are reached from the first host.
-    If its sshd does not forward connections, they are reached from this machine."""
-
-    opening_seconds = 0.0
-
-    def __init__(
-        self, members: Sequence[InstalledMember], seen: Sequence[HostFindings], thread: SshThread
-    ) -> None:
-        self._routes = routes_to(members)
-        self._first = members[0].machine.name
-        self._thread = thread
-        self._forwarding = {each.machine.name: each.machine for each in seen if each.forwards}
-        self._ports: dict[Route, int] = {}
-        self._opening = threading.Lock()
-
-    def _route(self, host: str, port: int) -> Route:
-        return self._routes.get((host, port)) or Route(self._first, (host, port), (host, port))
-
-    def leads_to(self, host: str, port: int, *, for_http: bool = False) -> Address:
-        route = self._route(host, port)
-        return route.http if for_http and route.machine in self._forwarding else route.grpc
-
-    def socket_to(self, host: str, port: int, *, for_http: bool) -> Future[socket.socket] | None:
-        machine = self._forwarding.get(self._route(host, port).machine)
-        there = self._route(host, port).inner or self.leads_to(host, port, for_http=for_http)
-        return self._thread.begin(machine.socket_to(*there)) if machine else None
-
-    def port_to(self, host: str, port: int) -> int | None:
-        route = self._route(host, port)
-        if route.machine not in self._forwarding:
-            return None
-        with self._opening:
-            if route not in self._ports:
-                tunnel = self._forwarding[route.machine].host.tunnel(*(route.inner or route.grpc))
-                self._ports[route] = self._thread.begin(tunnel).result()
-            return self._ports[route]

@@ -1,0 +1,135 @@
+"""An address that is meant for a host never leads to an etcd on this machine, or on a third one."""
+
+from dataclasses import replace
+
+import pytest
+
+from etcdpilot.clusterfile.load import load
+from etcdpilot.etcd import dialer
+from etcdpilot.etcd.dialer import NOWHERE
+from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.hosts import cluster_hosts
+from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.spec.containers import Engine
+from etcdpilot.model.spec.managers import PLAIN
+from etcdpilot.model.state.installed import InstalledMember, LogSource
+from etcdpilot.observing.installed import host_addresses
+from etcdpilot.observing.installed.containers import port_bindings
+from etcdpilot.observing.installed.host_addresses import HostAddresses
+from etcdpilot.workflows.clients.etcdctl import tunnelled_url
+from etcdpilot.workflows.context.over_ssh import HostFindings, require_routes
+from etcdpilot.workflows.context.ssh_routes import SshRoutes
+
+HOST, SECOND, CONTROLLER, THIRD = "192.0.2.1", "192.0.2.2", "192.0.2.8", "192.0.2.9"
+BRIDGE = "198.51.100.1"  # both machines have it, as they have Docker's
+NAMES = {"localhost": "::1", "alias": "127.0.1.1", "db": HOST, "me": CONTROLLER, "etcd": THIRD}
+ROUTED = HostAddresses(HOST, frozenset({HOST, SECOND, BRIDGE}))
+BEHIND_JUMP_HOST = replace(ROUTED, login="")
+BEHIND_LOCAL_PORT = replace(ROUTED, login="127.0.0.1")
+BEHIND_GATEWAY = replace(ROUTED, login=THIRD)
+MACHINE = LocalMachine()
+
+
+@pytest.fixture(autouse=True)
+def network(monkeypatch):
+    for module in (host_addresses, cluster_hosts):
+        monkeypatch.setattr(module, "resolve", lambda host: [NAMES.get(host, host)])
+    monkeypatch.setattr(host_addresses, "is_here", lambda host: host in (CONTROLLER, BRIDGE))
+
+
+def member(url, manager=PLAIN):
+    options = {"advertise-client-urls": f"{url}:2379", "listen-client-urls": "http://0.0.0.0:2379"}
+    return InstalledMember("etcd", options, manager, LogSource(), MACHINE)
+
+
+def container(url, published_at="", target="2379/tcp", address="198.51.100.2"):
+    bindings = port_bindings({target: [{"HostIp": published_at, "HostPort": "12379"}]})
+    return member(url, Engine(address=address, bindings=bindings))
+
+
+def without_forwarding(installed, addresses):
+    require_routes([installed], [HostFindings(MACHINE, (installed,), {}, addresses)])
+    return dialer.by_way_of(SshRoutes([installed], {MACHINE.name: addresses}, None))
+
+
+def dialled(url):
+    endpoint = dialer.near(Endpoint.parse(url))
+    return endpoint.host, endpoint.port
+
+
+@pytest.mark.parametrize(
+    ("installed", "addresses", "expected"),
+    [
+        (container("http://127.0.0.1"), ROUTED, (HOST, 12379)),
+        (container("http://etcd", SECOND), ROUTED, (SECOND, 12379)),
+        (container("http://127.0.0.1", address=""), ROUTED, NOWHERE),
+        (member("http://db"), ROUTED, (HOST, 2379)),
+        (member(f"http://{SECOND}"), ROUTED, (SECOND, 2379)),
+        (member(f"https://{HOST}"), BEHIND_JUMP_HOST, (HOST, 2379)),
+        (
+            member("http://me"),
+            HostAddresses(CONTROLLER, frozenset({CONTROLLER})),
+            (CONTROLLER, 2379),
+        ),
+    ],
+)
+def test_a_member_is_reached_at_an_address_of_its_host(installed, addresses, expected):
+    with without_forwarding(installed, addresses):
+        assert dialled(installed.options["advertise-client-urls"]) == expected
+
+
+@pytest.mark.parametrize(
+    ("installed", "addresses"),
+    [
+        (container("http://127.0.0.1", target="2380/tcp"), ROUTED),
+        (container("http://127.0.0.1", target="2379/udp"), ROUTED),
+        (container("http://127.0.0.1", "127.0.0.1"), ROUTED),
+        (container("http://127.0.0.1", BRIDGE), ROUTED),
+        (container("http://127.0.0.1"), BEHIND_LOCAL_PORT),
+        (container("http://127.0.0.1"), BEHIND_GATEWAY),
+        (member("http://0.0.0.0"), ROUTED),
+        (member("https://localhost"), ROUTED),
+        (member("https://alias"), ROUTED),
+        (member("https://[::ffff:127.0.0.1]"), ROUTED),
+        (member("https://me"), ROUTED),
+        (member("http://etcd"), ROUTED),
+        (member(f"http://{BRIDGE}"), ROUTED),
+        (member(f"http://{HOST}"), BEHIND_JUMP_HOST),
+    ],
+)
+def test_a_member_whose_address_may_lead_elsewhere_is_refused(installed, addresses):
+    with pytest.raises(HostFailed) as failed:
+        without_forwarding(installed, addresses)
+    assert "AllowTcpForwarding" in failed.value.remedy
+
+
+@pytest.mark.parametrize("host", ["127.0.0.1", "localhost", "0.0.0.0", "alias", "me", BRIDGE])
+async def test_no_endpoint_or_entry_of_the_member_list_leads_to_this_machine(host):
+    with without_forwarding(member("http://db"), ROUTED):
+        assert dialled(host) == NOWHERE
+        with pytest.raises(ConnectionAbortedError, match="does not forward"):
+            await dialer.connect(host, 2379)
+
+
+def test_members_on_other_hosts_are_reached_but_not_the_names_of_other_containers():
+    with without_forwarding(member("http://db"), ROUTED):
+        assert dialled("etcd") == (THIRD, 2379)
+    with without_forwarding(container("http://127.0.0.1"), ROUTED):
+        assert dialled("etcd") == NOWHERE
+
+
+@pytest.mark.parametrize("address", ["127.0.0.1", "localhost", "alias"])
+async def test_a_member_of_a_cluster_file_is_not_looked_for_here_while_its_host_is_off(address):
+    async def connect(_):
+        raise HostFailed("a", "It is off.")
+
+    wanted = load("name: prod\netcd: {version: 3.6.16}\nmembers: [{name: a, host: db}]").spec
+    url = f"http://{address}:2379"
+    wanted = replace(wanted, members=(replace(wanted.members[0], advertise_client_urls=(url,)),))
+    hosts = cluster_hosts.ClusterHosts(wanted, connect)
+
+    await cluster_hosts.open_tunnels(hosts)
+
+    assert cluster_hosts.needs_tunnels(wanted)
+    assert dialled(tunnelled_url(url, hosts.tunnels.get("a"))) == NOWHERE
