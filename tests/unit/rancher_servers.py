@@ -48,6 +48,7 @@ def follow(steps: Remedy, chosen: Server, others: list[Server]) -> None:
         "On a server that works": [chosen],
         "other host": others,
         "if it still runs": others,
+        "unless the machine is off": others,
         "on that machine": others,
     }
     current: list[Server] = []

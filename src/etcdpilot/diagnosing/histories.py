@@ -23,9 +23,13 @@ from etcdpilot.model.reports.histories import (
     summary_of,
     worth_offering,
 )
+from etcdpilot.model.spec.embedded_etcd import Embedded
 
 # These findings take the members for one cluster.
-MISLED = frozenset({"CLU-030", "CLU-031", "CLU-032", "CLU-033", "DATA-002", "DATA-003", "DATA-018"})
+MISLED = frozenset(
+    {"CLU-005", "CLU-009", "CLU-023", "CLU-030", "CLU-031", "CLU-032", "CLU-033"}
+    | {"DATA-002", "DATA-003", "DATA-018"}
+)
 CHOOSING = ("member", "recover quorum", "recover data", "restore", "apply")
 
 
@@ -64,7 +68,9 @@ def with_histories(found: list[Finding], evidence: ClusterEvidence) -> list[Find
         split = replace(split, remedy=Remedy(split.remedy, edits=unwritten_strays(histories)))
     wait = f"First choose the data to keep: {split.rule}."
     rest = (each for each in found if each.rule not in MISLED)
-    is_withheld = partial(chooses, by_hand_too=in_containers(evidence))
+    is_withheld = partial(
+        chooses, by_hand_too=in_containers(evidence) or isinstance(evidence.manager, Embedded)
+    )
     return [split, *(each.because_of(split, wait) if is_withheld(each) else each for each in rest)]
 
 
@@ -107,7 +113,8 @@ def in_containers(evidence: ClusterEvidence) -> bool:
 
 
 def chooses(finding: Finding, *, by_hand_too: bool) -> bool:
-    """`by_hand_too`: advice to recreate a container would start it."""
+    """Tell whether its advice would choose a history. `by_hand_too`: recreating a container would
+    start it, and the steps of k3s and the like stop servers and delete nodes."""
     commands = Remedy(finding.remedy).commands
     if by_hand_too and any(not each.ours for each in commands) and not member_edits(finding.remedy):
         return True

@@ -424,15 +424,36 @@ def removed_member_runs(evidence: ClusterEvidence) -> Iterator[Finding]:
         return
     ids = {entry.id for entry in evidence.entries.value}
     for member in evidence.members:
-        if isinstance(member.status, Known) and member.status.value.member_id not in ids:
-            yield Finding.error(
-                "CLU-009",
-                member.name,
-                f"etcd runs at {member.url}, but the cluster does not list it as a member "
-                f"(ID {as_hex(member.status.value.member_id)}).",
-                "It was removed, and still has its old data. Clients that use it get old values.",
-                "Stop it, disable its service, rename its data directory, and remove its address from the clients.",
+        if not isinstance(member.status, Known) or member.status.value.member_id in ids:
+            continue
+        what = (
+            f"etcd runs at {member.url}, but the cluster does not list it as a member "
+            f"(ID {as_hex(member.status.value.member_id)})."
+        )
+        why = "It was removed, and still has its old data. Clients that use it get old values."
+        remedy: Advice = "Stop it, disable its service, rename its data directory, and remove its address from the clients."
+        if not is_left_behind(member, ids, evidence):
+            why = "It may have the right data: the list can be outdated, or that of a member that has started empty."
+            remedy = Remedy(
+                "Leave it running, and keep its data. Compare the hosts of all members:",
+                Command("doctor --host HOST…", selects=False),
             )
+        yield Finding.error("CLU-009", member.name, what, why, remedy)
+
+
+def is_left_behind(member: MemberEvidence, listed_ids: set[int], evidence: ClusterEvidence) -> bool:
+    """Tell whether an unlisted member has only an old state of the listed ones.
+
+    The member list is that of whoever has answered first, so it proves no removal. A removed member
+    has no quorum, remembers some of the others, and is not ahead of them.
+    """
+    if isinstance(member.read, Known) or not isinstance(member.status, Known):
+        return False
+    own_list = member.listed.value if isinstance(member.listed, Known) else ()
+    if own_list and listed_ids.isdisjoint(each.id for each in own_list):
+        return False
+    statuses = (each for each in statuses_of(evidence).values() if each.member_id in listed_ids)
+    return any(each.revision >= member.status.value.revision for each in statuses)
 
 
 def outdated_endpoint(evidence: ClusterEvidence) -> Iterator[Finding]:

@@ -13,7 +13,7 @@ import pytest
 
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.hosts.this_machine import LocalMachine
-from etcdpilot.model.advice import Remedy
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rancher, Rke2
 from etcdpilot.model.spec.managers import PLAIN, AdoptedKubeadm, Kubeadm
 from etcdpilot.model.spec.pod_manager import InPods, MemberVolume
@@ -93,6 +93,18 @@ def test_the_first_server_joins_again_after_its_removal(rancher):
     first = Server("10.0.0.1", history="damaged")
     follow(rancher.after_removal("n1"), Server("10.0.0.2", first), [first])
     assert (first.history, first.runs) == ("old", True)
+
+
+@pytest.mark.parametrize("manager", [K3s(), Rke2(), K0s()], ids=lambda each: each.name)
+def test_a_member_is_removed_before_its_server_stops(manager):
+    commands = manager.replacement("n1-0123abcd").commands
+    assert commands.index(Command("member remove n1-0123abcd")) < commands.index(manager.stop)
+
+
+def test_systemd_does_not_restart_a_server_between_its_removal_and_its_stop(rancher):
+    steps = str(rancher.replacement("n1"))
+    order = ["Restart=no", "daemon-reload", "member remove", rancher.stop.line(), "rm -f /run/"]
+    assert sorted(order, key=steps.index) == order
 
 
 def test_the_flags_of_the_unit_are_passed_on_without_secrets(rancher):

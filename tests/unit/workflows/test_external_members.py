@@ -8,11 +8,12 @@ from types import SimpleNamespace
 import pytest
 
 from etcdpilot.console import external_members
-from etcdpilot.model.errors import SpecError
+from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.etcd.answers import Header, MemberEntry, MemberStatus
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
+from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rancher, Rke2
 from etcdpilot.model.spec.external import external_cluster
 from etcdpilot.model.state.observation import EtcdObservation, Observation
 from etcdpilot.model.state.recorded_state import RecordedState
@@ -161,3 +162,24 @@ def test_a_member_with_a_new_address_must_restart_also_if_it_was_named_by_its_id
     row = SimpleNamespace(name="c", id="a3", peer_urls=("http://10.0.0.9:2380",))
     text = external_members.moved_text("00a3", SimpleNamespace(members=(row,)), 1)
     assert "--initial-advertise-peer-urls=http://10.0.0.9:2380" in text
+
+
+@pytest.mark.parametrize("manager", [K3s(), Rke2(), K0s(), Rancher()], ids=lambda each: each.name)
+async def test_a_server_that_the_quorum_needs_gets_no_steps_to_replace_it(monkeypatch, manager):
+    async def replace_first(states):
+        async def look(_):
+            return inputs(states)
+
+        monkeypatch.setattr(f"{substitute.__module__}.look", look)
+        context = SimpleNamespace(
+            wanted=inputs(states).wanted,
+            identity=SimpleNamespace(name_of=str),
+            installed=[SimpleNamespace(name="a", manager=manager)],
+        )
+        return await substitute(context, "a", None)
+
+    for states in ("V", "VL", "VD", "VVD"):
+        assert (await replace_first(states)).refusals, states
+    for states in ("VV", "VVV", "DVV"):
+        with pytest.raises(Refused, match="manages the members"):
+            await replace_first(states)

@@ -1,5 +1,6 @@
 """The steps for k3s, RKE2 and k0s, which own everything about their embedded etcd."""
 
+import posixpath
 import re
 from collections.abc import Mapping
 
@@ -16,6 +17,7 @@ from etcdpilot.model.spec.managers import (
 )
 
 SNAPSHOT = Placeholder("SNAPSHOT")
+RELOAD = Command.shell("systemctl daemon-reload")
 
 
 @dataclass(frozen=True, slots=True)
@@ -149,26 +151,51 @@ class K3s(Embedded):
             self.pointing_at(server),
             "Without that, it can start a second, empty cluster. Then rename its data, and start it:",
             Command.shell("mv -T --backup=numbered {} {}.old", self.database, self.database),
-            Command.shell("systemctl daemon-reload"),
+            RELOAD,
             self.start,
         )
 
     @copy_first
     def rejoining(self, nodes: tuple[str, ...]) -> Remedy:
-        return Remedy(*map(self.after_removal, nodes))
+        return Remedy(*map(self._stop_and_rejoin, nodes))
 
+    @copy_first
     def leaving(self, member: Word) -> Remedy:
-        """It removes the member together with its node."""
-        return self.after_removal(member)
+        """Remove the member before its server stops, because the quorum may need its vote for that.
+
+        A removed server exits. If systemd restarted it, it would set its data aside, and either
+        begin an empty cluster or become a voter again, which the next step would stop.
+        """
+        return Remedy(
+            f"On {name_of(node_of(member))}, if it still runs, keep systemd from restarting {self.name}. Do not stop it yet:",
+            Command.shell("mkdir -p {}", posixpath.dirname(self._no_restart_file)),
+            Command.shell("printf {} > {}", r"[Service]\nRestart=no\n", self._no_restart_file),
+            RELOAD,
+            "From here, remove the member. If that is refused, delete that file, reload systemd, and go no further:",
+            Command("member remove {}", member),
+            self._stop_and_rejoin(member),
+        )
 
     @copy_first
     def after_removal(self, member: Word) -> Remedy:
-        """A member has the name of its node, and eight hex digits. A removed server that
-        restarts sets its data aside by itself, so it must not run."""
-        node = re.sub(r"-[0-9a-f]{8}$", "", member) if isinstance(member, str) else member
         return Remedy(
-            f"On {name_of(node)}, if it still runs:",
+            "From here, check that it has not restarted and rejoined by itself:",
+            Command("member list"),
+            f"If that shows {name_of(node_of(member))}, go no further: the quorum may need it.",
+            self._stop_and_rejoin(member),
+        )
+
+    @property
+    def _no_restart_file(self) -> str:
+        return f"/run/systemd/system/{self.unit.removesuffix('.service')}.service.d/no-restart.conf"
+
+    def _stop_and_rejoin(self, member: Word) -> Remedy:
+        """Return the steps for a server that is no longer in the member list."""
+        node = node_of(member)
+        return Remedy(
+            f"On {name_of(node)}, unless the machine is off:",
             self.stop,
+            Command.shell("rm -f {}", self._no_restart_file),
             f"On a server that works, delete the node. {self.name} then removes its member, if that is left:",
             self.kubectl.plus("delete node {}", node),
             f"If {name_of(node)} stays away, disable its service. Only if it joins again, on that machine:",
@@ -368,7 +395,11 @@ class K0s(Embedded):
     @copy_first
     def leaving(self, member: Word) -> Remedy:
         remove = Command("member remove {}", member)
-        return Remedy("From here, remove the member:", remove, self.after_removal(member))
+        return Remedy(
+            "From here, remove the member. If that is refused, go no further:",
+            remove,
+            self.after_removal(member),
+        )
 
     @copy_first
     def after_removal(self, member: Word) -> Remedy:
@@ -398,6 +429,11 @@ class K0s(Embedded):
             of_archive if snapshot == SNAPSHOT else "",
             rejoin if has_others else None,
         )
+
+
+def node_of(member: Word) -> Word:
+    """Return the node of a member of k3s or RKE2, whose name has eight more hex digits."""
+    return re.sub(r"-[0-9a-f]{8}$", "", member) if isinstance(member, str) else member
 
 
 # Paths in the command line of a member that only one manager writes.

@@ -8,6 +8,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError, unknown_member
 from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.spec.cluster import MemberSpec
+from etcdpilot.model.spec.embedded_etcd import Embedded
 from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.spec.pod_manager import InPods
 from etcdpilot.model.state.installed import manager_of
@@ -65,6 +66,11 @@ def require_own_way(context: ClusterContext, command: Command) -> None:
 
 async def substitute(context: ClusterContext, name: str, host: str | None) -> Plan:
     """An empty member in place of one that is down."""
+    if isinstance(manager_of(context.installed), Embedded):
+        removal = await leave(context, name)  # the steps of the manager begin with it
+        if removal.refusals:
+            return removal
+        name = require(context, name).name
     require_own_way(context, Command("member replace {}", name))
     old = find(context, name)
     if old is None:  # an interrupted run has removed it already
