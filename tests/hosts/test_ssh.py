@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -16,6 +17,34 @@ from etcdpilot.model.spec.files import FileToWrite
 from lab.hosts import Lab
 from lab.support.waits import async_until
 from tests.hosts.over_ssh import over_ssh, question, unit_file
+
+
+@pytest.fixture(scope="module")
+def two_hosts(lab: Lab) -> Lab:
+    lab.clean(2)
+    return lab
+
+
+@pytest.fixture
+def at_controller(two_hosts: Lab, monkeypatch: pytest.MonkeyPatch) -> Iterator[Lab]:
+    """Share the hosts between these tests, and restore only the network and ~/.ssh after each."""
+    files = {file: file.read_bytes() for file in (two_hosts.home / ".ssh").iterdir()}
+    monkeypatch.setenv("HOME", str(two_hosts.home))
+    monkeypatch.delenv("SSH_AUTH_SOCK", raising=False)
+    with two_hosts.inside_controller():
+        yield two_hosts
+    two_hosts.heal()
+    for file, content in files.items():
+        file.write_bytes(content)
+
+
+@pytest.fixture
+def on_port_2222(two_hosts: Lab) -> Iterator[None]:
+    two_hosts.host("h1").listen_ssh_on(2222)
+    yield
+    two_hosts.host("h1").listen_ssh_on(22)
+    two_hosts.host("h1").run("systemctl reset-failed ssh")  # or it reaches its start limit
+
 
 # Logging in
 
@@ -38,14 +67,14 @@ async def test_a_user_whose_sudo_wants_a_password_is_told_so_at_once(at_controll
     assert "NOPASSWD" in failed.value.remedy
 
 
+@pytest.mark.usefixtures("on_port_2222")
 async def test_another_port_is_used_as_the_file_says(at_controller: Lab) -> None:
-    at_controller.host("h1").listen_ssh_on(2222)
     async with over_ssh(at_controller, port=2222) as host:
         assert (await host.look(question())).machine.system == "Linux"
 
 
+@pytest.mark.usefixtures("on_port_2222")
 async def test_another_port_is_used_as_the_ssh_config_says(at_controller: Lab) -> None:
-    at_controller.host("h1").listen_ssh_on(2222)
     config = at_controller.home / ".ssh/config"
     config.write_text(
         f"Host db\n  HostName {at_controller.host('h1').address}\n  Port 2222\n"

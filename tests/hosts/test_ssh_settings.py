@@ -12,6 +12,7 @@ import pytest
 
 from etcdpilot.model.errors import HostFailed
 from lab.hosts import Lab
+from lab.support.extent import long_case
 from lab.support.waits import until
 from tests.hosts.over_ssh import over_ssh
 
@@ -68,6 +69,19 @@ LOG_IN = {
     "settings for interactive use": GOOD
     + "RequestTTY force\nForwardAgent yes\nSendEnv LANG\nSetEnv A=b\nAddKeysToAgent yes\n"
     + "IgnoreUnknown UseKeychain\nUseKeychain yes\nControlPath {d}/%C\nAddressFamily inet",
+}
+# Each of these is another spelling of a case that always runs.
+VARIANTS = {
+    "a missing key",
+    "a public key for the agent",
+    "the agent of the environment",
+    "a certificate beside its key",
+    "known_hosts with a token",
+    "accept-new",
+    "a jump host as URL",
+    "a proxy that prints messages",
+    "comments at the ends of lines",
+    "Match final",
 }
 REFUSED = {
     "only a missing key": ("IdentityFile {d}/missing", "none of the SSH keys"),
@@ -151,7 +165,7 @@ async def name_of_host(lab: Lab) -> bytes:
         return await host.shell.run("asking", "uname -n")
 
 
-@pytest.mark.parametrize("case", LOG_IN)
+@pytest.mark.parametrize("case", [long_case(each) if each in VARIANTS else each for each in LOG_IN])
 async def test_a_login_works_as_with_ssh(lab: Lab, home: Path, case: str) -> None:
     configure(lab, home, LOG_IN[case])
     assert await name_of_host(lab) == b"h1\n"
