@@ -37,6 +37,7 @@ class ChartPods:
     stateful_set: KubeObject
     replicas: int
     helpers: dict[str, str] = field(default_factory=dict)  # by the pod whose volume they have
+    unusable: tuple[str, ...] = ()  # the pods that cannot start with their data
 
     @property
     def is_stopped(self) -> bool:
@@ -58,7 +59,11 @@ class ChartPods:
                 raise Refused(what, remedy=remedy, code="POD-011")
 
     async def stop(self, name: str) -> bool:
+        """Stop all pods, and give the unusable ones no time. A start script ignores SIGTERM, so
+        empty pods would outlive the last member, found a new cluster, and accept writes."""
         await self.require_lasting_claims()
+        for unusable in self.unusable:
+            await self.api.delete(POD, self.kubectl.namespace, unusable, grace_seconds=1)
         await self.mark(str(self.replicas), replicas=0)
         for pod in await self.pods():  # `OrderedReady` would wait for those that crash
             await self.delete(name_of(pod))

@@ -181,6 +181,7 @@ class KubeApi:
         uid: str = "",
         version: str = "",
         force: bool = False,
+        grace_seconds: int | None = None,
     ) -> bool:
         """False if it was gone. KubeConflict for another `uid` or `version`. It does not wait.
         `force`: without a grace period, so a pod is forgotten although it may still run."""
@@ -190,7 +191,7 @@ class KubeApi:
         options = {
             "preconditions": {key: value for key, value in conditions.items() if value},
             "propagationPolicy": "Background",
-            "gracePeriodSeconds": 0 if force else None,
+            "gracePeriodSeconds": 0 if force else grace_seconds,
         }
         doing = described("delete", kind, namespace, name)
         try:

@@ -20,6 +20,7 @@ class Consent:
     keeps: tuple[str, ...] = ()  # the members of the history that stays; others may be given up
     shown: tuple[ShownCopy, ...] | None = None  # None if an option gave the answer
     accepts_loss: bool = False  # members may start without room for a copy, or behind their backup
+    is_presumed: bool = False  # nobody was asked, because only `keeps` had writes
 
 
 NO_CONSENT = Consent()

@@ -7,18 +7,29 @@ import pytest
 
 from etcdpilot.diagnosing.cluster_state import quorum_of
 from etcdpilot.diagnosing.pod_faults import with_pod_faults
+from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.drivers.chart_pods import ChartPods
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.next_step import REPAIR, ManualTask, Repair
 from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.pods import PodCondition
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.observing.pods.pod_groups import PodGroup
 from etcdpilot.workflows.repair.chart_pods import ChartMembers
 from etcdpilot.workflows.repair.external import foreign_step
-from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster
+from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
 from etcdpilot.workflows.repair.pod_rejoin import ChartRejoin
-from tests.unit.pod_evidence import CRASHED, KUBECTL, NO_IMAGE, failing, in_pods, pod, waiting
+from tests.unit.pod_evidence import (
+    CRASHED,
+    KUBECTL,
+    NO_IMAGE,
+    failing,
+    in_pods,
+    pod,
+    reported,
+    waiting,
+)
 
 CLUSTER = ForeignCluster(ClientConfig(()))
 
@@ -43,6 +54,17 @@ async def test_a_repair_waits_only_for_a_rollout_that_goes_on(evidence, strategy
     cluster = replace(CLUSTER, pods=Mock(group=group, kubectl=KUBECTL, pods=[Mock(pod=pod(1))]))
     attempts = Attempts([(None, frozenset(), Mock())])
     _, step = await foreign_step(cluster, diagnosis_of(evidence), attempts)
+    assert isinstance(step, kind)
+
+
+@pytest.mark.parametrize(("dry_run", "kind"), [(False, Repair), (True, ManualTask)])
+async def test_a_repair_does_not_give_up_on_a_pod_that_is_being_replaced(dry_run, kind):
+    evidence = failing(reported(pod(2), condition=PodCondition.STOPPING))
+    diagnosis = Diagnosis(evidence, quorum_of(evidence), diagnose(evidence))
+    group = PodGroup("", (), {"status": {"currentRevision": "old", "updateRevision": "new"}})
+    cluster = replace(CLUSTER, pods=Mock(group=group, kubectl=KUBECTL, pods=[Mock(pod=pod(1))]))
+    run = RepairRun(Mock(), [], None, dry_run=dry_run)
+    _, step = await foreign_step(cluster, diagnosis, run.attempts, run)
     assert isinstance(step, kind)
 
 

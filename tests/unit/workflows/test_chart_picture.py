@@ -1,6 +1,7 @@
 """What the volume of a crashing pod shows decides the next step of `repair --pods`."""
 
 from contextlib import nullcontext
+from dataclasses import replace
 from unittest.mock import AsyncMock, Mock
 
 import pytest
@@ -41,8 +42,8 @@ def volumes(monkeypatch):
     return volumes
 
 
-async def step_with(volumes, copy, *options, dry_run=False):
-    volumes.judged_copies = AsyncMock(return_value=judged((SERVING, copy)))
+async def step_with(volumes, copy, *options, dry_run=False, serving=SERVING):
+    volumes.judged_copies = AsyncMock(return_value=judged((serving, copy)))
     findings = tuple(with_pod_faults([], EVIDENCE, EVIDENCE.pods))
     diagnosis = Diagnosis(EVIDENCE, quorum_of(EVIDENCE), findings)
     cluster = ForeignCluster(ClientConfig(()), pods=Mock(group=PodGroup("", ())))
@@ -76,6 +77,12 @@ async def test_only_a_name_chooses_between_the_only_copy_and_a_quorum(volumes):
     assert question.answered_by([ACCEPT_LOSS]) is None
     assert question.answered_by([("--member", "m2")]).move.cure is Cure.REBUILD
     assert question.answered_by([("--member", "m3")]).move == REJOIN
+
+
+async def test_a_quorum_without_writes_gives_way_to_the_only_copy(volumes):
+    empty = replace(SERVING, has_no_write=True)
+    repair = await step_with(volumes, DataCopy("m2", "another", revision=9), serving=empty)
+    assert (repair.move.cure, repair.consent.keeps) == (Cure.REBUILD, ("m2",))
 
 
 def test_a_failed_rejoin_keeps_its_exit_code():

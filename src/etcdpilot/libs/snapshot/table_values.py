@@ -93,6 +93,11 @@ class Tables:
     progress: AppliedProgress
 
     @property
+    def has_keyless_writes(self) -> bool:
+        """Tell whether clients have stored something that makes no revision of the keys."""
+        return bool(self.leases or self.users or self.roles or self.auth_enabled)
+
+    @property
     def ghost_alarms(self) -> tuple[StoredAlarm, ...]:
         """Alarms of members that are not in the member list: after a restore they block every
         write, forever."""

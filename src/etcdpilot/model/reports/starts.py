@@ -201,6 +201,7 @@ class DataReport:
     unchecked: str = ""  # what was too large to read
     stored: tuple[MemberEntry, ...] = ()  # the member list, also if the database is damaged
     has_auth: bool = False  # authentication is enabled
+    has_keyless_writes: bool = False  # users, roles or leases, which make no revision
     is_full: bool = False  # its database has the alarm NOSPACE
     log: RaftLog = NO_LOG
     revision: int | None = None  # None unless its database is sound
@@ -219,7 +220,7 @@ class DataReport:
     @property
     def has_no_write(self) -> bool:
         """Tell whether it is known that no client has written to it, as after a failed start."""
-        if self.damage or self.has_auth or self.has_v2_keys:
+        if self.damage or self.has_auth or self.has_keyless_writes or self.has_v2_keys:
             return False
         if self.revision is None:
             return self.logged <= self.voters and not self.unchecked

@@ -67,6 +67,7 @@ class DatabaseReading:
     is_absent: bool = False  # the file is missing or empty
     is_large: bool = False  # so its keys were not read
     has_auth: bool = False
+    has_keyless_writes: bool = False
     is_full: bool = False
     revision: int | None = None
     keys: int | None = None
@@ -178,6 +179,7 @@ def data_report(
         members=tuple((as_hex(x.id), x.name, x.peer_urls) for x in database.members),
         stored=stored_members(database, wal, start),
         has_auth=database.has_auth,
+        has_keyless_writes=database.has_keyless_writes,
         is_full=database.is_full,
         voters=max(sum(not x.is_learner for x in database.members), voters_in(wal, start, logs)),
         applied=0 if database.damage else database.applied,
@@ -230,6 +232,7 @@ def read_database(file: ListedFile | None, read: ReadPiece, limit: int) -> Datab
         tables = read_tables(database)
         found.progress, found.members = tables.progress, tables.members
         found.has_auth = tables.auth_enabled
+        found.has_keyless_writes = tables.has_keyless_writes
         found.is_full = any(each.kind is AlarmKind.NOSPACE for each in tables.alarms)
         for bucket in () if found.is_large else database.buckets():
             for _ in database.leaves(bucket):

@@ -450,6 +450,10 @@ class SurvivorCollector:
         log = replace(log, term=max(log.term, survivor.term))
         report = replace(report, log=log, revision=revision, unapplied=0)
         report = replace(report, has_v2_keys=bool(self.v2_keys.get(name)))
+        if report.has_no_write:  # the salvage also has what was only in the WAL
+            with BoltFile.open(Path(survivor.source.path)) as database:
+                tables = read_tables(database)
+            report = replace(report, has_keyless_writes=tables.has_keyless_writes)
         copy = DataCopy(name, report.cluster_id or self.old.id).with_files(report)
         return replace(survivor, copy=copy)
 

@@ -59,7 +59,8 @@ async def chart_of(
     if not diagnosis.evidence.pods:
         return None
     chart = ChartMembers(cluster, diagnosis, attempts)
-    if cluster.pods and attempts.made:
+    lacks_pod = bool(chart.faults and failing_pods(diagnosis.evidence))
+    if cluster.pods and (attempts.made or (lacks_pod and run and not run.dry_run)):
         chart.note_rollout(cluster.pods)
     if chart.needs_reading and run and cluster.pods and not run.dry_run:
         await chart.complete_picture(cluster.pods, run)
@@ -85,7 +86,8 @@ class ChartMembers(VolumeMembers):
         )
 
     def note_rollout(self, found: FoundPods) -> None:
-        """A repair is not over while Kubernetes replaces pods: the next one may fail too."""
+        """Keep a repair from ending while Kubernetes replaces pods. The next one may fail too,
+        and one that is away may come back with a separate history."""
         evidence = self.diagnosis.evidence
         failing = (each.pod for each in advisers_of(evidence) if not each.works)
         if is_rolling(found.group) and not any(each.is_stuck(evidence.now) for each in failing):
@@ -157,6 +159,11 @@ class ChartMembers(VolumeMembers):
             serving, *copies = await volumes.judged_copies(client, self.serving, unusable)
         evidence, self.volume_copies = self.diagnosis.evidence, tuple(copies)
         others = (x for x in answering_copies(evidence) if x.name not in (serving.name, *unusable))
+        # Only one of them was read. Those with its leader have its log.
+        others = (
+            replace(x, has_no_write=serving.has_no_write and x.leader == serving.leader)
+            for x in others
+        )
         evidence = replace(evidence, copies=contested((serving, *others, *copies)))
         self.diagnosis = replace(self.diagnosis, evidence=evidence)
 
@@ -247,6 +254,7 @@ class ChartMembers(VolumeMembers):
             if cure in (Cure.REJOIN, Cure.REMOVE):
                 await self.rejoin(repair, run)
             elif cure is not Cure.MEND:
+                volumes.chart.unusable = tuple(volumes.members[x].place.host for x in self.unusable)
                 async with volumes.stopping(run.user.tell):
                     if (
                         cure is Cure.REBUILD

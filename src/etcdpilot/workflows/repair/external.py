@@ -1,19 +1,23 @@
 """Finds the platform and the next step for a cluster without a cluster file."""
 
+from collections.abc import Sequence
 from dataclasses import replace
 
+from etcdpilot.diagnosing.histories import sides_of
 from etcdpilot.diagnosing.pod_faults import chart_advice
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.next_step import (
     REPAIR,
     ManualTask,
     NextStep,
+    Option,
     Question,
     Repair,
     Topic,
 )
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.histories import History
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s
 from etcdpilot.workflows.repair.adoption import ADOPT, MORE_ACCESS, is_adoption
 from etcdpilot.workflows.repair.chart_pods import chart_of
@@ -55,7 +59,29 @@ async def foreign_step(
         return others, await step_on(others)
     if run is not None:
         platform.honour_choice(run)
-    return platform, worded_for_volumes(await step_on(platform), platform)
+    step = await step_on(platform)
+    if run is not None and isinstance(step, Question) and step.topic is Topic.HISTORY:
+        step = keeping_only_writes(step, sides_of(platform.diagnosis.evidence), run.options)
+    return platform, worded_for_volumes(step, platform)
+
+
+def keeping_only_writes(
+    question: Question, histories: Sequence[History], options: Sequence[Option]
+) -> NextStep:
+    """Choose the only history that has writes, unless the user names a member.
+
+    The others may accept a write at any moment, and only their files show users and leases. So
+    only a rebuild may presume this choice: it reads all files, also after the members have
+    stopped. Its consent covers no write, so it asks as soon as it finds one.
+    """
+    written = [each for each in histories if not all(copy.has_no_write for copy in each)]
+    if len(written) != 1 or any(each[0] == "--member" for each in options):
+        return question
+    name = written[0][0].name
+    answer = question.answered_by([("--member", name)])
+    if answer is None or answer.move.cure is not Cure.REBUILD:
+        return question
+    return replace(answer, loses="", consent=replace(answer.consent, shown=(), is_presumed=True))
 
 
 def worded_for_volumes(step: NextStep | None, platform: VolumeMembers) -> NextStep | None:

@@ -230,7 +230,8 @@ class RebuildChange:
                 self.shown.append(line)
                 self.run.user.tell(Remedy(line))
         given = [*self.run.options, *self.repair.options]
-        if self.repair.options or self.repair.consent.keeps:  # that answer was about a rebuild
+        is_answer = self.repair.options or self.repair.consent.keeps
+        if is_answer and not self.repair.consent.is_presumed:  # that answer was about a rebuild
             given.append(REBUILD)
         missing = tuple(each for each in unasked if each not in given)
         if missing and not self.run.dry_run:

@@ -1,0 +1,147 @@
+"""A rebuild asks which history to keep only if more than one has a write."""
+
+import os
+from dataclasses import replace
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from etcdpilot.drivers.chart_pods import ChartPods
+from etcdpilot.hosts.member_data import MemberData
+from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.libs.salvage.new_member import TRAILER_BYTES, framed, member_json, message
+from etcdpilot.libs.snapshot.table_values import StoredMember
+from etcdpilot.libs.snapshot.writer import write_snapshot
+from etcdpilot.libs.varint import varint
+from etcdpilot.libs.wal.frames import CHECKSUM, ENTRY, METADATA, SNAPSHOT, STATE
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.consent import Consent
+from etcdpilot.model.errors import Refused
+from etcdpilot.model.next_step import ACCEPT_LOSS, REBUILD, Question, Repair, Topic
+from etcdpilot.model.repair_picture import Cure, Move
+from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.state.installed import LogSource
+from etcdpilot.workflows.repair.external import keeping_only_writes
+from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.rebuild import Rebuild
+from etcdpilot.workflows.repair.rebuild_change import RebuildChange
+from etcdpilot.workflows.repair.symptoms import INTERRUPTED
+
+MEMBERS = {
+    name: StoredMember(number, name, (f"http://{name}:2380",), (), False)
+    for number, name in enumerate(("old", "new"), 1)
+}
+WRITTEN, EMPTY = DataCopy("old", "1", revision=9), DataCopy("new", "1", has_no_write=True)
+
+
+def request(field, *values):
+    """Encode etcd's InternalRaftRequest."""
+    content = message(*values)
+    return message(1) + varint(field << 3 | 2) + varint(len(content)) + content
+
+
+WRITES = {
+    "a key": [request(4, b"later", b"1")],
+    "a deleted key": [request(4, b"later", b"1"), request(5, b"later")],
+    "a lease": [request(8, 60, 7)],
+    "a role": [request(1200, b"reader")],
+}
+
+
+def question(cure=Cure.REBUILD):
+    repair = Repair(INTERRUPTED, Remedy(), move=Move(cure))
+    answers = (replace(repair, consent=Consent((x,)), options=(("--member", x),)) for x in MEMBERS)
+    return Question(INTERRUPTED, Topic.HISTORY, "", tuple(answers))
+
+
+def presumed_choice():
+    return keeping_only_writes(question(), [(EMPTY,), (WRITTEN,)], [])
+
+
+@pytest.mark.parametrize(
+    ("other", "options", "cure"),
+    [
+        pytest.param((DataCopy("new", "1"),), [], Cure.REBUILD, id="unread"),
+        pytest.param((EMPTY, DataCopy("c", "1", revision=2)), [], Cure.REBUILD, id="one written"),
+        pytest.param((EMPTY,), [("--member", "new")], Cure.REBUILD, id="named"),
+        pytest.param((EMPTY,), [], Cure.REJOIN, id="not read again"),
+    ],
+)
+def test_no_choice_is_presumed_without_proof_or_against_the_user(other, options, cure):
+    assert keeping_only_writes(question(cure), [other, (WRITTEN,)], options) == question(cure)
+
+
+def stopped_member(folder, name, term, requests):
+    """Write the files of a founder, whose requests are only in its WAL."""
+    data = folder / name
+    for each in ("snap", "wal"):
+        (data / "member" / each).mkdir(parents=True)
+    database = data / "member/snap/db"
+    buckets = {
+        b"cluster": [(b"clusterVersion", b"3.5.0")],
+        b"members": [(b"%x" % each.id, member_json(each)) for each in MEMBERS.values()],
+        b"meta": [(b"consistent_index", (2).to_bytes(8)), (b"term", (1).to_bytes(8))],
+    }
+    empty = b"alarm auth authRoles authUsers key lease members_removed".split()
+    write_snapshot(database, buckets | dict.fromkeys(empty, ()))
+    os.truncate(database, database.stat().st_size - TRAILER_BYTES)
+    entries = [message(1, 1, x.id, message(0, 0, x.id, member_json(x))) for x in MEMBERS.values()]
+    entries += [message(0, term, index, each) for index, each in enumerate([b"", *requests], 3)]
+    wal = framed(
+        (CHECKSUM, b""),
+        (METADATA, message(MEMBERS[name].id, 1)),
+        (SNAPSHOT, message(0, 0)),
+        *((ENTRY, each) for each in entries),
+        (STATE, message(term, 1, len(entries))),
+    )
+    (data / f"member/wal/{0:016x}-{0:016x}.wal").write_bytes(wal + bytes(4096))
+    return MemberData(LocalMachine().run, StartQuestion(name, {}, str(data), LogSource()))
+
+
+def rebuild_beside(requests, folder, repair, *options):
+    """Plan for two histories with the same cluster ID. The new one is in the later term."""
+    members = {
+        "old": stopped_member(folder, "old", 2, [request(4, b"precious", b"kept")]),
+        "new": stopped_member(folder, "new", 5, requests),
+    }
+
+    def refuse(question, _options):
+        raise Refused(question.topic.value, code=question.code)
+
+    run = RepairRun(Mock(ask=refuse), list(options), None)
+    change = RebuildChange(run, repair, Rebuild(members, AsyncMock()), AsyncMock())
+    change.work = folder / "work"
+    return change
+
+
+seen_early_or_late = pytest.mark.parametrize(
+    "repair", [presumed_choice(), Repair(INTERRUPTED, Remedy())], ids=["early", "late"]
+)
+
+
+@seen_early_or_late
+async def test_a_history_without_writes_needs_no_question(tmp_path, repair):
+    cluster = await rebuild_beside([], tmp_path, repair, REBUILD).choose()
+    assert b"precious" in cluster.snapshot.read_bytes()
+
+
+@seen_early_or_late
+@pytest.mark.parametrize("write", WRITES)
+async def test_a_history_with_any_write_needs_the_question(tmp_path, repair, write):
+    with pytest.raises(Refused, match=Topic.HISTORY.value):
+        await rebuild_beside(WRITES[write], tmp_path, repair, REBUILD, ACCEPT_LOSS).choose()
+
+
+async def test_a_presumed_choice_is_no_consent_to_a_rebuild(tmp_path):
+    with pytest.raises(Refused, match=Topic.CONSENT.value):
+        await rebuild_beside([], tmp_path, presumed_choice()).choose()
+
+
+async def test_empty_pods_get_no_time_to_found_a_cluster_while_the_others_stop(monkeypatch):
+    monkeypatch.setattr(ChartPods, "pods", AsyncMock(return_value=[]))
+    api = AsyncMock()
+    await ChartPods(api, Mock(), {"metadata": {"name": "etcd"}}, 2, unusable=("new",)).stop("new")
+    deletion, scaling = api.method_calls
+    assert (deletion.args[-1], deletion.kwargs) == ("new", {"grace_seconds": 1})
+    assert scaling.args[-1]["spec"] == {"replicas": 0}
