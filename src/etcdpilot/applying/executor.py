@@ -60,6 +60,7 @@ from etcdpilot.model.steps.release_steps import (
 )
 from etcdpilot.model.steps.restore_steps import (
     ActivateRestoredData,
+    KeepDeletedFiles,
     PrepareData,
     ProveRestored,
     RestoreStep,
@@ -274,6 +275,8 @@ class StepExecutor(StepContext):
         match step:
             case PrepareData():
                 return restore_steps.prepare(step, self)
+            case KeepDeletedFiles():
+                return restore_steps.keep_deleted_files(step, self)
             case SwitchToRestoredCluster():
                 return restore_steps.switch_to_restored_cluster(step, self)
             case ActivateRestoredData():

@@ -10,6 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.applying.context import StepContext
+from etcdpilot.applying.data import time_suffix
 from etcdpilot.applying.health import prove
 from etcdpilot.applying.members import hand_over_first
 from etcdpilot.applying.new_services import return_to_own_units
@@ -32,6 +33,7 @@ from etcdpilot.backups.member_comparison import hash_of_member
 from etcdpilot.etcd.errors import Compacted
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.hosts.concurrency import gather_all
+from etcdpilot.hosts.deleted_files import keep_open_files
 from etcdpilot.libs.snapshot.continuation import write_raised
 from etcdpilot.libs.snapshot.values import KeysHash
 from etcdpilot.model.advice import Command, Remedy
@@ -44,6 +46,7 @@ from etcdpilot.model.state.restore_record import Restore, can_bump, restore_flag
 from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.restore_steps import (
     ActivateRestoredData,
+    KeepDeletedFiles,
     PrepareData,
     ProveRestored,
     SwitchToRestoredCluster,
@@ -55,6 +58,7 @@ from etcdpilot.state.restores import (
     delete_copies,
     last_restore,
     note_former,
+    note_kept,
     note_restore,
     note_revision,
     recovery_folder,
@@ -107,6 +111,13 @@ async def prepare_on(name: str, restore: Restore, mark: str, context: StepContex
     )
     flags = restore_flags(restore, name, peers)
     await context.driver(name).restore_data(restore.source, flags, mark)
+
+
+async def keep_deleted_files(step: KeepDeletedFiles, context: StepContext) -> None:
+    stamp = f"{time_suffix(context)}-rescued"
+    async with context.driver(step.member).at_data(changes=True) as run:
+        kept = await keep_open_files(run, step.member, step.pid, step.data, stamp)
+    note_kept(context.state, step.member, kept)
 
 
 async def switch_to_restored_cluster(step: SwitchToRestoredCluster, context: StepContext) -> None:

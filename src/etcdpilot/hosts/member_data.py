@@ -7,12 +7,14 @@ can it open it.
 
 import posixpath
 from datetime import UTC, datetime
+from functools import partial
 from io import BytesIO
 from pathlib import Path
 from typing import BinaryIO
 
 from etcdpilot.hosts.data_download import KEPT
 from etcdpilot.hosts.data_files import PIECE, download
+from etcdpilot.hosts.deleted_files import keep_open_files
 from etcdpilot.hosts.failed_start_scripts import RunScript
 from etcdpilot.hosts.script_output import answers
 from etcdpilot.libs.values import dataclass
@@ -168,6 +170,12 @@ class MemberData:
             name = f"member/{'wal' if path.endswith('.wal') else 'snap'}/{posixpath.basename(path)}"
             if KEPT.fullmatch(name):
                 await download(self.run_script, path, int(size), into / name)
+
+    async def keep_open_files(self, pid: int) -> str:
+        """Copy the deleted files of its process to where old data goes. Return that place."""
+        run, stamp = partial(self.run_script, seconds=PATIENCE), f"{new_stamp()}-rescued"
+        volume = self.bitnami_volume or self.place.data
+        return await keep_open_files(run, self.place.name, pid, volume, stamp, inside=True)
 
     async def require_room(self, database_size: int) -> None:
         lacking = int(await self.run("measuring", LACKING_BYTES, str(database_size)))

@@ -86,8 +86,13 @@ def test_a_member_that_serves_deleted_data_is_not_stopped_but_restored(cluster, 
     copy, _, convert = finding["commands"]
     check_call(["sh", "-c", copy["line"]], cwd=cluster.path)
     cluster.run(*convert["argv"][1:])
-    cluster.run("restore", "before-repair.db", "--yes", "--yes-i-mean", "dev")
+    cluster.run("kv", "put", "later", "only in deleted files")
+    next(tmp_path.rglob("data/member/wal/*.wal")).unlink()
+    said = cluster.run("restore", "before-repair.db", "--yes", "--yes-i-mean", "dev").out
     assert "from the beginning" in cluster.run("kv", "get", "kept").out
+    rescued = re.search(r"etcd-0: (\S+-rescued)", said)[1]
+    cluster.run("kv", "undo", "later", "--backup", rescued, "--only-missing", "--yes")
+    assert "only in deleted files" in cluster.run("kv", "get", "later").out
 
     next(tmp_path.rglob("data/member/snap/db")).unlink()
     cluster.run("destroy", "--yes-i-mean", "dev")

@@ -41,7 +41,12 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import Programs, RestoreSource, can_bump, restore_flags
 from etcdpilot.model.state.returned import ReturnedMember
-from etcdpilot.model.steps.restore_steps import PrepareData, ProveRestored, SwitchToRestoredCluster
+from etcdpilot.model.steps.restore_steps import (
+    KeepDeletedFiles,
+    PrepareData,
+    ProveRestored,
+    SwitchToRestoredCluster,
+)
 from etcdpilot.model.steps.steps import InstallBinaries, MoveDataAside, StartMembers
 from etcdpilot.observing.keys import snapshot_comparison
 from etcdpilot.planning.commands.apply import plan as apply_plan
@@ -542,3 +547,19 @@ def test_a_cluster_id_that_this_cluster_never_had_is_refused_also_after_a_restor
     etcd = replace(inputs.observed.etcd, statuses=(*others, (name, foreign)))
     refused = apply_plan(replace(inputs, observed=replace(inputs.observed, etcd=etcd))).refusals
     assert [each.what for each in refused] == [f"{name} belongs to another cluster."]
+
+
+@pytest.mark.parametrize("lost", [(), ("b",)])
+def test_deleted_files_are_copied_right_before_their_process_stops(lost: tuple[str, ...]) -> None:
+    cluster = begun()
+    inputs = cluster.inputs()
+    host = inputs.observed.reachable["b"]
+    holder = replace(host, process=replace(host.process, pid=42, has_deleted_data=True))
+    hosts = dict(inputs.observed.hosts) | {"b": Known(holder)}
+    inputs = replace(inputs, observed=replace(inputs.observed, hosts=tuple(hosts.items())))
+
+    steps = [each.step for each in restore_plan(inputs, restore_of(cluster, *lost)).steps]
+
+    (keep,) = (each for each in steps if isinstance(each, KeepDeletedFiles))
+    assert (keep.member, keep.pid) == ("b", 42)
+    assert isinstance(steps[steps.index(keep) + 1], SwitchToRestoredCluster)

@@ -3,7 +3,7 @@
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import Membership, MemberState
-from etcdpilot.model.steps.step_facts import HasReason, KeepsMembership, OfMembers, Trait
+from etcdpilot.model.steps.step_facts import HasReason, KeepsMembership, OfMember, OfMembers, Trait
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,6 +21,22 @@ class PrepareData(OfMembers, KeepsMembership):
     @property
     def title(self) -> str:
         return f"unpack the snapshot on {listed(self.members)}"
+
+
+@dataclass(frozen=True, slots=True)
+class KeepDeletedFiles(OfMember, KeepsMembership, HasReason):
+    """Copy the deleted files that a member has open. Its stop would free them."""
+
+    member: str
+    pid: int
+    data: str
+    because: str = "only its process still has them"
+
+    traits = Trait.NEEDS_NO_MEMBERS
+
+    @property
+    def action(self) -> str:
+        return f"keep a copy of the deleted files of {self.member}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,4 +102,6 @@ class ProveRestored(KeepsMembership):
         return f"check the restored keys of {listed(self.members)}, and a write"
 
 
-RestoreStep = PrepareData | SwitchToRestoredCluster | ActivateRestoredData | ProveRestored
+RestoreStep = (
+    PrepareData | KeepDeletedFiles | SwitchToRestoredCluster | ActivateRestoredData | ProveRestored
+)

@@ -5,6 +5,7 @@ from collections.abc import Iterator, Sequence
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.steps.restore_steps import KeepDeletedFiles
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step, StopForMaintenance
 
@@ -18,7 +19,7 @@ def with_deleted_data(inputs: PlanningInput) -> list[str]:
 
 def deleted_data_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Refusal]:
     """Refuse to stop such a member, unless a quorum works without it. It can still be replaced
-    or removed, and a restore gives its data up on purpose."""
+    or removed, and a restore copies its files first."""
     if any(Trait.ENDS_CLUSTER in step.traits for step in steps):
         return
     members = inputs.observed.membership
@@ -28,6 +29,14 @@ def deleted_data_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Itera
         if name in stopping and not is_spare:
             what = f"{name} would lose its data if it stopped."
             yield Refusal(what, DELETED, WAY_OUT, "DATA-021", members=(name,))
+
+
+def keeping_steps(inputs: PlanningInput, stopping: Sequence[str]) -> Iterator[KeepDeletedFiles]:
+    """Copy the data that would end with these members, because there is nothing to rename."""
+    for name in stopping:
+        process = inputs.observed.reachable[name].process
+        if process is not None and process.has_deleted_data:
+            yield KeepDeletedFiles(name, process.pid, inputs.wanted.machine(name).paths.data)
 
 
 def expects_return(step: Step) -> bool:

@@ -60,6 +60,7 @@ from etcdpilot.model.steps.steps import (
 from etcdpilot.planning.checks import nodes
 from etcdpilot.planning.checks.certificates import authority_steps
 from etcdpilot.planning.checks.data import foreign, of_somebody, set_aside
+from etcdpilot.planning.checks.deleted_data import keeping_steps, with_deleted_data
 from etcdpilot.planning.checks.files import all_changes
 from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
 from etcdpilot.planning.checks.given import given_refusals
@@ -162,6 +163,7 @@ def restore_steps(inputs: RestoreInput) -> Iterator[Step]:
         observed.reachable[name].data.has_member for name in leaving
     )
     if not inputs.begun or stopping or has_unread_logs:
+        yield from keeping_steps(inputs, stopping)
         yield SwitchToRestoredCluster(stopping, restore.members, restore.cluster_id, inputs.because)
     for name in leaving:
         if inputs.wanted.abilities.starts_at_boot and observed.reachable[name].is_enabled:
@@ -350,8 +352,7 @@ def snapshot_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
 def warnings(inputs: RestoreInput) -> Iterator[Advice]:
     source, restore = inputs.restore.source, inputs.restore
     if inputs.recorded.formed and not inputs.begun:
-        wording = platform_of(inputs.wanted).wording
-        kept = f"The present data is {wording.data_is_kept}, not deleted."
+        kept = fate_of_present_data(inputs)
         yield (
             f"The cluster will only have the keys in {source.name}: newer writes are lost. {kept}"
             if source.old_logs is None
@@ -399,6 +400,14 @@ def warnings(inputs: RestoreInput) -> Iterator[Advice]:
                 "quota-backend-bytes if the members raise NOSPACE"
             )
             return
+
+
+def fate_of_present_data(inputs: RestoreInput) -> str:
+    wording = platform_of(inputs.wanted).wording
+    kept = f"The present data is {wording.data_is_kept}, not deleted."
+    if holders := tuple(with_deleted_data(inputs)):
+        kept += f" Files of {listed(holders)} are already deleted, but still open: they are copied before the stop."
+    return kept
 
 
 def old_cluster_warnings(inputs: RestoreInput) -> Iterator[str]:

@@ -20,6 +20,7 @@ from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
+from etcdpilot.observing.starts.failed_starts import examine
 
 
 class MemberSupervisor(Protocol):
@@ -46,6 +47,7 @@ class Rebuild:
     trusts_options: bool = False  # their peer URLs count, and not those in the data
     stamp: str = ""  # of the new files, once all members have them
     stopped: list[str] = field(default_factory=list)
+    rescued: list[tuple[str, str]] = field(default_factory=list)  # host, copy of deleted files
     written: dict[str, WrittenCluster] = field(default_factory=dict)  # what each member must show
 
     def other_founders(self) -> tuple[str, ...]:
@@ -90,11 +92,20 @@ class Rebuild:
     async def stop(self) -> None:
         """The best member stops last, so that empty ones found no cluster. Until then they may
         accept writes, so data that has changed is read again."""
+        await self.keep_deleted_files()
         for name in reversed([*self.new.peer_urls]):
             if await self.supervisor.stop(name):
                 self.stopped.append(name)
         if await self.look() != self.before:
             self.new = await self.choose() or self.new
+
+    async def keep_deleted_files(self) -> None:
+        """Copy the data that only the process in a container still has. Its stop would free it."""
+        for member in (each for each in self.members.values() if each.place.log.container):
+            seen = await examine(member.run_script, member.place, with_data=False)
+            if seen.open_database:
+                pid = int(seen.open_database.split("/")[2])  # /proc/PID/fd/NUMBER
+                self.rescued.append((member.place.host, await member.keep_open_files(pid)))
 
     async def stage(self) -> None:
         """The new IDs keep members with old data out."""

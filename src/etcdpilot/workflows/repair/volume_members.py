@@ -107,7 +107,10 @@ class VolumeMembers(ForeignMembers, ABC):
             return await self.rejoin(repair, run)
         is_needed = partial(self.needs_rebuild, run)
         change = RebuildChange(run, repair, self.rebuild, is_needed, answering=self.answering)
-        await change.carry_out(state)
+        try:
+            await change.carry_out(state)
+        finally:
+            run.report.kept += self.rebuild.rescued
 
     async def needs_rebuild(self, run: RepairRun, _remains: object) -> bool:
         """Return False if a cluster that had no quorum serves now."""

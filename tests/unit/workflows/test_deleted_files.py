@@ -1,0 +1,67 @@
+"""Files that only a process still has are copied before it is stopped."""
+
+import shutil
+import subprocess
+from pathlib import Path
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from etcdpilot.hosts.deleted_files import keep_open_files
+from etcdpilot.hosts.member_data import MemberData
+from etcdpilot.hosts.processes import is_suspended
+from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.state.installed import LogSource
+from etcdpilot.workflows.repair.rebuild import Rebuild
+
+FILES = {"snap/db": "keys", "wal/1.wal": "older", "wal/2.wal": "newer"}
+
+
+@pytest.fixture
+def holder(tmp_path):
+    """Yield a process whose data directory was deleted."""
+    opened = []
+    for name, text in FILES.items():
+        path = tmp_path / "data/member" / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text)
+        opened.append(path.open())
+    with subprocess.Popen(["sleep", "600"], pass_fds=[each.fileno() for each in opened]) as process:
+        for each in opened:
+            each.close()
+        shutil.rmtree(tmp_path / "data")
+        yield process
+        process.kill()
+
+
+def files_in(folder):
+    return {str(each.relative_to(folder)): each.read_text() for each in Path(folder).glob("*/*")}
+
+
+async def test_the_copy_is_a_data_directory_and_the_process_goes_on(holder, tmp_path):
+    kept = await keep_open_files(LocalMachine().run, "a", holder.pid, f"{tmp_path}/data", "aside")
+    assert kept == f"{tmp_path}/data.aside" and files_in(f"{kept}/member") == FILES
+    assert not is_suspended(holder.pid)
+
+
+async def test_a_failed_copy_leaves_nothing_behind_and_the_process_goes_on(holder, tmp_path):
+    (in_the_way := tmp_path / "data.aside").touch()
+    with pytest.raises(HostFailed, match="no member was stopped"):
+        await keep_open_files(LocalMachine().run, "a", holder.pid, f"{tmp_path}/data", "aside")
+    assert list(tmp_path.glob("data*")) == [in_the_way] and not is_suspended(holder.pid)
+
+
+async def test_a_rebuild_in_place_copies_them_before_the_stop(holder, tmp_path, monkeypatch):
+    seen = Mock(open_database=f"/proc/{holder.pid}/fd/3")
+    monkeypatch.setattr("etcdpilot.workflows.repair.rebuild.examine", AsyncMock(return_value=seen))
+    place = StartQuestion("a", {}, f"{tmp_path}/data", LogSource(container=("docker", "a")))
+    engine = Mock(stop=AsyncMock(side_effect=lambda _: holder.kill()))
+    rebuild = Rebuild({"a": MemberData(LocalMachine().run, place)}, engine)
+    stop, *_ = await rebuild.steps(AsyncMock(return_value=Mock(peer_urls={"a": ()})))
+
+    await rebuild.take(stop.action)
+
+    ((_, kept),) = rebuild.rescued
+    assert Path(kept).parent == tmp_path / "data" and files_in(kept) == FILES
