@@ -1,5 +1,6 @@
 """Verifies both stores of a cluster, notes the result for `doctor`, and repairs them."""
 
+import asyncio
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -11,7 +12,14 @@ from etcdpilot.backups.interface import AlreadyThere, SnapshotStore, StorePair
 from etcdpilot.backups.lineage import REQUESTED
 from etcdpilot.backups.second_store import repair_backup
 from etcdpilot.backups.state_labels import label_of
-from etcdpilot.backups.store_check import ChainCopy, CheckedCopy, Examiner, check_backup, unreadable
+from etcdpilot.backups.store_check import (
+    COPIED_WITHIN,
+    ChainCopy,
+    CheckedCopy,
+    Examiner,
+    check_backup,
+    unreadable,
+)
 from etcdpilot.backups.stream.mirror import repair_segment
 from etcdpilot.backups.verification import backup_named, require_own
 from etcdpilot.libs.snapshot.values import Fault, FaultKind, Manifest, Verdict
@@ -81,6 +89,18 @@ class StoreCheck:
             copies += await self._state_damage(store, stored.by_store[store])
         self._note(stored, copies, is_complete=True)
         return [*copies, *self._failed_stores()]
+
+    async def confirmed(self) -> list[CheckedCopy]:
+        """Verify everything, and once more if a recorder may still be copying what is missing. Its
+        first snapshot reaches the second store only with its first segment."""
+        copies, settings = await self.everything(), self.wanted.backup
+        kinds = {
+            fault.kind for each in copies if each.needs_repair for fault in each.verdict.faults
+        }
+        if FaultKind.MISSING in kinds and settings and settings.stream and settings.copy:
+            await asyncio.sleep(COPIED_WITHIN.total_seconds())
+            return await self.everything()
+        return copies
 
     async def _state_damage(self, store: SnapshotStore, alone: StoredBackups) -> list[CheckedCopy]:
         """Check the newest copy of the state. Older ones may have former CAs."""

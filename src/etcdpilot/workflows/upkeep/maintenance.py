@@ -174,7 +174,7 @@ async def restore_a_backup(cluster: MaintainedCluster) -> TaskResult:
     from etcdpilot.workflows.backup.store_checks import StoreCheck
 
     store, examine = store_of(cluster.wanted, cluster.root), partial(judge, expected=Expected())
-    copies = await StoreCheck(store, cluster.wanted, cluster.root, examine).everything()
+    copies = await StoreCheck(store, cluster.wanted, cluster.root, examine).confirmed()
     if damaged := [each for each in copies if each.needs_repair]:
         what = "Backups or recorded changes are damaged or missing in a store."
         why = "\n".join(f"{each.where}: {each.verdict.faults[0].what}" for each in damaged)
