@@ -26,6 +26,15 @@ def half_moved(lab, folder, size, last_step="promote"):
     return site, lab.hosts[0], lab.hosts[3]
 
 
+def repair_and_finish_move(site, *options):
+    """A repair lets the new member join, and leaves the removal of the old one to `apply`."""
+    said = site.run("repair", "--yes", *options, timeout=400).stdout
+    assert [each["state"] for each in site.json_output("status")["members"]] == ["voting"] * 4
+    assert "etcdpilot apply" in said
+    site.apply()
+    return said
+
+
 def assert_healthy_on(site, host):
     assert site.healthy() and site.has_nothing_to_do()
     assert host.address in site.file.read_text() and "retire" not in site.file.read_text()
@@ -37,7 +46,7 @@ def test_a_new_member_with_a_damaged_database_joins_anew(five_hosts, tmp_path):
     new.run("systemctl stop etcd; truncate -s 9000 /var/lib/etcd/member/snap/db")
     new.run("systemctl start --no-block etcd")
     until(lambda: new.show("etcd", "Result") != "success", 60)
-    print(site.run("repair", "--yes", timeout=400).stdout)
+    repair_and_finish_move(site)
     assert_healthy_on(site, new)
 
 
@@ -64,5 +73,5 @@ def test_a_database_that_fills_up_beside_the_learner_is_repaired(five_hosts, tmp
     site, _, new = half_moved(five_hosts, tmp_path, 3, "start")
     puts = (site.run("kv", "put", "big", "x" * 120_000, code=None) for _ in range(40))
     assert any(each.returncode for each in puts) and "NOSPACE" in site.ctl("alarm", "list")
-    assert "failed" not in site.run("repair", "--yes", "--delete-history", timeout=400).stdout
+    assert "begun, but failed" not in repair_and_finish_move(site, "--delete-history")
     assert_healthy_on(site, new)

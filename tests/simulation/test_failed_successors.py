@@ -66,6 +66,14 @@ def test_a_move_to_a_third_host_follows_the_way_back(begin, step):
     assert_healthy_on(user, THIRD_HOST)
 
 
+def test_a_learner_that_repair_has_removed_to_free_space_joins_again(begin):
+    user = fail_after(begin(tls="off"), "start", "fill")
+    done = user.type("repair --yes --delete-history")
+    assert done.code == 0 and len(user.world.leader.store.voters) == 4, done.text
+    assert ("apply",) in followable(user, done) and user.type("apply").code == 0
+    assert_healthy_on(user, NEW_HOST)
+
+
 def test_apply_keeps_the_old_member_while_the_new_host_is_lost(begin):
     user = fail_after(begin(), "promote", "lose")
     user.type("apply")

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from etcdpilot.diagnosing.start_faults import failed_members
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.member_refs import MemberRole, plain_name, retired, role_of
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.repair_picture import (
@@ -41,13 +42,13 @@ def own_picture(
     attempts: Attempts,
 ) -> Picture:
     """A successor counts only once the member that it replaces has left, or if it has joined,
-    or its host is silent."""
+    was removed again, or its host is silent."""
     listed = inputs.observed.membership.names
     names = listed | {name for name in inputs.wanted.names if retired(name) not in listed}
     moving = {
         plain_name(each) for each in inputs.wanted.former_names if each in voting(inputs.observed)
     }
-    names |= inputs.wanted.names & moving & silent_hosts(inputs)
+    names |= inputs.wanted.names & moving & (silent_hosts(inputs) | with_removed_data(inputs))
     members = {name: own_member(name, diagnosis, inputs, attempts) for name in sorted(names)}
     voters = inputs.observed.membership.voters
     for name in (*returned_names(inputs), *(each.name for each in diagnosis.evidence.returned)):
@@ -117,6 +118,17 @@ def is_unusable(name: str, inputs: PlanningInput) -> bool:
     host = inputs.observed.reachable[data.host_name(name, inputs.observed)]
     crash = None if name in inputs.wanted.names else log_report(host.service.log_tail).crash
     return crash is not None and crash.fault.spoils_data
+
+
+def with_removed_data(inputs: PlanningInput) -> set[str]:
+    """Name the hosts with the data of a removed member, such as a learner during NOSPACE."""
+    listed = {as_hex(entry.id) for entry in inputs.entries.values()}
+    return {
+        name
+        for name, host in inputs.observed.reachable.items()
+        if host.data.cluster_id == inputs.recorded.cluster_id
+        and host.data.member_id not in ("", *listed)
+    }
 
 
 def silent_hosts(inputs: PlanningInput) -> set[str]:
