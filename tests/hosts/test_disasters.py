@@ -52,11 +52,11 @@ def test_separate_clusters_become_the_chosen_one(three_hosts, tmp_path, ids):
         host.run(f"systemctl start etcd; mv {SETTINGS}.all {SETTINGS}; systemctl restart etcd")
         puts = "".join(f"put /kept/{key} {number}\n" for key in range(KEYS - 2 + number))
         assert site.etcdctl(f"txn <<END\n\n{puts}\n\nEND", at=host)
-    assert site.adopt()[0][:2] == RECOVER
-    assert "recover quorum" in site.apply(code=3)
-    assert "recover quorum --member etcd-2" in site.run("doctor", "-o", "json", code=1).stdout
+    assert site.adopt()[0][:2] == ["repair", "--member"]
+    assert "repair --member etcd-2" in site.apply(code=3)
+    assert "repair --member etcd-2" in site.run("doctor", "-o", "json", code=1).stdout
     assert f"etcd-3: {KEYS + 1} certain keys" in site.run(*RECOVER, code=3).stderr
-    site.follow([*RECOVER, "--member", "etcd-2"])
+    site.follow([*(["repair"] if ids == "equal" else RECOVER), "--member", "etcd-2"])
     assert site.is_repaired()
     (saved,) = site.state.glob("set-aside/etcd-3-*.db")
     site.run("kv", "undo", "/kept/", "--backup", str(saved), "--only-missing", "--yes")
