@@ -1,5 +1,8 @@
 """Emergencies of the imitations of k3s, RKE2 and k0s. Each ends with the printed steps."""
 
+import json
+import re
+
 import pytest
 
 from lab.hosts.installations.distributions import (
@@ -217,3 +220,57 @@ def test_a_removed_controller_rejoins_also_after_it_has_begun_a_cluster_of_its_o
     user.follow(caveat + next(each for each in choices if each.startswith(second.name)))
 
     assert_one_cluster_with(user)
+
+
+def member_on(user, host):
+    return re.search(rf", started, ({host.name}[^,]*)", etcdctl(host, user.program, "member list"))[
+        1
+    ]
+
+
+@only_long
+def test_a_deleted_first_server_that_restarts_empty_does_not_accuse_the_others(build):
+    user = build("k3s")
+    emptied, second, _ = user.hosts
+    delete = f"k3s kubectl delete node {emptied.name}"
+    until(lambda: second.run(delete, check=False).returncode == 0, 60)
+    wait_for_voters(emptied, "k3s", 1)
+
+    for hosts in (user.hosts[::-1], user.hosts):
+        split, *others = problems_over_ssh(user.site, hosts)
+        assert split["rule"] == "CLU-002"
+        assert not [each for each in others if re.search("(?i)stop|rename", each["remedy"])]
+    caveat, first_choice, _ = split["remedy"].split("To keep the data of ")
+    user.follow(caveat + first_choice)
+
+    assert_one_cluster_with(user)
+
+
+@only_long
+@pytest.mark.parametrize(("program", "place"), [("k3s", 0), ("k3s", 1), ("rke2", 1), ("k0s", 0)])
+def test_one_of_two_servers_is_replaced_by_the_printed_steps(build, program, place):
+    user = build(program, 2)
+    member, (_, hosts) = member_on(user, user.hosts[place]), selecting(user.hosts)
+    wait_until_healthy(user.site, user.hosts)
+
+    refused = user.site.run("member", "replace", member, "--via", hosts, "-o", "json", code=3)
+    user.follow(json.loads(refused.stdout)["error"]["remedy"])
+
+    assert_one_cluster_with(user)
+    assert user.hosts[place].show(UNITS[program], "Restart") == "always"
+
+
+@only_long
+def test_beside_a_stopped_server_only_that_one_can_be_replaced(build):
+    user = build("k3s")
+    needed, _, stopped = (member_on(user, host) for host in user.hosts)
+    systemctl(user, "stop", user.hosts[2])
+    put(user, user.hosts[0], "last")
+    options = ("--via", selecting(user.hosts)[1], "-o", "json")
+
+    refused = user.site.run("member", "replace", needed, *options, code=3)
+    assert f"delete node {user.hosts[0].name}" not in refused.stdout
+    refused = user.site.run("member", "replace", stopped, *options, code=3)
+    user.follow(json.loads(refused.stdout)["error"]["remedy"])
+
+    assert_one_cluster_with(user, "last")

@@ -81,6 +81,8 @@ def build_rancher(hosts: Sequence[Host], program: str, etcd: Etcd, data: str = "
         if program == "rke2":  # its etcd is a pod, which outlasts the unit
             kill = b"#!/bin/sh\nsystemctl stop rke2-server; systemctl stop etcd-pod; true\n"
             write(host, "/usr/local/bin/rke2-killall.sh", kill, 0o755)
+            kubectl = b'#!/bin/sh\n[ "$1" = --kubeconfig ] && shift 2 && exec rke2 kubectl "$@"\n'
+            write(host, f"{data or '/var/lib/rancher/rke2'}/bin/kubectl", kubectl, 0o755)
         write(host, f"{units}/{UNITS[program]}.service", unit.encode(), 0o644)
         host.run(f"systemctl daemon-reload; systemctl start {UNITS[program]}")
         wait_for_voters(host, program, number)
