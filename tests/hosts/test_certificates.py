@@ -21,6 +21,7 @@ from lab.support.crash_injection import last_begun, later
 from lab.support.extent import LONG, WRITES_PER_SECOND, only_long
 from lab.support.load import LoadProcess
 from lab.support.waits import until
+from tests.hosts.rotated_ca import assert_old_ca_refused, listeners
 from tests.support.accepted_certificates import (
     CLIENT,
     PEER,
@@ -28,7 +29,6 @@ from tests.support.accepted_certificates import (
     ended,
     old_authorities,
     repeated_at_most,
-    retired,
 )
 
 in_the_long_run = pytest.mark.skipif(not LONG, reason="runs only with ETCDPILOT_LONG=1")
@@ -54,25 +54,6 @@ def prod(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Site:
     site.apply()
     site.ctl("put", "kept", "through everything")
     return site
-
-
-def urls(site: Site) -> list[tuple[str, str]]:
-    ports = ((CLIENT, 2379), (PEER, 2380))
-    return [
-        (name, f"https://{host.address}:{port}") for host in site.lab.hosts for name, port in ports
-    ]
-
-
-def assert_old_ca_refused(site: Site, folder: Path) -> None:
-    """Check that each client and peer listener rejects certificates of the old authority, and
-    accepts those of the new one."""
-    with site.lab.inside_controller():
-        old = all_outcomes(urls(site), lambda name: retired(site.state, name), site.state, folder)
-        new = all_outcomes(
-            urls(site), lambda name: site.state / "authorities" / name, site.state, folder
-        )
-    assert old == {HandshakeOutcome.CLIENT_OF_ANOTHER_AUTHORITY}
-    assert new == {HandshakeOutcome.ACCEPTED}
 
 
 def is_well(site: Site) -> None:
@@ -145,7 +126,7 @@ def test_after_a_ca_rotation_during_writes_no_member_accepts_the_old_ca(prod: Si
         prod.run(*ROTATE)
     # A client may change from a stopping member to the one that stops next.
     repeated_at_most(2, seen)
-    assert_old_ca_refused(prod, tmp_path)
+    assert_old_ca_refused(prod, prod.lab.hosts, tmp_path)
     is_well(prod)
 
 
@@ -159,7 +140,7 @@ def test_a_rotation_whose_controller_is_killed_is_finished_by_the_same_command(
         assert kill_at_every_step(prod) > 15
     # A client may change from a stopping member to the one that stops next.
     repeated_at_most(2, seen)
-    assert_old_ca_refused(prod, tmp_path)
+    assert_old_ca_refused(prod, prod.lab.hosts, tmp_path)
     is_well(prod)
 
 
@@ -248,6 +229,9 @@ def test_after_the_state_directory_is_lost_the_cluster_gets_new_certificate_auth
     is_well(second)
     with prod.lab.inside_controller():
         old = all_outcomes(
-            urls(prod), lambda name: prod.state / "authorities" / name, second.state, tmp_path
+            listeners(prod.lab.hosts),
+            lambda name: prod.state / "authorities" / name,
+            second.state,
+            tmp_path,
         )
     assert old == {HandshakeOutcome.CLIENT_OF_ANOTHER_AUTHORITY}

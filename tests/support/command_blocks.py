@@ -63,16 +63,30 @@ def type_page(
     where: Sequence[str] = (),
     patience: float = 600,
 ) -> str:
-    """Run the commands of a page in a terminal, and answer questions: yes, and the cluster's name.
-    `sections`: headings, to run only the blocks below them. `where`: words before the command line,
-    such as `ip netns exec NAME`. `patience`: the time limit in seconds.
+    """Type the commands of a page, or only those below the headings in `sections`."""
+    text = "".join(sections_of(page)[heading] for heading in sections) or page.read_text()
+    blocks = blocks_in(text)
+    return type_blocks(blocks, folder, environment, cluster=cluster, where=where, patience=patience)
+
+
+def type_blocks(
+    blocks: Iterable[str],
+    folder: Path,
+    environment: Mapping[str, str],
+    *,
+    cluster: str,
+    where: Sequence[str] = (),
+    patience: float = 600,
+) -> str:
+    """Run commands in a terminal, and answer questions: yes, and the cluster's name.
+    `where`: words before the command line, such as `ip netns exec NAME`. `patience`: the time limit
+    in seconds.
 
     Returns what the terminal showed; AssertionError if a command failed.
     """
-    text = "".join(sections_of(page)[heading] for heading in sections) or page.read_text()
     ours, theirs = pty.openpty()
     shell = subprocess.Popen(
-        [*where, "bash", "--noprofile", "--norc", "-c", script_of(blocks_in(text))],
+        [*where, "bash", "--noprofile", "--norc", "-c", script_of(blocks)],
         cwd=folder,
         env={**environment, "TERM": "dumb", "NO_COLOR": "1", "COLUMNS": "200"},
         stdin=theirs,
@@ -97,5 +111,5 @@ def type_page(
     else:
         shell.kill()
     os.close(ours)
-    assert shell.wait() == 0, f"{page.name}:\n{shown}"
+    assert shell.wait() == 0, shown
     return shown

@@ -1,0 +1,96 @@
+"""A cluster with somebody else's units is examined and repaired with `--host`, by the guides."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from lab.hosts import Lab
+from lab.hosts.host import Host
+from lab.hosts.installations.foreign_layouts import ETCDADM, state_of
+from lab.hosts.installations.own_cluster import ETCD
+from tests.hosts.host_option import problems
+from tests.hosts.story import Ledger, Reader
+from tests.hosts.tutorial_cluster import Tutorial
+
+DOCTOR = ("existing-clusters", "etcdpilot doctor --host 10.0.1.10")
+REPAIR = ("repairs", "etcdpilot repair --host 10.0.1.10")
+
+
+@pytest.mark.timeout(1200)
+def test_a_cluster_of_others_keeps_its_writes_through_two_outages(
+    three_hosts: Lab, tmp_path: Path
+) -> None:
+    reader, ledger = build_with_another_tool(three_hosts, tmp_path)
+    for stage in (examine_the_sound_cluster, lose_a_member, lose_the_majority):
+        stage(reader, ledger)
+        ledger.check(stage.__name__)
+
+
+def build_with_another_tool(lab: Lab, folder: Path) -> tuple[Reader, Ledger]:
+    """The ledger's client keeps the certificate that this tool has issued."""
+    site = Tutorial(lab, folder / "site", ETCDADM)
+    lab.hosts[2].listen_ssh_on(22, 2222)
+    client_files = (ETCDADM.authority[0], *ETCDADM.certificates[0])
+    for name, path in zip(("ca.crt", "client.crt", "client.key"), client_files, strict=True):
+        (folder / name).write_text(lab.hosts[0].read(path))
+    in_the_lab = {f"10.0.1.{10 + place}": host.address for place, host in enumerate(lab.hosts)}
+    return Reader(site, in_the_lab, {}, ETCD.directory), Ledger(site, lab.hosts, folder)
+
+
+def examine_the_sound_cluster(reader: Reader, ledger: Ledger) -> None:
+    before = [state_of(host) for host in ledger.hosts]
+    reader.follow(*DOCTOR)
+    assert rules_of_problems(reader) == []
+    reader.follow("existing-clusters", "etcdpilot backup save etcd.db --host")
+    snapshot = reader.site.folder / "etcd.db"
+    reader.site.lab.controller([ETCD.directory / "etcdutl", "snapshot", "status", snapshot])
+    assert "Nothing needs a repair" in reader.follow(*REPAIR)
+    assert [state_of(host) for host in ledger.hosts] == before
+
+
+def lose_a_member(reader: Reader, ledger: Ledger) -> None:
+    """It rejoins with its own unit, and the others are left alone."""
+    lost, *others = ledger.hosts
+    unit, before = lost.read(ETCDADM.unit), [state_of(host) for host in others]
+    with ledger.writing():
+        lose_data(lost)
+        ledger.wait_for_leader(others[0])
+        assert "etcdpilot repair" in reader.follow(*DOCTOR, code=1)
+        reader.follow(*REPAIR)
+    assert lost.read(ETCDADM.unit) == unit
+    assert [state_of(host) for host in others] == before
+    assert adoptions(reader) == []
+
+
+def lose_the_majority(reader: Reader, ledger: Ledger) -> None:
+    """The cluster is adopted, and rebuilt from the member that has just rejoined."""
+    survivor, *lost = ledger.hosts
+    unit, before = survivor.read(ETCDADM.unit), state_of(survivor)
+    for host in lost:
+        lose_data(host)
+    ledger.wait_for_loss_of_leader(survivor)
+    assert "etcdpilot repair" in reader.follow(*DOCTOR, code=1)
+    assert "--rebuild" in reader.follow(*REPAIR, "--yes </dev/null", code=3)
+    assert state_of(survivor) == before
+    reader.follow(*REPAIR)
+    assert survivor.read(f"{ETCDADM.unit}.before-etcdpilot") == unit
+    (cluster_file,) = adoptions(reader)
+    reader.site.run("-f", str(cluster_file), "health")
+    reader.follow(*DOCTOR)
+
+
+def lose_data(host: Host) -> None:
+    host.run(f"systemctl kill -s KILL etcd; systemctl stop etcd; rm -r {ETCDADM.data}/member")
+
+
+def rules_of_problems(reader: Reader) -> list[str]:
+    page, command = DOCTOR
+    printed = reader.site.run(*reader.guide(page).arguments(command), "-o", "json").stdout
+    return [each["rule"] for each in problems(printed)]
+
+
+def adoptions(reader: Reader) -> list[Path]:
+    place = reader.guide("repairs").command("~/.local/state").removeprefix("~/")
+    return list((reader.site.lab.home / place).glob("*/cluster.yaml"))

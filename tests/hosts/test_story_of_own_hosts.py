@@ -1,0 +1,149 @@
+"""One cluster on hosts goes through its whole life, with the commands of the guides."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+import yaml
+
+from lab.hosts import Lab
+from lab.hosts.host import Host
+from lab.hosts.installations.own_cluster import Site, bring_programs
+from lab.support.etcd_versions import Etcd, all_versions
+from tests.hosts.host_option import problems
+from tests.hosts.other_systems import make_unusual
+from tests.hosts.rotated_ca import assert_old_ca_refused
+from tests.hosts.story import Ledger, Reader
+from tests.support.etcd_archive import Release
+from tests.support.guides import Guide
+
+FIRST_RELEASE = "3.5.35"
+
+
+@pytest.mark.timeout(1800)
+def test_a_cluster_keeps_its_writes_through_its_whole_life(lab: Lab, tmp_path: Path) -> None:
+    reader, ledger = prepare_empty_hosts(lab, tmp_path)
+    for stage in (
+        build,
+        back_up_and_drill,
+        upgrade,
+        rotate_the_ca,
+        lose_a_member,
+        lose_the_majority,
+        restore,
+    ):
+        stage(reader, ledger)
+        ledger.check(stage.__name__)
+    assert reader.site.has_nothing_to_do() and reader.site.healthy()
+
+
+def prepare_empty_hosts(lab: Lab, folder: Path) -> tuple[Reader, Ledger]:
+    """Boot three hosts and three spare ones. Files of this machine stand in for downloads."""
+    lab.clean(6)
+    make_unusual(lab.hosts)
+    bring_programs(lab.hosts[3:], next_release())
+    site = Site(lab, folder / "site")
+    in_the_lab = {f"10.0.1.{10 + place}": host.address for place, host in enumerate(lab.hosts)}
+    in_the_lab["/srv/backups"] = str(folder / "backups")
+    in_the_lab['"gs://bucket/etcd", credentials-file: google.json'] = str(folder / "copies")
+    first = Release(folder / "downloads", etcd_of(FIRST_RELEASE))
+    variables = {"XDG_CACHE_HOME": str(folder / "cache"), "ETCDPILOT_ARCHIVE": str(first.archive)}
+    reader = Reader(site, in_the_lab, variables, next_release().directory)
+    return reader, Ledger(site, lab.hosts[:3], site.state)
+
+
+def build(reader: Reader, ledger: Ledger) -> None:
+    reader.follow("hosts", "etcdpilot init")
+    reader.follow("hosts", "etcdpilot check hosts")
+    reader.follow("hosts", "etcdpilot apply")
+    assert running_releases(ledger) == {FIRST_RELEASE}
+    assert "no steps" in reader.follow("hosts", "etcdpilot apply --dry-run")
+
+
+def back_up_and_drill(reader: Reader, ledger: Ledger) -> None:
+    stores = reader.guide("backups").example("copy:")
+    reader.site.write(reader.site.file.read_text() + stores)
+    with ledger.writing():
+        reader.follow("backups", "etcdpilot backup save")
+    settings = yaml.safe_load(stores)["backup"]
+    (backup,) = Path(settings["store"]).glob("prod/*.db")
+    assert Path(settings["copy"]["store"], "prod", backup.name).read_bytes() == backup.read_bytes()
+    assert backup.stem in reader.follow("backups", "etcdpilot backup list")
+    for verb in ("show", "verify", "drill"):
+        reader.follow("backups", f"etcdpilot backup {verb}")
+    assert problems(reader.site.run("doctor", "-o", "json", code=None).stdout) == []
+
+
+def upgrade(reader: Reader, ledger: Ledger) -> None:
+    with ledger.writing():
+        reader.follow("upgrading", "etcdpilot upgrade")
+    assert running_releases(ledger) == {next_release().version}
+
+
+def rotate_the_ca(reader: Reader, ledger: Ledger) -> None:
+    with ledger.writing():
+        for phase in reader.guide("certificates").example("rotate-ca", "text").splitlines():
+            reader.follow("certificates", phase)
+    assert_old_ca_refused(reader.site, ledger.hosts, reader.site.folder)
+    reader.follow("certificates", "etcdpilot pki status")
+
+
+def lose_a_member(reader: Reader, ledger: Ledger) -> None:
+    first, lost, third = ledger.hosts
+    spare = reader.site.lab.hosts[3]
+    with ledger.writing():
+        lost.power_cut()
+        ledger.wait_for_leader(first)
+        repair_on_new_hosts(reader, {"etcd-1": spare})
+    ledger.hosts = (first, spare, third)
+
+
+def lose_the_majority(reader: Reader, ledger: Ledger) -> None:
+    """The survivor is the member that has joined last, and it has more than the last backup."""
+    first, survivor, third = ledger.hosts
+    spares = reader.site.lab.hosts[4:]
+    first.power_cut()
+    third.power_cut()
+    ledger.wait_for_loss_of_leader(survivor)
+    unanswered = reader.site.run("repair", "--yes", code=3).stderr
+    assert "--lost etcd-0 --lost etcd-2" in unanswered
+    repair_on_new_hosts(reader, {"etcd-0": spares[0], "etcd-2": spares[1]})
+    ledger.hosts = (survivor, *spares)
+
+
+def restore(reader: Reader, ledger: Ledger) -> None:
+    """The deleted keys return, and the write after the backup is lost, as the guide warns."""
+    reader.follow("backups", "etcdpilot backup save")
+    backed_up = set(ledger.keys)
+    ledger.etcdctl(ledger.hosts[0], "del", "/", "--prefix")
+    ledger.keys.clear()
+    ledger.check("deletion")
+    reader.follow("restore", "etcdpilot restore latest")
+    ledger.keys = backed_up
+    assert all("etcd.aside-" in host.output_of("ls /var/lib") for host in ledger.hosts)
+    reader.follow("restore", "etcdpilot backup save")
+
+
+def repair_on_new_hosts(reader: Reader, new_hosts: dict[str, Host]) -> None:
+    diagnosis = reader.follow("outage", "etcdpilot doctor", code=1)
+    assert "etcdpilot repair" in diagnosis
+    answers = []
+    for member, host in new_hosts.items():
+        answers.append(reader.option("outage", "--lost MEMBER", member))
+        answers.append(reader.option("outage", "--new-host HOST", host.address))
+    reader.follow("outage", "etcdpilot repair", *answers)
+
+
+def running_releases(ledger: Ledger) -> set[str]:
+    return {ledger.status(host)["version"] for host in ledger.hosts}
+
+
+def next_release() -> Etcd:
+    return etcd_of(Guide("upgrading").arguments("etcdpilot upgrade")[-1])
+
+
+def etcd_of(version: str) -> Etcd:
+    releases = {each.version: each for each in all_versions()}
+    assert version in releases, f"This story needs etcd {version}: run `make lab`."
+    return releases[version]
