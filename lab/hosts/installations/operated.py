@@ -47,6 +47,9 @@ class Operated:
 
     def define(self) -> None:
         self.namespace.shell("etcdpilot operator manifests --only definition | kubectl apply -f -")
+        self.wait_for_definition()
+
+    def wait_for_definition(self) -> None:
         definition = f"crd/etcdclusters.{GROUP}"
         self.namespace.kubectl("wait", definition, "--for=condition=Established", "--timeout=120s")
 
@@ -99,7 +102,7 @@ class Operated:
         return next((x for x in self.status.get("conditions", ()) if x["type"] == kind), {})
 
     def member_ids(self) -> dict[str, str]:
-        return {each["name"]: each["id"] for each in self.status["members"]}
+        return {each["name"]: each["id"] for each in self.status.get("members", ())}
 
     def parts(self, kind: str) -> dict[str, str]:
         """The UIDs of its objects, by name."""
@@ -134,11 +137,14 @@ class Operated:
 
         return self.wait(f"a plan that is {state}", plan)
 
-    def lose_volume(self, member: str) -> None:
+    def claim_of(self, member: str) -> str:
         (claim,) = self.namespace.list(
             "pvc", f"{CLUSTER_LABEL}={self.name},{GROUP}/member={member},{GROUP}/data=current"
         )
-        self.namespace.empty_volume(claim["metadata"]["name"])
+        return str(claim["metadata"]["name"])
+
+    def lose_volume(self, member: str) -> None:
+        self.namespace.empty_volume(self.claim_of(member))
         self.namespace.kubectl("delete", "pod", f"{self.name}-{member}-0", "--wait=false")
 
     def writer(self) -> AbstractContextManager[dict[str, Any]]:
@@ -158,16 +164,24 @@ class Operated:
 
 
 @contextmanager
-def backup_section(namespace: Namespace, folder: Path) -> Iterator[dict[str, Any]]:
-    """For a real S3 server in the network of the first node, which pods and the laptop reach."""
+def store_on_node(namespace: Namespace, folder: Path, *buckets: str) -> Iterator[str]:
+    """Yield the URL of a real S3 server on the first node, which pods and the laptop reach."""
     playground = namespace.playground
     node = playground.nodes[0]
     with playground.lab.inside_host(node.name), s3_server(folder, node.address) as server:
-        server.make_bucket("backups")
+        for bucket in buckets:
+            server.make_bucket(bucket)
+        yield server.endpoint
+
+
+@contextmanager
+def backup_section(namespace: Namespace, folder: Path) -> Iterator[dict[str, Any]]:
+    """Yield the section `backup` for such a server, and create its Secret."""
+    with store_on_node(namespace, folder, "backups") as endpoint:
         login = {"AWS_ACCESS_KEY_ID": KEY, "AWS_SECRET_ACCESS_KEY": SECRET}
-        login["ca.crt"] = trustme.CA().cert_pem.bytes().decode()  # the lab's image trusts no CA
+        login["ca.crt"] = trustme.CA().cert_pem.bytes().decode()  # as for a private CA
         about = {"name": "backups"}
         namespace.apply(
             {"apiVersion": "v1", "kind": "Secret", "metadata": about, "stringData": login}
         )
-        yield {"store": "s3://backups/etcd", "endpoint": server.endpoint, "secret": "backups"}
+        yield {"store": "s3://backups/etcd", "endpoint": endpoint, "secret": "backups"}

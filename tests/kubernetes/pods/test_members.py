@@ -1,4 +1,4 @@
-"""Members in pods, and the failures that users of other charts and operators report most.
+"""Members in pods, their state and lock, and the failures that users of charts report most.
 
 The tests share one cluster, and each leaves it healthy. The namespace enforces `restricted`.
 """
@@ -11,13 +11,15 @@ from collections.abc import Iterator
 import pytest
 
 from lab.hosts.kubernetes.playground import Playground
+from lab.support.extent import only_long
 from tests.kubernetes.pods.pod_cluster import MEMBERS, PodCluster, until
+from tests.kubernetes.pods.with_data import ClusterWithData
 
 
 @pytest.fixture(scope="module")
 def built(kubernetes: Playground, tmp_path_factory: pytest.TempPathFactory) -> Iterator[PodCluster]:
     with kubernetes.namespace(tmp_path_factory.mktemp("pods")) as namespace:
-        yield PodCluster(namespace).describe().build()
+        yield ClusterWithData(namespace).build()
 
 
 @pytest.fixture
@@ -47,6 +49,29 @@ def test_a_new_cluster_matches_its_file_and_nothing_restarts_or_removes_a_member
     assert not any("ownerReferences" in x["metadata"] for x in cluster.namespace.list("pvc"))
 
 
+def test_a_fresh_laptop_manages_the_cluster_and_gets_no_key_of_a_ca(
+    cluster: ClusterWithData,
+) -> None:
+    fresh = cluster.fresh_laptop()
+    fresh.require_nothing_to_do()
+    assert "start etcd-0" in fresh.run("journal")
+    assert " info " in fresh.run("logs", "etcd-0", "--last", "1000")
+    assert not fresh.laptop.state.exists()
+    fresh.run("ctl", "--", "put", "greeting", "hello")
+    files = {path.name for path in fresh.laptop.state.rglob("[!.]*")}
+    assert files == {"ca.crt", "client.crt", "client.key"}
+    assert "ownerReferences" not in cluster.namespace.get("secret", "prod-state")["metadata"]
+
+
+def test_two_commands_never_change_the_cluster_at_the_same_time(cluster: ClusterWithData) -> None:
+    before = cluster.uids()
+    with cluster.locked_by_another():
+        said = cluster.run("restart", "--yes", code=3)
+    assert "Another etcdpilot is changing this cluster: upgrade 3.7, process" in said
+    assert cluster.uids() == before
+    assert cluster.namespace.get("lease", "prod-lock") is None
+
+
 def test_an_evicted_member_comes_back_as_itself_and_the_budget_protects_the_others(
     cluster: PodCluster,
 ) -> None:
@@ -71,6 +96,7 @@ def test_the_cluster_comes_back_by_itself_when_all_pods_are_deleted(cluster: Pod
     assert cluster.ids() == ids
 
 
+@only_long
 def test_a_member_with_an_empty_volume_stays_down_until_it_is_replaced(cluster: PodCluster) -> None:
     """Its container restarts in the pod of its first start, as after a reboot of its node."""
     ids, claim, pod = cluster.ids(), cluster.claim_of("etcd-2"), cluster.pods()["etcd-2"]

@@ -15,7 +15,7 @@ from lab.hosts.installations.operated import OPERATOR, Operated, backup_section
 from lab.hosts.kubernetes.helm import helm, needs_helm
 from lab.support.extent import only_long
 
-pytestmark = pytest.mark.timeout(1200)
+pytestmark = [only_long, pytest.mark.timeout(1200)]
 
 
 @pytest.fixture(scope="module")
@@ -26,50 +26,6 @@ def demo(kubernetes, tmp_path_factory) -> Iterator[Operated]:
         cluster.create()
         cluster.run("kv", "put", "first", "kept")
         yield cluster
-
-
-def test_the_manifests_and_the_example_give_three_healthy_members_with_tls(demo: Operated):
-    """The namespace enforces the level `restricted`, also for the operator's pod."""
-    conditions = {each["type"]: each["status"] for each in demo.status["conditions"]}
-    assert (conditions["Available"], conditions["ApprovalNeeded"]) == ("True", "False")
-    assert demo.condition("BackupReady")["reason"] == "NotConfigured"
-    members = demo.namespace.laptop.json_output("-f", demo.file, "status")["members"]
-    assert [each["state"] for each in members] == ["voting"] * 3
-    assert "https://" in demo.run("member", "list")
-    assert demo.events("Step") and demo.events("Healthy")
-
-
-def test_the_metrics_repeat_the_status(demo: Operated):
-    (pod,) = demo.namespace.list("pods", OPERATOR)
-    path = f"/api/v1/namespaces/{demo.namespace.name}/pods/{pod['metadata']['name']}:8080/proxy/metrics"
-    labels = f'name="demo",namespace="{demo.namespace.name}"'
-    expected = ("etcdpilot_operator_leader 1.0", f"etcdpilot_operator_tolerance{{{labels}}} 1.0")
-    demo.wait(
-        "the metrics",
-        lambda: set(expected) <= set(demo.namespace.kubectl("get", "--raw", path).splitlines()),
-    )
-
-
-def test_the_command_line_does_not_fight_the_operator(demo: Operated):
-    namespace, pods = demo.namespace, demo.parts("pods")
-    assert "never edits a spec" in demo.run("member", "add", "etcd-3", "--yes", code=3)
-    assert "Pause it first" in demo.run("down", "--yes", code=3)
-    own = demo.example(members=5)["spec"] | {"name": "demo"}
-    own["hosts"]["kind"], own["hosts"]["kubernetes"]["namespace"] = "kubernetes", namespace.name
-    namespace.laptop.write(yaml.safe_dump(own))
-    assert f"-f {demo.file}" in namespace.laptop.apply(code=3)
-    namespace.laptop.file.unlink()
-    assert demo.parts("pods") == pods
-
-
-def test_a_spec_with_a_wrong_value_is_refused_and_changes_nothing(demo: Operated):
-    pods = demo.parts("pods")
-    demo.change(members=1, upkeep={"windows": ["at night"]})
-    demo.wait("the refusal", lambda: demo.status.get("phase") == "Invalid")
-    assert "spec.upkeep.windows" in demo.condition("Degraded")["message"]
-    demo.change(members=3, upkeep={"windows": None})
-    demo.wait_until_healthy()
-    assert demo.parts("pods") == pods
 
 
 def sync(demo: Operated) -> None:
@@ -92,7 +48,6 @@ def sync(demo: Operated) -> None:
     assert namespace.kubectl("diff", *how, stdin=text) == ""
 
 
-@only_long
 @needs_helm
 def test_argo_cd_and_the_operator_do_not_fight(demo: Operated):
     def lasting() -> object:
@@ -113,7 +68,6 @@ def test_argo_cd_and_the_operator_do_not_fight(demo: Operated):
     assert (lasting(), demo.resource["metadata"]["generation"]) == (before, generation)
 
 
-@only_long
 def test_kubectl_scale_waits_for_the_end_of_a_pause_and_loses_no_write(demo: Operated):
     with demo.writer():
         demo.annotate("paused", "true")
@@ -126,7 +80,6 @@ def test_kubectl_scale_waits_for_the_end_of_a_pause_and_loses_no_write(demo: Ope
         demo.wait_until_healthy(3)
 
 
-@only_long
 def test_a_missing_image_is_reported_and_costs_no_quorum(demo: Operated):
     with demo.writer():
         demo.change(hosts={"kubernetes": {"image": "lab.invalid/missing"}})
@@ -138,7 +91,6 @@ def test_a_missing_image_is_reported_and_costs_no_quorum(demo: Operated):
     assert "setback" not in demo.status
 
 
-@only_long
 def test_operator_and_command_line_take_turns(demo: Operated):
     """The journal has no step of one between the beginning and the end of a run of the other."""
     laptop = demo.namespace.laptop
@@ -166,7 +118,6 @@ def test_operator_and_command_line_take_turns(demo: Operated):
     assert [key for key, _ in groupby(by == "operator" for _, by in turns)] == [True, False, True]
 
 
-@only_long
 def test_a_member_that_lost_its_volume_is_replaced_only_within_the_policy(demo: Operated):
     demo.change(upkeep={"automatic": ["certificates"], "repair-after": "1s"})
     demo.wait_until_healthy()
@@ -190,7 +141,6 @@ def test_a_member_that_lost_its_volume_is_replaced_only_within_the_policy(demo: 
     }
 
 
-@only_long
 def test_a_restore_waits_for_its_digest_and_the_digest_works_only_once(demo: Operated, tmp_path):
     laptop = demo.namespace.laptop
     with backup_section(demo.namespace, tmp_path) as backup:
@@ -226,26 +176,6 @@ def test_a_restore_waits_for_its_digest_and_the_digest_works_only_once(demo: Ope
         demo.wait_until_healthy()
 
 
-@only_long
-def test_the_recovery_of_a_lost_quorum_is_proposed_and_waits(demo: Operated):
-    cluster = demo.status["clusterID"]
-    with_shell = demo.namespace.playground.etcd_image("3.5", with_shell=True)
-    demo.change(hosts={"kubernetes": {"tools-image": with_shell}})  # the operator's has none here
-    demo.annotate("paused", "true")
-    demo.wait("the pause", lambda: demo.status.get("phase") == "Paused")
-    demo.lose_volume("etcd-0")
-    demo.lose_volume("etcd-1")
-    demo.annotate("paused", None)
-    plan = demo.wait_for_plan()
-    assert plan["request"] == "recover quorum" and demo.status["clusterID"] == cluster
-    assert demo.condition("Available")["status"] == "False"
-    demo.namespace.laptop.run("operator", "approve", demo.key, plan["digest"])
-    demo.wait_for_plan("Done")
-    demo.wait_until_healthy()
-    assert "kept" in demo.run("kv", "get", "first")
-
-
-@only_long
 def test_deleting_the_resource_and_the_operator_deletes_no_data(demo: Operated):
     before, spec = (demo.parts("pods"), demo.parts("pvc")), demo.resource["spec"]
     with demo.writer():
@@ -259,7 +189,6 @@ def test_deleting_the_resource_and_the_operator_deletes_no_data(demo: Operated):
     assert "kept" in demo.run("kv", "get", "first")
 
 
-@only_long
 def test_destroy_waits_for_its_digest_keeps_the_volumes_and_is_not_undone(demo: Operated):
     claims = demo.parts("pvc")
     demo.annotate("request", "destroy")

@@ -1,4 +1,4 @@
-"""The state in a Secret, the Lease, and the failures around data that users report most.
+"""The failures around data that users report most, repaired from a laptop.
 
 The tests share one cluster, and each leaves it healthy.
 """
@@ -14,6 +14,7 @@ from lab.support.extent import only_long
 from tests.kubernetes.pods.pod_cluster import until
 from tests.kubernetes.pods.with_data import CONFIRMED, ClusterWithData
 
+pytestmark = only_long
 QUOTA = 6 << 20
 
 
@@ -25,29 +26,6 @@ def cluster(
         made = ClusterWithData(namespace)
         made.laptop.edit(("quota-backend-bytes: 2GiB", f"quota-backend-bytes: {QUOTA}"))
         yield made.build()
-
-
-def test_a_fresh_laptop_manages_the_cluster_and_gets_no_key_of_a_ca(
-    cluster: ClusterWithData,
-) -> None:
-    fresh = cluster.fresh_laptop()
-    fresh.require_nothing_to_do()
-    assert "start etcd-0" in fresh.run("journal")
-    assert " info " in fresh.run("logs", "etcd-0", "--last", "1000")
-    assert not fresh.laptop.state.exists()
-    fresh.run("ctl", "--", "put", "greeting", "hello")
-    files = {path.name for path in fresh.laptop.state.rglob("[!.]*")}
-    assert files == {"ca.crt", "client.crt", "client.key"}
-    assert "ownerReferences" not in cluster.namespace.get("secret", "prod-state")["metadata"]
-
-
-def test_two_commands_never_change_the_cluster_at_the_same_time(cluster: ClusterWithData) -> None:
-    before = cluster.uids()
-    with cluster.locked_by_another():
-        said = cluster.run("restart", "--yes", code=3)
-    assert "Another etcdpilot is changing this cluster: upgrade 3.7, process" in said
-    assert cluster.uids() == before
-    assert cluster.namespace.get("lease", "prod-lock") is None
 
 
 def test_a_restore_waits_for_a_person_and_then_reaches_every_member(
@@ -70,7 +48,6 @@ def test_a_restore_waits_for_a_person_and_then_reaches_every_member(
     until(lambda: not cluster.helpers(), 120)
 
 
-@only_long
 def test_a_lost_quorum_comes_back_from_the_survivor_with_every_write(
     cluster: ClusterWithData,
 ) -> None:
@@ -89,7 +66,6 @@ def test_a_lost_quorum_comes_back_from_the_survivor_with_every_write(
     cluster.require_nothing_to_do()
 
 
-@only_long
 def test_a_full_database_takes_writes_again(cluster: ClusterWithData) -> None:
     for pod in cluster.pods().values():
         assert "--auto-compaction-retention=1h" in pod["spec"]["containers"][0]["args"]

@@ -1,0 +1,197 @@
+"""One cluster of the operator goes through its whole life, by docs/guide/operator.md.
+
+The lab has its own namespace, images and stores, and shortens two waits of the spec. The namespaces
+enforce the level `restricted`, and the operator has only the rights of its manifests.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+
+import pytest
+import yaml
+
+from lab.hosts.installations.operated import EXAMPLE, OPERATOR, merged
+from lab.hosts.kubernetes.namespaces import Namespace
+from tests.kubernetes.pods.guided_cluster import HOME, GuidedCluster, guided_cluster
+
+IN_THE_LAB = {
+    "hosts": {"kubernetes": {"image": "lab.invalid/etcd"}},
+    "etcd": {"watch-after-change": "0s"},
+    "upkeep": {"repair-after": "1s"},
+}
+
+
+@pytest.fixture
+def demo(namespace: Namespace, tmp_path_factory: pytest.TempPathFactory) -> Iterator[GuidedCluster]:
+    with guided_cluster(namespace, tmp_path_factory.mktemp("store")) as cluster:
+        yield cluster
+
+
+@pytest.mark.timeout(2400)
+def test_a_cluster_keeps_every_write_from_its_installation_to_its_restore(demo: GuidedCluster):
+    install(demo)
+    create_the_cluster(demo)
+    with demo.writing():
+        read_the_metrics(demo)
+        try_to_work_against_the_operator(demo)
+        make_a_mistake_in_the_spec(demo)
+        back_up_and_drill(demo)
+    with demo.writing():
+        delete_a_claim_under_its_pod(demo)
+        upgrade_once_that_volume_is_safe(demo)
+    with demo.writing():
+        lose_a_claim(demo)
+    lose_the_majority(demo)
+    write_what_only_the_recording_has(demo)
+    lose_all_data_and_restore(demo)
+
+
+def install(demo: GuidedCluster) -> None:
+    command = demo.guide.command("etcdpilot operator manifests")
+    if demo.namespace.playground.is_kept:  # it must not take the clusters of other users
+        command = command.replace(" | ", f" --watch-namespace {demo.namespace.name} | ")
+    demo.shell(command)
+    demo.wait_for_definition()
+
+
+def create_the_cluster(demo: GuidedCluster) -> None:
+    resource = yaml.safe_load(EXAMPLE.read_text())
+    assert merged(resource, demo.printed("kind: EtcdCluster")) == resource
+    resource = merged(merged(resource, demo.printed("one-per-node")), {"spec": IN_THE_LAB})
+    copy = demo.namespace.laptop.folder / "examples/kubernetes/cluster.yaml"
+    copy.parent.mkdir(parents=True)
+    copy.write_text(yaml.safe_dump(resource))
+
+    demo.type("kubectl apply -f examples")
+    demo.type("kubectl wait etcdcluster demo --for=condition=Available")
+
+    demo.wait_until_healthy()
+    assert demo.type("etcdpilot status").count("https://") == 3
+    assert demo.condition("BackupReady")["reason"] == "NotConfigured"
+    demo.wait("the events", lambda: demo.events("Step") and demo.events("Healthy"))
+
+
+def read_the_metrics(demo: GuidedCluster) -> None:
+    kubectl = demo.namespace.playground.kubectl
+    pod = kubectl("get", "pods", "-n", HOME, "-l", OPERATOR, "-o", "name").strip()
+    path = f"/api/v1/namespaces/{HOME}/pods/{pod.removeprefix('pod/')}:8080/proxy/metrics"
+    labels = f'name="demo",namespace="{demo.namespace.name}"'
+    expected = {"etcdpilot_operator_leader 1.0", f"etcdpilot_operator_tolerance{{{labels}}} 1.0"}
+    demo.wait("the metrics", lambda: expected <= set(kubectl("get", "--raw", path).splitlines()))
+
+
+def try_to_work_against_the_operator(demo: GuidedCluster) -> None:
+    namespace, pods = demo.namespace, demo.member_pods()
+    assert "never edits a spec" in demo.run("member", "add", "etcd-3", "--yes", code=3)
+    assert "Pause it first" in demo.run("down", "--yes", code=3)
+    own = demo.example(members=5)["spec"] | {"name": "demo"}
+    own["hosts"]["kind"], own["hosts"]["kubernetes"]["namespace"] = "kubernetes", namespace.name
+    namespace.laptop.write(yaml.safe_dump(own))
+    assert f"-f {demo.file}" in namespace.laptop.apply(code=3)
+    namespace.laptop.file.unlink()
+    assert demo.member_pods() == pods
+
+
+def make_a_mistake_in_the_spec(demo: GuidedCluster) -> None:
+    pods = demo.member_pods()
+    demo.change(members=1, upkeep={"windows": ["at night"]})
+    demo.wait("the refusal", lambda: demo.status.get("phase") == "Invalid")
+    assert "spec.upkeep.windows" in demo.condition("Degraded")["message"]
+    assert demo.member_pods() == pods
+    demo.change(members=3, upkeep={"windows": None})
+
+
+def back_up_and_drill(demo: GuidedCluster) -> None:
+    secret = demo.guide.command("kubectl create secret generic backups")
+    demo.shell(secret)
+    demo.shell(secret.replace("generic backups", "generic other"))
+    section = demo.printed("schedule: hourly")["spec"]["backup"]
+    demo.change(backup=section | {"stream": None})  # so that the first backup is the scheduled one
+    demo.type("kubectl wait etcdcluster demo --for=condition=BackupReady")
+
+    demo.wait("the drill", lambda: demo.events("BackupTested"))
+    demo.wait_until_healthy()
+    assert demo.status["lastBackup"]["name"].partition("/")[2] in demo.type("etcdpilot backup list")
+
+    demo.change(backup=section)
+    demo.put_and_wait_for_recorder("start")
+
+
+def delete_a_claim_under_its_pod(demo: GuidedCluster) -> None:
+    claim = demo.claim_of("etcd-1")
+    demo.namespace.kubectl("delete", "pvc", claim, "--wait=false")
+    demo.wait("the report", lambda: claim in demo.condition("Degraded").get("message", ""))
+    assert demo.status["problems"][0]["code"] == "POD-009"
+    assert "POD-009" in demo.run("doctor", code=1)
+
+
+def upgrade_once_that_volume_is_safe(demo: GuidedCluster) -> None:
+    release = demo.namespace.playground.release("3.7")
+    pods, ids = demo.member_pods(), demo.member_ids()
+    demo.type("""kubectl patch etcdcluster demo --type=merge -p '{"spec":{"etcd":""")
+    demo.wait("the refusal", lambda: demo.condition("Progressing").get("reason") == "Refused")
+    assert demo.member_pods() == pods
+
+    demo.follow(demo.next_step())
+
+    demo.wait("the upgrade", lambda: demo.status.get("version") == release)
+    demo.wait_until_healthy()
+    assert demo.member_ids() == ids
+
+
+def lose_a_claim(demo: GuidedCluster) -> None:
+    old = demo.member_ids()
+    demo.lose_claims("etcd-2")
+    demo.wait(
+        "a replacement", lambda: demo.member_ids().get("etcd-2") not in (None, "", old["etcd-2"])
+    )
+    demo.wait_until_healthy()
+    assert [name for name, new in demo.member_ids().items() if new != old[name]] == ["etcd-2"]
+
+
+def lose_the_majority(demo: GuidedCluster) -> None:
+    """One member loses its claim. Another finds its volume empty, and must not start with it."""
+    cluster_id, surviving_claim = demo.status["clusterID"], demo.claim_of("etcd-2")
+    with demo.paused():  # or the first might be replaced before the second fails
+        demo.lose_volume("etcd-0")
+        demo.lose_claims("etcd-1")
+        demo.wait("the guard", lambda: demo.is_kept_down("etcd-0"))
+    assert demo.wait_for_plan()["request"] == "recover quorum"
+    demo.wait("the outage", lambda: demo.condition("Available")["status"] == "False")
+    assert demo.status["clusterID"] == cluster_id
+
+    # Without a terminal to ask on, it prints the command with the digest.
+    demo.see_through(lambda: demo.follow(demo.type("etcdpilot operator approve", code=3)))
+
+    demo.require_every_write()
+    assert demo.claim_of("etcd-2") != surviving_claim
+    assert list(demo.namespace.volume_of(surviving_claim).glob("*/data/member/wal/*.wal"))
+
+
+def write_what_only_the_recording_has(demo: GuidedCluster) -> None:
+    """The recording of the recovered cluster begins with a snapshot, which may have the first."""
+    demo.put_and_wait_for_recorder("first")
+    demo.put_and_wait_for_recorder("last")
+
+
+def lose_all_data_and_restore(demo: GuidedCluster) -> None:
+    with demo.paused():
+        demo.lose_claims("etcd-0", "etcd-1", "etcd-2")
+    proposal = demo.wait_for_plan()
+    assert proposal["request"].startswith("restore --revision")
+    demo.wait("the advice to approve it", lambda: proposal["digest"] in demo.next_step())
+
+    demo.type("kubectl annotate --overwrite etcdcluster demo etcdpilot.invalid/request")
+    assert demo.wait_for_plan(besides=proposal["digest"])["request"] == proposal["request"]
+    demo.see_through(lambda: approve_with_kubectl(demo))
+
+    demo.require_every_write()
+
+
+def approve_with_kubectl(demo: GuidedCluster) -> None:
+    demo.type("kubectl wait etcdcluster demo --for=condition=ApprovalNeeded")
+    plan = json.loads(demo.type("kubectl get etcdcluster demo -o jsonpath={.status.approval}"))
+    demo.guide.in_the_lab["DIGEST"] = plan["digest"]
+    demo.type("kubectl annotate --overwrite etcdcluster demo etcdpilot.invalid/approve")
