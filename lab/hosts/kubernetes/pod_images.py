@@ -107,8 +107,8 @@ def with_tools(image: PodImage, name: str, tools: Iterable[str]) -> PodImage:
 
 
 def etcdpilot_name() -> str:
-    """Its tag changes with the code of this working copy, and with the dependencies."""
-    recipe = hashlib.sha256()
+    """Its tag changes with the code of this working copy, the dependencies and this file."""
+    recipe = hashlib.sha256(Path(__file__).read_bytes())
     for each in _distributions():
         recipe.update(f"{each.name} {each.version}\n".encode())
     for path in sorted(SOURCE.rglob("*")):
@@ -211,7 +211,7 @@ def _python() -> dict[str, Path]:
         for each in (folder.rglob("*") if folder.is_dir() else [folder])
         if each.is_file() and not _UNUSED_OF_PYTHON.fullmatch(each.name)
     }
-    return {**used, str(_interpreter()): _interpreter(), "usr/local/bin/python": _interpreter()}
+    return {**used, str(_interpreter()): _interpreter()}
 
 
 def _libraries(programs: Iterable[Path]) -> dict[str, Path]:
@@ -253,6 +253,8 @@ def _dependencies() -> dict[str, Path]:
 def _own_code() -> PackedLayer:
     compileall.compile_dir(SOURCE, quiet=1)
     own = metadata.distribution("etcdpilot")
+    # A copy of the interpreter would not find a library that has moved.
+    python = f'#!/bin/sh\nexec {_in_image(_interpreter())} "$@"\n'
     start = f"#!{_in_image(_interpreter())}\n"
     start += "from etcdpilot.__main__ import run\nraise SystemExit(run())\n"
     return PackedLayer(
@@ -265,6 +267,7 @@ def _own_code() -> PackedLayer:
             f"app/etcdpilot-{own.version}.dist-info/METADATA": (
                 own.read_text("METADATA") or ""
             ).encode(),
+            "usr/local/bin/python": python.encode(),
             "usr/local/bin/etcdpilot": start.encode(),
         }
     )
