@@ -1,17 +1,24 @@
-"""A released commit builds a cluster on hosts, and today's code restarts none of its members."""
+"""A release has left a cluster, an adoption or a timer on hosts, and today's code goes on."""
 
 from __future__ import annotations
 
+import json
+import shutil
 import sys
 from itertools import product
 
 import pytest
 
-from lab.hosts.installations.own_cluster import Site, pid
+from lab.hosts.installations.own_cluster import ETCDPILOT, Site, pid
 from lab.support.commits import unpack
-from lab.support.extent import LONG
+from lab.support.extent import LONG, only_long
+from tests.hosts.host_option import run_there, selecting
 from tests.hosts.other_systems import make_unusual
-from tests.released.program import NO_HISTORY, RELEASES
+from tests.hosts.tutorial_cluster import KEYS
+from tests.released.adoption import REPAIR, environment_in, leave_adoption, unpack_hosts
+from tests.released.copies import PLACE, copy_record
+from tests.released.inspection import INSTALLED
+from tests.released.program import ETCD, HERE, NO_HISTORY, RELEASES, releases_with
 
 FLAGS = ("style: env-file}", "style: flags, env-file: /etc/default/etcd}")
 TLS = "tls:\n"
@@ -24,12 +31,13 @@ CASES = list(
 
 
 @pytest.mark.parametrize(("release", "variant"), CASES)
-def test_a_cluster_of_a_release_needs_no_restart(three_hosts, tmp_path, release, variant):
+def test_a_cluster_of_a_release_needs_no_restart(lab, tmp_path, release, variant):
+    lab.clean(3 if LONG or variant == "as init writes it" else 1)
     tree = unpack(release, tmp_path / "release") or pytest.skip(NO_HISTORY)
-    site = Site(three_hosts, tmp_path / "site").init(bare=True)
+    site = Site(lab, tmp_path / "site").init(bare=True)
 
     def released(*words: str) -> None:
-        done = three_hosts.controller(
+        done = lab.controller(
             [sys.executable, "-m", "etcdpilot", *words],
             cwd=site.folder,
             env={"PYTHONPATH": str(tree / "src")},
@@ -44,12 +52,12 @@ def test_a_cluster_of_a_release_needs_no_restart(three_hosts, tmp_path, release,
     assert "--yes" in site.run("apply", "plan.json", code=3).stderr  # it would be carried out
     released("apply", "--yes")
     released("backup", "schedule", "--on-members", "--yes")
-    processes = [pid(host) for host in three_hosts.hosts]
+    processes = [pid(host) for host in lab.hosts]
     steps = [each["step"] for each in site.json_output("plan")["steps"]]
     assert set(steps) <= {"WriteFiles", "EnableTimers"}, steps
     site.apply()
     assert site.has_nothing_to_do() and site.healthy()
-    assert [pid(host) for host in three_hosts.hosts] == processes
+    assert [pid(host) for host in lab.hosts] == processes
     if variant == "as init writes it" and release in WITH_BINARIES_IN_LIB:
         moves_its_binaries_at_a_restart(site)
 
@@ -70,3 +78,68 @@ def moves_its_binaries_at_a_restart(site: Site) -> None:
     site.run("destroy", "--yes-i-mean", "prod")
     for host in site.lab.hosts:
         assert host.output_of("ls -d /usr/local/*/etcd* 2>/dev/null || :") == ""
+
+
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("release", releases_with("adoption"))
+def test_the_recorded_adoption_of_a_release_is_found_and_finished(three_hosts, tmp_path, release):
+    record = HERE / release / "adoption"
+    copy_record(record / "controller", tmp_path)
+    unpack_hosts(three_hosts, record)
+    finish_adoption(Site(three_hosts, tmp_path), "finish-rebuild")
+
+
+@only_long
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("release", releases_with("adoption"))
+def test_an_adoption_that_a_release_has_only_begun_is_finished(three_hosts, tmp_path, release):
+    tree = unpack(release, tmp_path / "release") or pytest.skip(NO_HISTORY)
+    leave_adoption(three_hosts, tree, tmp_path, "after:1")
+    # The survivor still runs, so its data is copied again.
+    finish_adoption(Site(three_hosts, tmp_path), "rebuild")
+
+
+def finish_adoption(site: Site, cure: str) -> None:
+    """Repeat the command that was killed. It must go on with the cluster file of the release."""
+    (file,) = site.folder.glob("etcdpilot/adopted/*/cluster.yaml")
+    variables, hosts = environment_in(site.folder), site.lab.hosts
+    done = site.run(*REPAIR, *selecting(hosts), "-o", "json", env=variables, timeout=500)
+    print(done.stderr)
+    report = json.loads(done.stdout)
+    assert report["healthy"] and report["cluster_file"] == str(file)
+    assert "An earlier repair has adopted" in done.stderr
+    assert cure in [each["cure"] for each in report["moves"]]
+    for host in hosts:
+        kept = site.json_output(
+            "kv", "get", "/kept/", "--prefix", "--endpoints", f"http://{host.address}:2379"
+        )
+        assert len(kept["kvs"]) == KEYS
+    site.run("-f", str(file), "plan", "--exit-code", env=variables)
+
+
+@only_long
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("release", releases_with("timers"))
+def test_the_timer_of_a_release_runs_todays_code_and_is_removed_by_it(lab, release):
+    lab.clean(1)
+    host, unit = lab.hosts[0], "etcdpilot-upkeep-dev"
+    folder = host.root / "root/cluster"
+    shutil.copytree(HERE / release / "built", folder)
+    shutil.copytree(ETCD.directory, folder / "etcd")
+    for file in (HERE / release / "timers").glob(f"{unit}.*"):
+        host.put(file, f"/etc/systemd/system/{file.name}")
+    host.run(f"chmod -R go= /root/cluster; mv /root/cluster {PLACE}; ln -s {ETCDPILOT} {INSTALLED}")
+
+    def run(*words: str) -> None:
+        done = run_there(host, "-f", f"{PLACE}/cluster.yaml", "--state", f"{PLACE}/state", *words)
+        assert done.returncode == 0, done.stdout + done.stderr
+
+    run("restore", "latest", "--yes-i-mean", "dev")
+    host.run(f"systemctl enable {unit}.timer")
+    # Its exit code also depends on what `doctor` says about the old etcd of the record.
+    host.run(f"systemctl start {unit}.service", check=False, timeout=600)
+    log = host.journal(f"{unit}.service")
+    print(log)
+    assert "✓ backup" in log and "✓ test-restore" in log
+    run("upkeep", "install", "--remove")
+    assert host.show(f"{unit}.timer", "LoadState") == "not-found"

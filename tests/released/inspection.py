@@ -5,6 +5,7 @@
     inspection.py history FOLDER    what it reads from the dashboard's history below this folder
     inspection.py resource FILE     the objects that it makes for this EtcdCluster
     inspection.py secret FOLDER     the Secret that it writes for this state directory
+    inspection.py timers FOLDER     the units of its timers, for a cluster file in this folder
 
 It runs with the code of any release, so it imports nothing from the tests.
 """
@@ -19,6 +20,7 @@ import re
 import sys
 import typing
 from pathlib import Path
+from unittest import mock
 
 import click
 from click.testing import CliRunner
@@ -28,6 +30,7 @@ from etcdpilot.cli.main import main
 
 MOST_ARGUMENTS = 8  # stands for any number
 END_OF_TIME = 2**40
+INSTALLED = "/usr/local/bin/etcdpilot"
 # `LocalCluster.wanted` is not documented. Its `status()` leaves `diagnosis` and `installed` empty.
 INTERNAL = ("ClusterSpec", "Diagnosis", "InstalledMember")
 
@@ -254,6 +257,31 @@ def secret(folder):
     return {"metadata": metadata, **secret_store.secret_of(records)}
 
 
+def timers(folder):
+    """Return the files of `upkeep install` and `backup schedule`, also with `--on-members`."""
+    from etcdpilot.clusterfile.load import load
+    from etcdpilot.rendering.schedule import member_schedule, service_text, timer_text
+    from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+    from etcdpilot.workflows.timers import jobs, systemd_timer
+
+    backup = {"store": f"{folder}/backups", "stream": True}
+    members = [{"name": "etcd-0", "host": "10.0.1.10"}]
+    document = {"name": "dev", "etcd": {"version": "3.6.16"}, "backup": backup, "members": members}
+    spec = load(json.dumps(document)).spec
+    cluster = SelectedCluster(Path(folder, "cluster.yaml"), spec, Path(folder, "state"), ())
+    # As root has installed it, whoever runs this script.
+    with mock.patch.multiple(systemd_timer, own_command=lambda: INSTALLED, owner_of=lambda _: ""):
+        upkeep, backups = jobs.upkeep_job(cluster, None), jobs.backup_job(cluster, "")
+    files = {
+        Path(each.path).name: each.content.text for each in member_schedule(spec, *spec.members)
+    }
+    for job in (upkeep, backups, jobs.stream_job(cluster, upkeep)):
+        files[f"{job.unit}.service"] = service_text(job)
+        if job.schedule:
+            files[f"{job.unit}.timer"] = timer_text(job)
+    return files
+
+
 if __name__ == "__main__":
-    subjects = {each.__name__: each for each in (names, members, history, resource, secret)}
+    subjects = {each.__name__: each for each in (names, members, history, resource, secret, timers)}
     print(json.dumps(subjects[sys.argv[1]](*sys.argv[2:])))

@@ -1,7 +1,8 @@
 """Records a release: `.venv/bin/python -m tests.released.record COMMIT`.
 
 It runs the code of that commit, and writes the folder tests/released/COMMIT, which the tests find
-by themselves. Commit the folder. Its keys belong to a cluster that existed for a minute.
+by themselves. Commit the folder, and name it as `LATEST` in program.py. Its keys belong to a
+cluster that existed for a minute.
 
     names.txt       commands and flags, keys of the cluster file, Python names
     output.txt      JSON fields, and the routes of the dashboard and the discovery service
@@ -14,6 +15,12 @@ If the release can share a state:
     team/           a shared state with an open CA rotation, an encrypted backup, and segments
     dashboard/      the dashboard's history, and in read.json what the release reads from it
     kubernetes/     an EtcdCluster with its objects, and the state of built/ as a Secret
+
+If it has `repair` (recording then needs the test hosts of `make lab`):
+
+    adoption/       the controller and the hosts after a `repair --host` that was killed
+    rehearsal/      the state of a cluster that `restore --rehearse` has built from built/
+    timers/         the units of `upkeep install` and `backup schedule`
 """
 
 from __future__ import annotations
@@ -25,16 +32,16 @@ import sys
 import tempfile
 from pathlib import Path
 
+from lab.hosts import Lab
 from lab.support.commits import unpack
 from lab.support.local.commands import Folder
+from tests.released.adoption import leave_adoption, pack_hosts
+from tests.released.copies import PLACE, PORTS
 from tests.released.facts import write_facts
 from tests.released.program import ETCD, HERE, NO_ETCD, PROJECT, Program
 from tests.released.session import Session
 from tests.released.team_session import TeamSession
 
-# Encrypted files contain these paths too, so they are the same on every machine.
-PLACE = Path("/tmp/etcdpilot-released")
-PORTS = range(31900, 31908)
 LEFT_OUT = shutil.ignore_patterns("etcd", "data", "*.log", "*.pid", "lock", ".*", "state-home")
 
 
@@ -48,6 +55,10 @@ def record(tree: Path, target: Path) -> None:
     session.build()
     shutil.copytree(PLACE, target / "built", ignore=LEFT_OUT)
     (target / "built" / "plan.json").unlink()
+    if program.offers("repair"):
+        record_rehearsal(program, target / "rehearsal")
+        record_timers(program, target / "timers")
+        record_adoption(tree, target / "adoption")
     session.look()
     session.end()
     (PLACE / "team").mkdir(mode=0o700)
@@ -59,6 +70,35 @@ def record(tree: Path, target: Path) -> None:
     write_facts(target / "output.txt", session.facts | team.facts)
     write_facts(target / "names.txt", program.inspect("names"))
     record_examples(program, target / "examples")
+
+
+def record_rehearsal(program: Program, target: Path) -> None:
+    folder = PLACE / "rehearsal"
+    folder.mkdir(mode=0o700)
+    settings = (PLACE / "cluster.yaml").read_text().partition("members:")[0]
+    member = f"{{name: spare, client-port: {PORTS[6]}, peer-port: {PORTS[7]}}}"
+    (folder / "cluster.yaml").write_text(f"{settings}members: [{member}]\n")
+    rehearsal = Session(Program(program.tree, Folder.at(folder)), PLACE / "etcd", PORTS)
+    rehearsal.run(
+        "restore latest --rehearse --decrypt-with ../recovery.key --trust-state-copy --yes-i-mean dev"
+    )
+    shutil.copytree(folder / "state", target / "state", ignore=LEFT_OUT)
+    shutil.copy(folder / "cluster.yaml", target)
+    rehearsal.program.folder.destroy()
+
+
+def record_timers(program: Program, target: Path) -> None:
+    target.mkdir()
+    for name, text in program.inspect("timers", str(PLACE)).items():
+        (target / name).write_text(text)
+
+
+def record_adoption(tree: Path, target: Path) -> None:
+    with Lab.up(3) as lab:
+        leave_adoption(lab, tree, PLACE)
+        left_out = shutil.ignore_patterns("lock", ".gitignore")
+        shutil.copytree(PLACE / "etcdpilot", target / "controller" / "etcdpilot", ignore=left_out)
+        pack_hosts(lab, target)
 
 
 def record_team(team: TeamSession, target: Path) -> None:

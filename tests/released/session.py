@@ -7,8 +7,11 @@ a release does not have prints no JSON, and so adds nothing to its record.
 from __future__ import annotations
 
 import json
+import os
 import re
 import shlex
+import shutil
+import signal
 import urllib.error
 import urllib.request
 from collections import defaultdict
@@ -72,8 +75,9 @@ kv import keys.jsonl
 PAGES = "overview members plans timeline space certificates backups keys key?key=/app/a"
 UNSTEADY = (
     r"^\.on\b",  # what a step waits for
-    r"^\.warnings\[",
+    r"\.warnings\[|^\.unfinished\[",
     r"\.(placeholders|details|unchecked)\[|\.status\.worst\.",  # only some findings have them
+    r"\.last_hour\[",  # slow requests and elections
     r"^(\.events)?\[]\.members\[|^\.prefixes\[|]\.(memory|read|quota)=",  # not yet measured
 )
 
@@ -142,9 +146,27 @@ class Session:
         if "dashboard" in self.program.run("--help"):
             self.dashboard()
 
+    def repair(self) -> None:
+        """Repair a member without its WAL, beside an edit that was never applied."""
+        file = self.folder / "cluster.yaml"
+        applied = file.read_text()
+        file.write_text(applied.replace("etcd:\n", "etcd:\n  options: {log-level: warn}\n"))
+        self.run("member move-leader etcd-0")  # so that no election changes the findings
+        os.kill(self.program.folder.members()["etcd-1"], signal.SIGKILL)
+        until(lambda: "etcd-1" not in self.program.folder.members(), 60)
+        shutil.rmtree(self.folder / "members/etcd-1/data/member/wal")
+        self.note_json("repair", code=3)
+        self.note_json("repair --yes", code=0)
+        file.write_text(applied)
+
     def end(self) -> None:
+        has_repair = self.program.offers("repair")
+        if has_repair:
+            self.repair()
         self.note_json("restore latest --yes --yes-i-mean dev", code=0)
         self.note_json("down --yes --yes-i-mean dev", code=0)
+        if has_repair:
+            self.note_json("repair --data-dir members/etcd-0/data --rebuild --yes", code=0)
         self.note_json("destroy --yes-i-mean dev")
         self.note("json up", self.program.run("-o", "json", "up", "other", "--members", "1"))
         self.program.folder.close()

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import re
 import signal
+from collections.abc import Callable
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -14,12 +16,15 @@ from lab.support.extent import long_case, only_long
 from lab.support.local.commands import Folder
 from tests.released.program import (
     ETCD,
+    FIRST,
+    LATEST,
     NO_ETCD,
     NO_HISTORY,
     PROJECT,
     RELEASES,
     Program,
     releases_with,
+    with_long_cases,
 )
 from tests.released.session import Session, free_ports
 from tests.released.team_session import RECORDED_KEY, RECORDED_VALUE, TeamSession
@@ -27,9 +32,20 @@ from tests.released.team_session import RECORDED_KEY, RECORDED_VALUE, TeamSessio
 pytestmark = pytest.mark.local
 
 
-@pytest.fixture(scope="module", params=RELEASES)
-def tree(request, tmp_path_factory) -> Path:
-    return unpack(request.param, tmp_path_factory.mktemp("release")) or pytest.skip(NO_HISTORY)
+@pytest.fixture(scope="module")
+def tree_of(tmp_path_factory) -> Callable[[str], Path]:
+    """Unpack each release once, so that Python also compiles it only once."""
+
+    @cache
+    def unpacked(release: str) -> Path:
+        return unpack(release, tmp_path_factory.mktemp("release")) or pytest.skip(NO_HISTORY)
+
+    return unpacked
+
+
+@pytest.fixture(params=RELEASES)
+def tree(request, tree_of) -> Path:
+    return tree_of(request.param)
 
 
 def edit(file: Path, old: str, new: str) -> None:
@@ -53,6 +69,7 @@ def test_a_cluster_of_a_release_needs_no_restart(folder: Folder, tree, options):
     assert folder.members() == {}
 
 
+@pytest.mark.parametrize("tree", with_long_cases(RELEASES, FIRST, LATEST), indirect=True)
 def test_a_plan_of_a_release_adds_a_member(folder: Folder, tree):
     released, file = Program(tree, folder), folder.path / ".etcdpilot/dev/cluster.yaml"
     released.run("up", "--members", "1")
@@ -101,9 +118,8 @@ def test_a_plan_of_a_release_for_a_change_is_refused_while_the_cluster_differs(f
 
 
 @pytest.mark.skipif(ETCD is None, reason=NO_ETCD)
-@pytest.mark.parametrize("release", releases_with("team"))
-def test_a_restore_in_which_a_release_was_killed_is_finished(folder, tmp_path_factory, release):
-    tree = unpack(release, tmp_path_factory.mktemp("release")) or pytest.skip(NO_HISTORY)
+@pytest.mark.parametrize("tree", with_long_cases(releases_with("team"), "da6460ba"), indirect=True)
+def test_a_restore_in_which_a_release_was_killed_is_finished(folder, tree):
     released = TeamSession(Program(tree, folder), ETCD.directory, free_ports())
     released.build()
     released.run("kv del /app --prefix --yes")

@@ -5,10 +5,8 @@ from __future__ import annotations
 
 import hashlib
 import json
-import re
 import shutil
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
 
 import pytest
 from cryptography import x509
@@ -16,18 +14,20 @@ from cryptography import x509
 from etcdpilot.state.sealed_copy import open_copy
 from lab.support.extent import QUICK
 from lab.support.local.commands import Folder
+from tests.released.copies import PORTS, copy_record, moved
 from tests.released.facts import breaks, read_facts
 from tests.released.program import (
     ETCD,
     FIRST,
     HERE,
+    LATEST,
     NO_ETCD,
     PROJECT,
     RELEASES,
     Program,
     releases_with,
+    with_long_cases,
 )
-from tests.released.record import PLACE, PORTS
 from tests.released.session import KEYS, Session, free_ports
 from tests.released.team_session import RECORDED_KEY, RECORDED_VALUE, TeamSession
 
@@ -45,26 +45,6 @@ def team_in(folder: Folder) -> TeamSession:
     return TeamSession(program, ETCD.directory, free_ports())
 
 
-def moved(text: str, session: Session) -> str:
-    """A recorded text, with the paths and ports of this session."""
-    ports = dict(zip(map(str, PORTS), map(str, session.ports), strict=True))
-    text = re.sub(rf"\b({'|'.join(ports)})\b", lambda found: ports[found[0]], text)
-    return text.replace(f"{PLACE}/etcd", str(session.etcd)).replace(str(PLACE), str(session.folder))
-
-
-def copy_record(source: Path, session: Session) -> None:
-    """With the modes that git does not keep."""
-    for path in sorted(source.rglob("*")):
-        copy = session.folder / path.relative_to(source)
-        if path.is_dir():
-            copy.mkdir(mode=0o700)
-        elif path.suffix in (".db", ".state", ".export"):
-            copy.write_bytes(path.read_bytes())
-        else:
-            copy.write_text(moved(path.read_text(), session))
-        copy.chmod(0o700 if path.is_dir() else 0o600)
-
-
 def sha256(text: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()
 
@@ -73,7 +53,7 @@ def keys_of(session: Session) -> dict[str, str]:
     return {key: session.run(f"kv get {key} --raw").strip() for key in KEYS}
 
 
-@pytest.mark.timeout(600)  # about 80 commands
+@pytest.mark.timeout(900)  # about 90 commands
 def test_all_json_fields_and_routes_of_all_releases_still_exist(folder):
     session = session_in(folder, free_ports())
     for part in (session.plan, session.build, session.look, session.end):
@@ -87,10 +67,12 @@ def test_all_json_fields_and_routes_of_all_releases_still_exist(folder):
 
 
 @pytest.mark.quick
-@pytest.mark.parametrize("release", [FIRST] if QUICK else RELEASES)
+@pytest.mark.parametrize(
+    "release", [FIRST] if QUICK else with_long_cases(RELEASES, FIRST, "da6460ba", LATEST)
+)
 def test_a_cluster_is_restored_from_the_state_and_the_backup_of_a_release(folder, release):
     session = session_in(folder, free_ports())
-    copy_record(HERE / release / "built", session)
+    copy_record(HERE / release / "built", folder.path, session.ports)
     authority = (folder.path / "state" / "ca.crt").read_text()
     assert "etcd-2" in session.run("status", code=1)
     assert "etcd-2" in session.run("journal")
@@ -111,7 +93,7 @@ def test_a_cluster_is_restored_from_the_state_and_the_backup_of_a_release(folder
 def test_a_state_export_of_a_release_is_imported_whole(folder, release):
     session = session_in(folder)
     built = HERE / release / "built"
-    copy_record(built, session)
+    copy_record(built, folder.path, session.ports)
     session.program.run("--state", "imported", "state", "import", "state.export")
     wanted = [built / "state" / name for name in ("identity.json", "issued.json", "client.key")]
     for path in (*wanted, *(built / "state" / "authorities").iterdir()):
@@ -134,13 +116,13 @@ def test_a_first_plan_of_a_release_is_accepted_until_the_cluster_file_changes(fo
     """Its ports cannot be moved, because the IDs of members are computed from them. So it is only
     accepted here; test_released_clusters.py carries out such plans."""
     session = session_in(folder)
-    copy_record(HERE / release / "planned", session)
+    copy_record(HERE / release / "planned", folder.path, session.ports)
     plan = (folder.path / "plan.json").read_text()
     texts = [(HERE / release / "planned" / "cluster.yaml").read_text()]
     for script in (HERE / release / "built").glob("members/*/run"):
         texts += [script.read_text(), script.read_text().replace("=existing", "=new")]
     for text in texts:
-        plan = plan.replace(sha256(text), sha256(moved(text, session)))
+        plan = plan.replace(sha256(text), sha256(moved(text, folder.path)))
     document = json.loads(plan)
     for title in (each for each in document.get("files", ()) if each.startswith("the program ")):
         program = ETCD.directory / title.rpartition(" ")[2]
@@ -154,7 +136,7 @@ def test_a_first_plan_of_a_release_is_accepted_until_the_cluster_file_changes(fo
     assert "out of date" in folder.run(*words, code=4).err
 
 
-@pytest.mark.parametrize("release", releases_with("team"))
+@pytest.mark.parametrize("release", with_long_cases(releases_with("team"), "da6460ba", LATEST))
 def test_a_new_clone_reads_the_shared_state_and_the_segments_of_a_release(folder, release):
     record = HERE / release / "team"
     shutil.copytree(record, folder.path / "team")
@@ -162,7 +144,7 @@ def test_a_new_clone_reads_the_shared_state_and_the_segments_of_a_release(folder
         path.chmod(0o700 if path.is_dir() else 0o600)
     team = team_in(folder)
     file = team.folder / "cluster.yaml"
-    file.write_text(moved(file.read_text(), session_in(folder)))
+    file.write_text(moved(file.read_text(), folder.path))
 
     assert "rotate-ca" in team.run("state history")
     assert "etcd-0" in team.run("journal")

@@ -33,12 +33,13 @@ from tests.unit.planning.sample_hosts import GOOD, host
 
 
 def test_all_released_commits_are_recorded():
-    assert {FIRST, "e9ccf877", "da6460ba", "26f8b04f"} <= set(RELEASES)
+    assert {FIRST, "e9ccf877", "da6460ba", "26f8b04f", "e70a02a2"} <= set(RELEASES)
 
 
-@pytest.mark.parametrize("release", RELEASES)
-def test_commands_flags_keys_and_python_names_of_a_release_still_exist(release):
-    assert breaks(read_facts(HERE / release / "names.txt"), inspection.names()) == []
+def test_commands_flags_keys_and_python_names_of_all_releases_still_exist():
+    today = inspection.names()
+    broken = {each: breaks(read_facts(HERE / each / "names.txt"), today) for each in RELEASES}
+    assert broken == {each: [] for each in RELEASES}
 
 
 def test_a_removed_flag_is_a_break(monkeypatch):
