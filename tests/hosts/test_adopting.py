@@ -155,6 +155,7 @@ def test_the_first_change_of_an_adopted_cluster_may_remove_a_member(
     assert [host.runs("etcd") for host in three_hosts.hosts] == [True, True, False]
 
 
+@only_long
 def test_an_adopted_cluster_is_restored_from_its_first_backup_when_no_member_runs(
     three_hosts: Lab, tmp_path: Path
 ) -> None:

@@ -14,13 +14,20 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.drivers.log_readers import HostLog
+from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.workflows.doctor.logs import follow
 from lab.hosts import Lab
 from lab.hosts.host import Host
 from lab.hosts.installations.own_cluster import Site, fingerprint, pid
-from lab.support.extent import LONG, only_long
+from lab.support.extent import LONG, long_case, only_long
 from lab.support.waits import until
+
+# Records the arguments of all processes of a host again and again while `apply` runs. A single `ps`
+# would miss processes that run for milliseconds.
+WATCH_ARGUMENTS = """
+while [ ! -e /run/enough ]; do cat /proc/[0-9]*/cmdline 2>/dev/null >>/run/arguments; sleep 0.02; done
+"""
 
 
 @pytest.fixture(scope="module")
@@ -28,7 +35,11 @@ def prod(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Site:
     """One cluster for all tests of this file. Each test leaves it healthy."""
     lab.clean(3)
     site = Site(lab, tmp_path_factory.mktemp("prod")).init()
-    site.apply()
+    watched = lab.hosts[0]
+    watched.run(f"( {WATCH_ARGUMENTS} ) >/dev/null 2>&1 &")
+    (site.folder / "output").write_text(site.apply())
+    watched.run("touch /run/enough")
+    (site.folder / "arguments").write_text(watched.read("/run/arguments"))
     assert site.healthy()
     site.ctl("put", "kept", "through everything")
     return site
@@ -36,6 +47,48 @@ def prod(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Site:
 
 def keeps_its_data(site: Site) -> bool:
     return site.ctl("get", "kept", "--print-value-only") == "through everything\n"
+
+
+def secrets_of(site: Site) -> list[str]:
+    """One line of every private key on the controller and on the hosts."""
+    keys = [path.read_text() for path in site.state.rglob("*.key")]
+    keys += [
+        host.read(f"/etc/etcd/tls/{name}.key")
+        for host in site.lab.hosts
+        for name in ("server", "peer")
+    ]
+    lines = [line for key in keys for line in key.splitlines()[1:2]]
+    assert len(lines) >= 9 and all(len(line) > 40 for line in lines)
+    return [*lines, "PRIVATE KEY"]
+
+
+# The first `apply`
+
+
+def test_the_cluster_has_the_id_that_was_computed_before_any_member_ran(prod: Site) -> None:
+    identity = json.loads((prod.state / "identity.json").read_text())
+    ids = [
+        member_id([f"https://{host.address}:2380"], identity["token"]) for host in prod.lab.hosts
+    ]
+    running = prod.json_output("status")["cluster"]["id"]
+    assert running == as_hex(cluster_id(ids)) == identity["cluster_id"]
+
+
+def test_the_user_is_told_to_keep_the_ca_keys(prod: Site) -> None:
+    output = (prod.folder / "output").read_text()
+    assert "Keep a copy of this cluster's CA keys" in output and str(prod.state) in output
+
+
+def test_no_key_was_in_the_arguments_of_a_process(prod: Site) -> None:
+    arguments = (prod.folder / "arguments").read_text()
+    assert "guard.sh" in arguments
+    assert not any(secret in arguments for secret in secrets_of(prod))
+
+
+def test_a_second_apply_changes_nothing(prod: Site) -> None:
+    before = [fingerprint(host) for host in prod.lab.hosts]
+    assert prod.has_nothing_to_do()
+    assert [fingerprint(host) for host in prod.lab.hosts] == before
 
 
 # `doctor`
@@ -104,13 +157,7 @@ def test_no_authoritys_key_leaves_the_controller(prod: Site) -> None:
 
 
 def test_nothing_secret_is_in_any_journal(prod: Site) -> None:
-    keys = [path.read_text() for path in prod.state.rglob("*.key")]
-    keys += [
-        host.read(f"/etc/etcd/tls/{name}.key")
-        for host in prod.lab.hosts
-        for name in ("server", "peer")
-    ]
-    secrets = ["PRIVATE KEY", *(key.splitlines()[1] for key in keys)]
+    secrets = secrets_of(prod)
     journals = [
         host.output_of("journalctl --no-pager --output=export | tr -d '\\000'")
         for host in prod.lab.hosts
@@ -253,7 +300,7 @@ def by_hand(prod: Site, kind: str) -> tuple[Host, str]:
     "kind",
     [
         "env file",
-        "same binary, other bytes",
+        long_case("same binary, other bytes"),
         *(("running flags", "authority") if LONG else ()),
         *(("unit", "disabled", "binary", "mode of a key") if LONG else ()),
     ],
@@ -322,6 +369,7 @@ def test_systemd_restarts_a_killed_etcd(prod: Site) -> None:
     assert prod.has_nothing_to_do()
 
 
+@only_long
 def test_the_cluster_answers_while_one_host_reboots(prod: Site) -> None:
     host = prod.lab.hosts[2]
     host.power_off()

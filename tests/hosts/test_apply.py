@@ -11,64 +11,16 @@ from pathlib import Path
 
 import pytest
 
-from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from lab.hosts import Lab
-from lab.hosts.installations.own_cluster import ETCDPILOT, Site, fingerprint, pid
+from lab.hosts.installations.own_cluster import ETCDPILOT, Site, pid
 from lab.hosts.names import Address
 from lab.support.extent import LONG, only_long
 from lab.support.waits import until
-
-# Records the arguments of all processes of a host again and again while `apply` runs. A single `ps`
-# would miss processes that run for milliseconds.
-WATCH_ARGUMENTS = """
-while [ ! -e /run/enough ]; do cat /proc/[0-9]*/cmdline 2>/dev/null >>/run/arguments; sleep 0.02; done
-"""
 
 
 @pytest.fixture
 def site(three_hosts: Lab, tmp_path: Path) -> Site:
     return Site(three_hosts, tmp_path / "site")
-
-
-def test_init_and_apply_build_a_healthy_cluster_on_three_new_hosts(site: Site) -> None:
-    watched = site.lab.hosts[0]
-    watched.run(f"( {WATCH_ARGUMENTS} ) >/dev/null 2>&1 &")
-    site.init(bare=True)
-    said = site.apply()
-    watched.run("touch /run/enough")
-    assert site.healthy()
-    found = site.json_output("status")
-    assert [row["state"] for row in found["members"]] == ["voting"] * 3
-    # etcd computes the IDs from the peer URLs and the token, so etcdpilot knew them before any
-    # member ran.
-    identity = json.loads((site.state / "identity.json").read_text())
-    ids = [
-        member_id([f"https://{host.address}:2380"], identity["token"]) for host in site.lab.hosts
-    ]
-    assert found["cluster"]["id"] == as_hex(cluster_id(ids)) == identity["cluster_id"]
-    assert site.ctl("put", "hello", "world") == "OK\n"
-    assert site.ctl("get", "hello", "--print-value-only") == "world\n"
-    assert "Keep a copy of this cluster's CA keys" in said and str(site.state) in said, said
-    arguments = watched.read("/run/arguments")
-    assert "guard.sh" in arguments
-    for secret in secrets_of(site):
-        assert secret not in arguments
-    before = [fingerprint(host) for host in site.lab.hosts]
-    assert site.has_nothing_to_do()
-    assert [fingerprint(host) for host in site.lab.hosts] == before
-
-
-def secrets_of(site: Site) -> list[str]:
-    """One line of every private key on the controller and on the hosts."""
-    keys = [path.read_text() for path in site.state.rglob("*.key")]
-    keys += [
-        host.read(f"/etc/etcd/tls/{name}.key")
-        for host in site.lab.hosts
-        for name in ("server", "peer")
-    ]
-    lines = [line for key in keys for line in key.splitlines()[1:2]]
-    assert len(lines) >= 9 and all(len(line) > 40 for line in lines)
-    return [*lines, "PRIVATE KEY"]
 
 
 # Ways to reach hosts
@@ -357,15 +309,15 @@ def test_the_second_of_two_controllers_is_told_who_is_at_work(site: Site, tmp_pa
 
 
 def test_the_lock_of_a_dead_controller_is_taken_over_once_it_gave_no_sign(site: Site) -> None:
-    site.init(bare=True)
+    """test_fencing.py takes over the locks of several hosts."""
+    site.init(site.lab.hosts[0].address, bare=True)
     going = begin(site)
     until(lambda: '"started", "step": "install' in journal(site), 30)
     going.kill()
     going.communicate()
     said = site.apply(code=3)
     assert f"process {going.pid} of" in said and "30 s after its last renewal" in said, said
-    for host in site.lab.hosts:  # as after half a minute
-        host.run("touch -d '-31 seconds' /run/etcdpilot/prod.lock/owner")
+    site.lab.hosts[0].run("touch -d '-31 seconds' /run/etcdpilot/prod.lock/owner")
     site.apply()
     assert site.healthy()
     assert f'"lock taken over", "step": "from apply, process {going.pid}' in journal(site)

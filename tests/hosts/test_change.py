@@ -63,6 +63,7 @@ def test_with_restart_always_systemd_does_not_start_a_removed_member_again(site:
     )
 
 
+@only_long
 def test_a_member_whose_machine_is_gone_is_replaced_on_another(site: Site) -> None:
     make_unusual(site.lab.hosts)
     site.member("etcd-1").power_cut()

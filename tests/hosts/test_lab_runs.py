@@ -50,6 +50,7 @@ def test_test_hosts_of_a_killed_run_are_removed_by_the_next_one(three_hosts: Lab
     assert reaches(three_hosts, "ctl", "h1")
 
 
+@only_long
 def test_a_lab_grows_to_seven_and_shrinks_again(seven_hosts: Lab) -> None:
     assert [host.name for host in seven_hosts.hosts] == ["h1", "h2", "h3", "h4", "h5", "h6", "h7"]
     assert reaches(seven_hosts, "h7", "h1")

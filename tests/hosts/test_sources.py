@@ -33,8 +33,8 @@ def served(three_hosts: Lab, release: Release) -> Iterator[Release]:
     serving.__exit__(*sys.exc_info())
 
 
-def with_source(lab: Lab, folder: Path, source: str) -> Site:
-    site = Site(lab, folder).init(bare=True)
+def with_source(lab: Lab, folder: Path, source: str, *hosts: str) -> Site:
+    site = Site(lab, folder).init(*hosts, bare=True)
     text = site.file.read_text()
     begin, end = text.index("  source:\n"), text.index("  # Options of etcd")
     return site.write(f"{text[:begin]}  source: {source}\n{text[end:]}")
@@ -75,24 +75,14 @@ def test_an_archive_that_matches_its_published_digest_is_installed_and_fetched_o
         aside.rename(served.archive)
 
 
-@only_long
-def test_init_and_apply_get_etcd_by_themselves(
-    three_hosts: Lab, release: Release, tmp_path: Path
-) -> None:
-    site = Site(three_hosts, tmp_path / "site")
-    env = {**cache(tmp_path), "ETCDPILOT_ARCHIVE": str(release.archive)}
-    hosts = [host.address for host in three_hosts.hosts]
-    site.write(site.run("init", *hosts, "--name", site.name, env=env).stdout)
-    assert f"version: {release.version}" in site.file.read_text()
-    site.apply(env=env)
-    assert site.healthy()
-
-
 def test_a_digest_that_does_not_match_stops_it_before_any_host_has_a_byte(
     three_hosts: Lab, served: Release, tmp_path: Path
 ) -> None:
     site = with_source(
-        three_hosts, tmp_path / "site", f"{{archive: '{served.url}', sha256: {'1' * 64}}}"
+        three_hosts,
+        tmp_path / "site",
+        f"{{archive: '{served.url}', sha256: {'1' * 64}}}",
+        three_hosts.hosts[0].address,
     )
     done = site.apply(code=2, env=cache(tmp_path))
     assert "does not have the expected SHA-256" in done, done

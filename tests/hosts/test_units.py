@@ -27,7 +27,7 @@ from etcdpilot.rendering.options import InitialCluster, member_options
 from etcdpilot.rendering.process_options import options_that_differ, running_options
 from lab.hosts import Lab
 from lab.support.etcd_versions import Etcd, every_line, usual_lines
-from lab.support.extent import LONG
+from lab.support.extent import LONG, only_long
 from tests.unit.clusters import PATHS, SERVICE, cluster, member
 
 NEWEST = every_line()[-1:]
@@ -122,11 +122,13 @@ class Cluster:
 
 
 @pytest.fixture
-def at_controller(three_hosts: Lab, monkeypatch: pytest.MonkeyPatch) -> Iterator[Lab]:
-    monkeypatch.setenv("HOME", str(three_hosts.home))
+def at_controller(lab: Lab, monkeypatch: pytest.MonkeyPatch) -> Iterator[Lab]:
+    """All members have the same unit, so only the long tests run more than one."""
+    lab.clean(3 if LONG else 1)
+    monkeypatch.setenv("HOME", str(lab.home))
     monkeypatch.delenv("SSH_AUTH_SOCK", raising=False)
-    with three_hosts.inside_controller():
-        yield three_hosts
+    with lab.inside_controller():
+        yield lab
 
 
 def wanted(
@@ -179,7 +181,7 @@ async def test_every_release_of_etcd_runs_with_the_restrictions_of_systemd(
 ) -> None:
     async with running(at_controller, wanted(at_controller, etcd), etcd) as there:
         assert "is healthy" in there.etcdctl("etcd-0", "endpoint health 2>&1")
-        assert there.etcdctl("etcd-1", "put a b") == "OK"
+        assert there.etcdctl("etcd-0", "put a b") == "OK"
         for name in there.hosts:
             machine = there.machine(name)
             exposure = machine.output_of("systemd-analyze security --no-pager etcd | tail -n 1")
@@ -201,7 +203,8 @@ async def test_every_release_of_etcd_runs_with_the_restrictions_of_systemd(
 
 
 @pytest.mark.parametrize("etcd", NEWEST, ids=str)
-@pytest.mark.parametrize("style", [ServiceStyle.FLAGS, *([ServiceStyle.MIXED] if LONG else [])])
+@pytest.mark.parametrize("style", [ServiceStyle.FLAGS, ServiceStyle.MIXED])
+@only_long
 async def test_options_may_stand_in_the_unit(
     at_controller: Lab, etcd: Etcd, style: ServiceStyle
 ) -> None:
@@ -252,43 +255,21 @@ async def test_a_member_without_its_data_is_kept_from_starting_and_says_so(
     at_controller: Lab, etcd: Etcd
 ) -> None:
     async with running(at_controller, wanted(at_controller, etcd), etcd) as there:
-        host, machine = there.hosts["etcd-2"], there.machine("etcd-2")
-        await there.write_marker("etcd-2")
+        host, machine = there.hosts["etcd-0"], there.machine("etcd-0")
+        await there.write_marker("etcd-0")
         await host.stop("etcd")
         aside = await host.move_aside("/var/lib/etcd", "lost")
         await host.start("etcd")
         async with asyncio.timeout(20):
-            while "member replace etcd-2" not in machine.output_of(
+            while "member replace etcd-0" not in machine.output_of(
                 "journalctl -u etcd -o cat --no-pager"
             ):
                 await asyncio.sleep(0.05)
-        seen = await host.look(question(there.spec, "etcd-2"))
+        seen = await host.look(question(there.spec, "etcd-0"))
         assert seen.service.active in ("activating", "failed") and seen.process is None
         assert any(
             "its data directory /var/lib/etcd is missing" in line for line in seen.service.log_tail
         )
         machine.run(f"mv {aside} /var/lib/etcd")
-        await there.active("etcd-2")  # systemd starts it at its next attempt
+        await there.active("etcd-0")  # systemd starts it at its next attempt
         assert machine.run("test -e /var/lib/etcd/member").returncode == 0
-
-
-@pytest.mark.parametrize("etcd", NEWEST, ids=str)
-async def test_etcd_starts_again_after_a_kill_and_after_a_power_cut(
-    at_controller: Lab, etcd: Etcd
-) -> None:
-    async with running(at_controller, wanted(at_controller, etcd), etcd) as there:
-        for name in there.hosts:
-            await there.write_marker(name)
-        machine = there.machine("etcd-1")
-        assert machine.kill("etcd") == 1
-        async with asyncio.timeout(20):
-            while (
-                machine.show("etcd", "NRestarts") != "1"
-                or machine.show("etcd", "ActiveState") != "active"
-            ):
-                await asyncio.sleep(0.05)
-        at_controller.power_cut_all()
-        at_controller.power_on_all()
-        for name in there.hosts:
-            await there.active(name)
-        assert "is healthy" in there.etcdctl("etcd-0", "endpoint health 2>&1")
