@@ -188,6 +188,11 @@ class HostObservation:
         return self.process is not None and self.process.has_deleted_data
 
     @property
+    def holder_of_deleted_data(self) -> int | None:
+        """Return the ID of the member's process, if only that still has the data."""
+        return self.process.pid if self.process and self.runs_on_deleted_data else None
+
+    @property
     def is_starting(self) -> bool:
         """It is not ready yet, or has failed and will be started again."""
         return self.service.active == "activating"

@@ -8,6 +8,7 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.restore_steps import KeepDeletedFiles
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step, StopForMaintenance
+from etcdpilot.platforms.registry import platform_of
 
 DELETED = "Its database or WAL was deleted, and only its process still has it."
 WAY_OUT = Remedy("See how to save its keys:", Command("doctor"))
@@ -34,9 +35,10 @@ def deleted_data_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Itera
 def keeping_steps(inputs: PlanningInput, stopping: Sequence[str]) -> Iterator[KeepDeletedFiles]:
     """Copy the data that would end with these members, because there is nothing to rename."""
     for name in stopping:
-        process = inputs.observed.reachable[name].process
-        if process is not None and process.has_deleted_data:
-            yield KeepDeletedFiles(name, process.pid, inputs.wanted.machine(name).paths.data)
+        holder = inputs.observed.reachable[name].holder_of_deleted_data
+        if holder is not None:
+            data = platform_of(inputs.wanted).data_place(inputs.wanted.machine(name))
+            yield KeepDeletedFiles(name, holder, data)
 
 
 def expects_return(step: Step) -> bool:
