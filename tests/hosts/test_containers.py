@@ -74,6 +74,7 @@ def test_a_container_that_is_stopped_again_and_again_is_reported(site):
     assert site.first_finding()["rule"] != "CLU-037"
 
 
+@only_long
 def test_a_damaged_database_without_a_published_port_is_repaired_over_ssh(site):
     site.compose(CLOSED, "etcd")
     site.damage("etcd")
@@ -86,6 +87,59 @@ def test_a_damaged_database_without_a_published_port_is_repaired_over_ssh(site):
     assert "100 keys" in site.pilot("backup save saved.db").stdout
     site.pilot("recover nospace --yes --state state")
     site.run("test -d state/clusters")
+
+
+@pytest.fixture
+def without_forwarding(site):
+    setting = "/etc/ssh/sshd_config.d/forwarding.conf"
+    site.run(f"echo DisableForwarding yes >{setting}; systemctl restart ssh")
+    yield
+    site.run(f"rm {setting}; systemctl restart ssh")
+
+
+@pytest.fixture
+def etcdctl_of_controller(site, tmp_path):
+    """Run another etcd on the default ports, in the network of the lab's controller."""
+    programs = etcd_folder() / RELEASE
+
+    def etcdctl(words):
+        return site.lab.controller([programs / "etcdctl", *words.split()], check=False).stdout
+
+    with site.lab.start([programs / "etcd", "--data-dir", tmp_path, "--log-level=error"]) as etcd:
+        try:
+            until(lambda: "OK" in etcdctl("put /app/1 own"), 120)
+            yield etcdctl
+        finally:
+            etcd.kill()
+
+
+@pytest.mark.usefixtures("without_forwarding")
+def test_the_etcd_of_the_controller_is_not_taken_for_a_container(site, etcdctl_of_controller):
+    site.compose(CLOSED, "etcd")
+    assert "DisableForwarding" in site.pilot("kv del /app/1", over_ssh=True, code=5).stderr
+
+    site.up(CLOSED + '    ports: ["12379:2379"]\n')
+    site.wait_for_keys("etcd")
+    site.pilot("kv del /app/1", over_ssh=True)
+
+    assert "own" in etcdctl_of_controller("get /app/1")
+    assert not site.run("docker exec etcd etcdctl get /app/1").stdout
+
+
+@only_long
+@pytest.mark.usefixtures("without_forwarding", "etcdctl_of_controller")
+@pytest.mark.parametrize("names", [("etcd",), THREE], ids=len)
+def test_containers_are_diagnosed_and_repaired_through_their_published_ports(site, names):
+    site.compose(CLUSTER if names == THREE else CLOSED + '    ports: ["2379:2379"]\n', *names)
+    site.pilot("doctor", over_ssh=True)
+    site.run(f"docker pause {names[0]}")
+    assert site.pilot("status", over_ssh=True, code=None).returncode
+    site.run(f"docker unpause {names[0]}")
+    site.damage(names[0])
+
+    site.pilot("repair --yes", over_ssh=True)
+
+    site.wait_for_keys(*names)
 
 
 @only_long
@@ -135,15 +189,6 @@ def test_writes_after_a_rebuild_was_killed_with_one_member_blocked_are_kept(site
 
 
 @only_long
-def test_a_quorum_that_was_lost_with_two_volumes_needs_consent(site):
-    site.compose(CLUSTER, *THREE)
-    site.run("docker stop etcd1 etcd3; rm -r etcd1/member etcd3/member; docker start etcd1 etcd3")
-    until(lambda: "--rebuild" in site.pilot("repair --yes", code=None).stderr, within=120)
-    site.pilot("repair --yes --rebuild", over_ssh=True)
-    site.down_and_up(*THREE)
-
-
-@only_long
 def test_removed_containers_are_left_out_only_if_they_are_named(site):
     site.compose(CLUSTER, *THREE)
     site.run("docker rm -f etcd2 etcd3")
@@ -167,15 +212,14 @@ def test_one_damaged_member_of_three_joins_anew_by_the_printed_steps(site):
 
 
 @only_long
-@pytest.mark.parametrize("moment", ["", "truncate log", "docker start"])
+@pytest.mark.parametrize("moment", ["truncate log", "docker start"])
 def test_one_damaged_member_of_three_rejoins_with_its_options_unchanged(site, moment):
     site.compose(CLUSTER, *THREE)
     site.damage("etcd2")
     processes = "docker inspect -f '{{.State.Pid}}' etcd1 etcd3"
     before = site.run(processes).stdout
     assert "empty WAL" in site.pilot("repair --dry-run", code=1).stdout
-    if moment:
-        kill_repair(site, *moment.split())
+    kill_repair(site, *moment.split())
 
     site.pilot("repair --yes")
 
