@@ -1,6 +1,6 @@
 """One cluster of the operator goes through its whole life, by docs/guide/operator.md.
 
-The lab has its own namespace, images and stores, and shortens two waits of the spec. The namespaces
+The lab has its own namespace, images and stores, and shortens three waits by the spec. The namespaces
 enforce the level `restricted`, and the operator has only the rights of its manifests.
 """
 
@@ -16,9 +16,10 @@ from lab.hosts.installations.operated import EXAMPLE, OPERATOR, merged
 from lab.hosts.kubernetes.namespaces import Namespace
 from tests.kubernetes.pods.guided_cluster import HOME, GuidedCluster, guided_cluster
 
+# Before an upgrade to 3.7, the log is filled up to the next raft snapshot.
 IN_THE_LAB = {
     "hosts": {"kubernetes": {"image": "lab.invalid/etcd"}},
-    "etcd": {"watch-after-change": "0s"},
+    "etcd": {"watch-after-change": "0s", "options": {"snapshot-count": 1000}},
     "upkeep": {"repair-after": "1s"},
 }
 
