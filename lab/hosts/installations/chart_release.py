@@ -5,6 +5,7 @@ from __future__ import annotations
 import copy
 import json
 import subprocess
+import tempfile
 import time
 from collections.abc import Callable
 from typing import Any
@@ -40,7 +41,7 @@ class ChartRelease:
         template = documents[-1]["spec"]["template"]
         template["metadata"]["annotations"] = {"revision": str(self.revision)}
         pod = template["spec"]
-        pod["terminationGracePeriodSeconds"] = 30
+        pod["terminationGracePeriodSeconds"] = int(values.get("terminationGracePeriodSeconds", 30))
         login = f"root:{charts.PASSWORD}".replace("$", "$$")  # the kubelet expands variables
         check = ["etcdctl", "--user", login, "endpoint", "health"]
         check += ["--dial-timeout=20s", "--command-timeout=20s"]
@@ -97,6 +98,14 @@ class ChartRelease:
     def crash(self, ordinal: int) -> None:
         """End its container without the stop hook."""
         self.namespace.kubectl("exec", f"etcd-{ordinal}", "--", "sh", "-c", "kill 1", check=False)
+
+    def lose_volumes(self, *ordinals: int) -> None:
+        """Let these pods restart without their data."""
+        for ordinal in ordinals:
+            volume = self.namespace.volume_of(f"data-etcd-{ordinal}")
+            (volume / "data").rename(tempfile.mkdtemp(prefix="lost-", dir=volume))
+        for ordinal in ordinals:
+            self.crash(ordinal)
 
     def first_finding(self, words: str) -> dict[str, Any]:
         def look() -> dict[str, Any] | None:

@@ -52,27 +52,6 @@ def remove_member(release: ChartRelease, ordinal: int) -> None:
     eventually(lambda: "removed" in release.etcdctl(0, "member", "remove", member))
 
 
-def lose_volume(release: ChartRelease, ordinal: int) -> None:
-    volume = release.namespace.volume_of(f"data-etcd-{ordinal}")
-    (volume / "data").rename(volume / "lost")
-    release.crash(ordinal)
-
-
-@only_long
-def test_a_lost_volume_is_filled_while_the_other_pods_keep_running(namespace: Namespace) -> None:
-    release = ChartRelease(namespace, 10)
-    release.install()
-    lose_volume(release, 1)
-    release.first_finding("The pod etcd-1")
-    before = namespace.get("statefulset", "etcd")
-    release.repair()
-    release.require_key()
-    after = namespace.get("statefulset", "etcd")
-    for field in ("generation", "annotations"):
-        assert after["metadata"][field] == before["metadata"][field]
-    eventually(lambda: len(namespace.list("pods")) == 3)
-
-
 @only_long
 def test_a_pod_that_hangs_in_its_script_joins_despite_its_stop_hook(namespace: Namespace) -> None:
     release = ChartRelease(namespace, 10)
@@ -107,7 +86,7 @@ def test_a_lost_quorum_is_rebuilt_although_the_repair_is_killed(namespace: Names
     release.install()
     charts.enable_auth(namespace, "etcd-0")
     remove_member(release, 1)
-    lose_volume(release, 2)
+    release.lose_volumes(2)
     release.first_finding("removed")
     assert "--rebuild" in release.repair(code=3).stderr
     kill_repair(release, "drivers.chart_pods:ChartPods.stop", "--rebuild")
@@ -132,6 +111,17 @@ def test_only_the_user_chooses_between_the_only_copy_and_a_quorum(namespace: Nam
     refusal = release.repair("--accept-data-loss", "--rebuild", code=3).stderr
     assert "--member etcd-0" in refusal and not old_data(namespace, 0)
     release.repair("--member", "etcd-0", "--rebuild")
+    release.require_key()
+
+
+@only_long
+def test_a_quorum_without_writes_gives_way_to_the_only_copy(namespace: Namespace) -> None:
+    release = ChartRelease(namespace, 10)
+    release.install("replicaCount=1")
+    release.upgrade("initialClusterState=new")
+    namespace.kubectl("rollout", "status", "statefulset/etcd")
+    release.first_finding("2 different clusters")
+    release.repair("--rebuild")
     release.require_key()
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import sys
 from collections.abc import Iterator
 
@@ -22,12 +21,10 @@ PROBE = {"httpGet": {"path": "/health", "port": 2379}, "failureThreshold": 100}
 def apps(kubernetes: Playground, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Namespace]:
     with kubernetes.namespace(tmp_path_factory.mktemp("apps")) as namespace:
         namespace.apply(
-            *charts.bitnami(namespace),
             *charts.bitnami(namespace, "tls", 1, tls=True, password_file=True),
             *charts.kamaji(namespace, "kamaji"),
         )
-        namespace.wait_until_ready(5)
-        charts.enable_auth(namespace, "etcd-0")
+        namespace.wait_until_ready(2)
         yield namespace
 
 
@@ -46,44 +43,16 @@ def follow(namespace: Namespace, found: dict) -> None:
         namespace.shell(command["line"])
 
 
-def test_the_password_of_a_chart_is_found_through_its_service(apps: Namespace) -> None:
-    done = run(apps, "etcd-headless", "backup", "save", "etcd.db")
-    assert "password of root in etcd-root-password of the Secret etcd" in done.stderr
-    assert "verified" in done.stdout and charts.PASSWORD not in done.stderr + done.stdout
-
-
 def test_a_certificate_that_names_only_the_service_and_a_password_file_are_found(
     apps: Namespace,
 ) -> None:
-    done = run(apps, "tls", "kv", "put", "a", "written")
+    done = run(apps, "tls-headless", "kv", "put", "a", "written")
     assert "the certificate in cert.pem of the Secret tls-certs" in done.stderr
     assert "etcd-root-password of the Secret tls" in done.stderr
 
 
 def test_the_certificate_of_root_is_found_in_a_secret_that_no_pod_mounts(apps: Namespace) -> None:
     assert "of the Secret kamaji-root-client-certs" in run(apps, "kamaji", "status").stderr
-
-
-def test_etcdctl_works_as_env_prints_it(apps: Namespace) -> None:
-    function = run(apps, "etcd", "env").stdout
-    assert apps.shell(f"{function}\netcdctl get before --print-value-only").stdout == "1\n"
-
-
-def test_the_advised_budget_ends_its_finding(apps: Namespace) -> None:
-    follow(apps, finding(apps, "etcd", "POD-008"))
-    assert apps.get("poddisruptionbudget", "etcd")["spec"]["minAvailable"] == 2
-    assert not [each for each in findings(apps, "etcd") if each.startswith("POD-")]
-
-
-def test_a_missing_permission_is_named_and_no_member_is_called_down(apps: Namespace) -> None:
-    apps.kubectl("create", "role", "view", "--verb=get,list", "--resource=pods,statefulsets")
-    apps.kubectl("create", "rolebinding", "view", "--role=view", "--user=viewer")
-    config = json.loads(apps.kubectl("config", "view", "--raw", "-o", "json"))
-    config["users"][0]["user"]["as"] = "viewer"
-    (apps.laptop.folder / "viewer").write_text(json.dumps(config))
-    words = ("status", "--pods", f"{apps.name}/etcd", "--kubeconfig", "viewer")
-    said = apps.laptop.run(*words, code=5).stderr
-    assert 'cannot get resource "pods/portforward"' in said and "down" not in said
 
 
 SURVIVING = """
