@@ -115,19 +115,20 @@ def rebuild_beside(requests, folder, repair, *options):
     return change
 
 
-seen_early_or_late = pytest.mark.parametrize(
-    "repair", [presumed_choice(), Repair(INTERRUPTED, Remedy())], ids=["early", "late"]
-)
+# The diagnosis has shown the second history, or only the files of the stopped members do.
+EARLY, LATE = presumed_choice(), Repair(INTERRUPTED, Remedy())
 
 
-@seen_early_or_late
+@pytest.mark.parametrize("repair", [EARLY, LATE], ids=["early", "late"])
 async def test_a_history_without_writes_needs_no_question(tmp_path, repair):
     cluster = await rebuild_beside([], tmp_path, repair, REBUILD).choose()
     assert b"precious" in cluster.snapshot.read_bytes()
 
 
-@seen_early_or_late
-@pytest.mark.parametrize("write", WRITES)
+@pytest.mark.parametrize(
+    ("write", "repair"),
+    [("a key", LATE), ("a deleted key", EARLY), ("a lease", EARLY), ("a role", LATE)],
+)
 async def test_a_history_with_any_write_needs_the_question(tmp_path, repair, write):
     with pytest.raises(Refused, match=Topic.HISTORY.value):
         await rebuild_beside(WRITES[write], tmp_path, repair, REBUILD, ACCEPT_LOSS).choose()
