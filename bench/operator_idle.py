@@ -28,9 +28,9 @@ from bench.simulated_members import MEMBERS, address_of
 from etcdpilot.model.spec.pods import PodsSpec
 from lab.hosts.etcd_binaries import etcd_folder
 from lab.hosts.installations.operated import OPERATOR, Operated
-from lab.support.paths import ROOT
 from lab.hosts.kubernetes.namespaces import Namespace
 from lab.hosts.kubernetes.playground import Playground
+from lab.support.paths import ROOT
 
 PERCENT = Budget(10, "a thousandth of a core per cluster")
 DELAY = Budget(1.5, "shares the processor, but never waits")
