@@ -1,6 +1,6 @@
 """One cluster of the operator goes through its whole life, by docs/guide/operator.md.
 
-The lab has its own namespace, images and stores, and shortens three waits by the spec. The namespaces
+The lab has its own namespace, images and stores, and shortens three waits. The namespaces
 enforce the level `restricted`, and the operator has only the rights of its manifests.
 """
 
@@ -116,7 +116,8 @@ def back_up_and_drill(demo: GuidedCluster) -> None:
     demo.wait_until_healthy()
     assert demo.status["lastBackup"]["name"].partition("/")[2] in demo.type("etcdpilot backup list")
 
-    demo.change(backup=section)
+    # Backups follow the clock. One at the full hour would fall into the outages of some runs.
+    demo.change(backup=section | {"schedule": "daily"})
     demo.put_and_wait_for_recorder("start")
 
 
