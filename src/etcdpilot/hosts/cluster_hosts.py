@@ -120,7 +120,7 @@ async def open_tunnels(hosts: ClusterHosts) -> None:
 async def open_tunnel(name: str, member: MemberSpec, hosts: ClusterHosts) -> None:
     url = MemberUrl.parse(member.advertise_client_urls[0])
     addresses = [url.host] if is_address(url.host) else await asyncio.to_thread(resolve, url.host)
-    leads_here = any(map(is_own_machine, addresses))
+    leads_here = wrongly_leads_here(member, addresses)
     if addresses and not leads_here and not await is_behind_jump_host(member):
         return
     from etcdpilot.hosts.ssh import SshHost
@@ -132,6 +132,15 @@ async def open_tunnel(name: str, member: MemberSpec, hosts: ClusterHosts) -> Non
     except HostFailed:
         if leads_here:  # without a tunnel, the etcd of this machine would answer
             hosts.tunnels[name] = NOWHERE[1]
+
+
+def wrongly_leads_here(member: MemberSpec, addresses: list[str]) -> bool:
+    """Tell whether these addresses mean this machine, although the member runs on another.
+    Debian resolves a machine's own name to 127.0.1.1."""
+    own_name = socket.gethostname().partition(".")[0]
+    runs_here = own_name != "localhost" and member.host.partition(".")[0] == own_name
+    is_named = MemberUrl.parse(member.advertise_client_urls[0]).host == member.host
+    return any(map(is_own_machine, addresses)) and not (runs_here and is_named)
 
 
 async def is_behind_jump_host(member: MemberSpec) -> bool:
@@ -160,9 +169,12 @@ def needs_tunnels(wanted: ClusterSpec) -> bool:
     """Whether some member may need a tunnel."""
     if any(has_jump(member) for member in wanted.members):
         return True
-    urls = [MemberUrl.parse(member.advertise_client_urls[0]) for member in wanted.members]
-    resolved = ([url.host] if is_address(url.host) else resolve(url.host) for url in urls)
-    return any(not addresses or any(map(is_own_machine, addresses)) for addresses in resolved)
+    for member in wanted.members:
+        host = MemberUrl.parse(member.advertise_client_urls[0]).host
+        addresses = [host] if is_address(host) else resolve(host)
+        if not addresses or wrongly_leads_here(member, addresses):
+            return True
+    return False
 
 
 def has_jump(member: MemberSpec) -> bool:

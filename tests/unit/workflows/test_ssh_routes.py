@@ -1,6 +1,7 @@
 """An address that is meant for a host never leads to an etcd on this machine, or on a third one."""
 
 from dataclasses import replace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -64,6 +65,7 @@ def dialled(url):
         (container("http://127.0.0.1"), ROUTED, (HOST, 12379)),
         (container("http://etcd", SECOND), ROUTED, (SECOND, 12379)),
         (container("http://127.0.0.1", address=""), ROUTED, NOWHERE),
+        (container("https://etcd", target="1/tcp", address=THIRD), ROUTED, (THIRD, 2379)),
         (member("http://db"), ROUTED, (HOST, 2379)),
         (member(f"http://{SECOND}"), ROUTED, (SECOND, 2379)),
         (member(f"https://{HOST}"), BEHIND_JUMP_HOST, (HOST, 2379)),
@@ -88,6 +90,8 @@ def test_a_member_is_reached_at_an_address_of_its_host(installed, addresses, exp
         (container("http://127.0.0.1", BRIDGE), ROUTED),
         (container("http://127.0.0.1"), BEHIND_LOCAL_PORT),
         (container("http://127.0.0.1"), BEHIND_GATEWAY),
+        (container("http://etcd", target="1/tcp", address=THIRD), ROUTED),
+        (container("https://etcd", target="1/tcp"), ROUTED),
         (member("http://0.0.0.0"), ROUTED),
         (member("https://localhost"), ROUTED),
         (member("https://alias"), ROUTED),
@@ -133,3 +137,14 @@ async def test_a_member_of_a_cluster_file_is_not_looked_for_here_while_its_host_
 
     assert cluster_hosts.needs_tunnels(wanted)
     assert dialled(tunnelled_url(url, hosts.tunnels.get("a"))) == NOWHERE
+
+
+async def test_a_member_on_this_machine_needs_no_login_to_be_reached_by_its_name(monkeypatch):
+    monkeypatch.setattr(cluster_hosts.socket, "gethostname", lambda: "alias.example")
+    monkeypatch.setattr(cluster_hosts, "has_jump", lambda member: False)
+    wanted = load("name: prod\netcd: {version: 3.6.16}\nmembers: [{name: a, host: alias}]").spec
+    hosts = cluster_hosts.ClusterHosts(wanted, AsyncMock(side_effect=HostFailed("a", "No key.")))
+
+    await cluster_hosts.open_tunnels(hosts)
+
+    assert not hosts.tunnels and not cluster_hosts.needs_tunnels(wanted)

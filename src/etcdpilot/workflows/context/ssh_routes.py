@@ -90,9 +90,14 @@ def direct_address(route: Route, addresses: HostAddresses, *, has_tls: bool) -> 
     of a container that does not run."""
     if route.inner == NOWHERE:
         return NOWHERE
-    if route.inner:
-        return addresses.of_published_port(route.bindings, route.inner[1])
-    return addresses.of_own_member(route.grpc, has_tls=has_tls)
+    if not route.inner:
+        return addresses.of_own_member(route.grpc, has_tls=has_tls)
+    if published := addresses.of_published_port(route.bindings, route.inner[1]):
+        return published
+    # With macvlan, a container advertises an address of its own, and publishes no port.
+    if has_tls and addresses.of_own_member(route.grpc, has_tls=True) == route.inner:
+        return route.inner
+    return None
 
 
 def is_reached_directly(member: InstalledMember, addresses: HostAddresses) -> bool:
