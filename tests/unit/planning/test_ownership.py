@@ -271,3 +271,14 @@ def test_the_etcd_of_another_cluster_is_not_stopped():
     assert not stop_plan(inputs, "it was requested").steps
     inputs = replace(inputs, recorded=replace(inputs.recorded, formed=False))
     assert not destroy_plan(inputs, frozenset(), contained=False).steps
+
+
+@pytest.mark.parametrize("is_deleted", [True, False])
+def test_destroy_names_the_member_whose_data_it_cannot_keep(is_deleted):
+    inputs = formed().cluster.inputs()
+    name, host = next(iter(inputs.observed.reachable.items()))
+    host = replace(host, process=replace(host.process, has_deleted_data=is_deleted))
+    hosts = dict(inputs.observed.hosts) | {name: Known(host)}
+    inputs = replace(inputs, observed=replace(inputs.observed, hosts=tuple(hosts.items())))
+    warnings = destroy_plan(inputs, frozenset(), contained=False).warnings
+    assert any(f"{name} will not be kept" in each for each in warnings) == is_deleted

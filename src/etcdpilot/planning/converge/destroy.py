@@ -63,8 +63,20 @@ def destroy_plan(
         *not_reached(inputs.observed, gone),
         *(() if only_host else ownership_warnings(inputs, ours)),
         *of_other_clusters(inputs, machines),
+        *data_that_ends(inputs, [*ours, *untouched]),
     )
     return plan_of(inputs, steps, warnings=warnings, without=WITHOUT)
+
+
+def data_that_ends(inputs: PlanningInput, stopping: list[MemberSpec]) -> Iterator[Remedy]:
+    """Warn of members whose data cannot be kept, because there is nothing left to rename."""
+    for member in stopping:
+        if inputs.observed.reachable[member.name].runs_on_deleted_data:
+            yield Remedy(
+                f"The data of {member.name} will not be kept: its files were deleted, and only its process has them.",
+                "To see how to save it first:",
+                Command("doctor"),
+            )
 
 
 def is_ours(
