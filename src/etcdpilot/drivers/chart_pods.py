@@ -66,7 +66,8 @@ class ChartPods:
             await self.api.delete(POD, self.kubectl.namespace, unusable, grace_seconds=1)
         await self.mark(str(self.replicas), replicas=0)
         for pod in await self.pods():  # `OrderedReady` would wait for those that crash
-            await self.delete(name_of(pod))
+            grace = 1 if name_of(pod) in self.unusable else None  # it may be back already
+            await self.api.delete(POD, self.kubectl.namespace, name_of(pod), grace_seconds=grace)
         await self.wait_until("stopped", lambda pods: not pods)
         return True
 

@@ -140,9 +140,11 @@ async def test_a_presumed_choice_is_no_consent_to_a_rebuild(tmp_path):
 
 
 async def test_empty_pods_get_no_time_to_found_a_cluster_while_the_others_stop(monkeypatch):
-    monkeypatch.setattr(ChartPods, "pods", AsyncMock(return_value=[]))
+    pods = [{"metadata": {"name": name}} for name in ("old", "new")]
+    monkeypatch.setattr(ChartPods, "pods", AsyncMock(side_effect=[[], pods, []]))
     api = AsyncMock()
     await ChartPods(api, Mock(), {"metadata": {"name": "etcd"}}, 2, unusable=("new",)).stop("new")
-    deletion, scaling = api.method_calls
+    deletion, scaling, *later = api.method_calls
+    assert [call.kwargs["grace_seconds"] for call in later] == [None, 1]
     assert (deletion.args[-1], deletion.kwargs) == ("new", {"grace_seconds": 1})
     assert scaling.args[-1]["spec"] == {"replicas": 0}
