@@ -166,7 +166,7 @@ def test_a_member_with_a_new_address_must_restart_also_if_it_was_named_by_its_id
 
 @pytest.mark.parametrize("manager", [K3s(), Rke2(), K0s(), Rancher()], ids=lambda each: each.name)
 async def test_a_server_that_the_quorum_needs_gets_no_steps_to_replace_it(monkeypatch, manager):
-    async def replace_first(states):
+    async def replace_first(states, name="a"):
         async def look(_):
             return inputs(states)
 
@@ -176,10 +176,13 @@ async def test_a_server_that_the_quorum_needs_gets_no_steps_to_replace_it(monkey
             identity=SimpleNamespace(name_of=str),
             installed=[SimpleNamespace(name="a", manager=manager)],
         )
-        return await substitute(context, "a", None)
+        return await substitute(context, name, None)
 
     for states in ("V", "VL", "VD", "VVD"):
         assert (await replace_first(states)).refusals, states
     for states in ("VV", "VVV", "DVV"):
         with pytest.raises(Refused, match="manages the members"):
             await replace_first(states)
+    with pytest.raises(SpecError) as unknown:
+        await replace_first("VV", "removed")
+    assert manager.after_removal("removed").commands[-1] in unknown.value.advice.commands

@@ -66,7 +66,15 @@ def require_own_way(context: ClusterContext, command: Command) -> None:
 
 async def substitute(context: ClusterContext, name: str, host: str | None) -> Plan:
     """An empty member in place of one that is down."""
-    if isinstance(manager_of(context.installed), Embedded):
+    manager = manager_of(context.installed)
+    if isinstance(manager, Embedded):
+        if find(context, name) is None:
+            error = unknown(context, name)
+            error.advice += Remedy(
+                f"\nGo on only if you have removed {name} yourself, and it is no member under another name.",
+                manager.after_removal(name),
+            )
+            raise error
         removal = await leave(context, name)  # the steps of the manager begin with it
         if removal.refusals:
             return removal

@@ -131,7 +131,7 @@ class OwnWays:
         text = f"{name} is a working learner that etcdpilot did not add. May it be removed?"
         keep = Remedy(
             "No: Ask whoever added it. No member can join until it is promoted or removed.",
-            f"To keep it for good, add it to the cluster file with the peer URL {urls}.",
+            f"To make it a voter, add it to the cluster file with the peer URL {urls}.",
         )
         remove = Repair.by(cause, REPAIR, f"Yes: Remove {name}. Its etcd exits")
         answers = (ManualTask(cause, keep), replace(remove, options=(ACCEPT_GUESS,)))
