@@ -60,12 +60,18 @@ SLOW_UNIT_TESTS = (
     "tests/unit/project/test_architecture.py",
     "tests/unit/project/test_benchmarks.py",
     "tests/unit/cli/test_conventions.py",
+    "tests/unit/cli/test_one_way.py",
+    "tests/unit/cli/test_warnings.py",
+    "tests/unit/clusterfile/test_cluster_file_hostile.py",
     "tests/unit/files/test_one_reader.py",
+    "tests/unit/libs/test_go_templates.py",
+    "tests/unit/libs/test_kubernetes_values.py",
     "tests/unit/project/test_fuzzing.py",
     "tests/unit/project/test_long_run.py",
     "tests/unit/project/test_platform_seam.py",
     "tests/unit/project/test_suggested_commands.py",
     "tests/unit/project/test_terms.py",
+    "tests/unit/project/test_without_kubernetes.py",
     "tests/unit/workflows/test_command_table.py",
     "tests/unit/workflows/test_rebuild_order.py",
     "tests/unit/workflows/test_thousand_days.py",
@@ -109,6 +115,19 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     if is_listed_as_quick(file) or b"mark.quick" in collection_path.read_bytes():
         return None  # False would overrule `--ignore`
     return True
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report(collector: pytest.Collector):
+    """Let each worker of `make test` begin with other files. In a fresh clone, all would compile
+    the same file at the same time."""
+    report = yield
+    if QUICK and is_worker(collector.config) and isinstance(collector, pytest.Directory):
+        worker = collector.config.workerinput
+        number = int(worker["workerid"].removeprefix("gw"))
+        first = len(report.result) * number // worker["workercount"]
+        report.result = report.result[first:] + report.result[:first]
+    return report
 
 
 def pytest_collection_finish() -> None:

@@ -30,6 +30,7 @@ def file_name(test_id: str) -> str:
 def put_slowest_first(items: list[pytest.Item]) -> None:
     """Sort the files, so that no process begins a long one when the others are nearly done."""
     seconds = parse_times(KNOWN.read_text())
+    items.sort(key=lambda item: item.path)  # workers may have collected in different orders
     items.sort(key=lambda item: -seconds.get(file_name(item.nodeid), 0))
 
 

@@ -397,7 +397,6 @@ def test_a_removed_member_can_be_added_again_and_its_old_data_is_kept(
     cluster.assert_healthy_and_unchanged("etcd-0", "etcd-1", "etcd-2")
 
 
-@pytest.mark.quick
 def test_the_journal_records_restarts_and_leader_changes(cluster: Cluster):
     cluster.begin_with(3)
     leader = cluster.leader()

@@ -25,7 +25,8 @@ from etcdpilot.observing.members import digests
 from tests.support.doubles.simulated_members import simulated_status
 
 SMALL, MEDIUM, LARGE = 2**20, 100 * 2**20, 4 * 2**30
-KEYS = {b"/%04d" % n: KeyValue(b"/%04d" % n, b"value", 2, 2, 1, 0) for n in range(3000)}
+TWO_KEYS_A_PAGE = LARGE // 10
+KEYS = {b"/%04d" % n: KeyValue(b"/%04d" % n, b"value", 2, 2, 1, 0) for n in range(300)}
 
 
 @dataclass
@@ -152,11 +153,11 @@ async def test_a_large_database_is_hashed_if_the_alarm_corrupt_has_stopped_all_w
 @pytest.mark.parametrize(
     ("key", "change"),
     [
-        (b"/2999", {"value": b"other"}),
+        (b"/0299", {"value": b"other"}),
         (b"/0000", {"mod_revision": 3}),
-        (b"/1500", {"lease": -7}),
+        (b"/0150", {"lease": -7}),
         (b"/0063", None),
-        (b"/2999", None),
+        (b"/0299", None),
         (b"\0", {}),
         (b"/0063x", {}),
         (b"\xff\xff", {}),
@@ -165,7 +166,7 @@ async def test_a_large_database_is_hashed_if_the_alarm_corrupt_has_stopped_all_w
 async def test_every_different_missing_or_additional_key_is_found_on_every_member(
     name, key, change
 ):
-    cluster = Cluster(LARGE)
+    cluster = Cluster(TWO_KEYS_A_PAGE)
     if change is None:
         del cluster.keys[name][key]
     else:
@@ -181,9 +182,9 @@ async def test_compactions_do_not_end_a_comparison(same):
         if number % 5 == 0:
             cluster.revision = cluster.compacted = cluster.revision + 10
 
-    cluster = Cluster(LARGE, on_call=compact)
+    cluster = Cluster(TWO_KEYS_A_PAGE, on_call=compact)
     if not same:
-        del cluster.keys["b"][b"/2998"]
+        del cluster.keys["b"][b"/0298"]
     proof = await cluster.proof()
     assert (proof.holds, proof.checked) == (same, True)
     assert cluster.compacted > 30
