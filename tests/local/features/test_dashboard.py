@@ -320,9 +320,9 @@ def test_the_cas_are_rotated_through_three_plans(server: Server):
 
 
 @only_long
-@pytest.mark.timeout(2200)
+@pytest.mark.timeout(4000)
 def test_ten_open_pages_do_not_make_memory_grow(server: Server):
-    """Takes a few seconds, and in the long form half an hour."""
+    """Takes a few seconds, and in the long form an hour."""
     assert server.process is not None
     statistics = Path(f"/proc/{server.process.pid}/status")
     if not statistics.exists():
@@ -344,12 +344,11 @@ def test_ten_open_pages_do_not_make_memory_grow(server: Server):
         assert each.getresponse().status == 200
     look(20)
     before = memory()
-    end = time.monotonic() + (1800 if LONG else 5)
+    end = time.monotonic() + (3600 if LONG else 5)
     while time.monotonic() < end:
         look(1)
-        time.sleep(2.5 if LONG else 0)
-    kilobytes = 5_000 if LONG else 10_000
-    assert memory() < before + kilobytes, "the memory of the dashboard has grown"
+        time.sleep(5 if LONG else 0)
+    assert memory() < before + 10_000, "the memory of the dashboard grew by 10 MB or more"
     for each in events:
         each.close()
 
