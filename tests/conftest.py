@@ -55,7 +55,8 @@ QUICK_TESTS = (
     "tests/scenarios/",
     "tests/simulation/test_fatal_changes.py",
 )
-# These read the whole source, fuzz, or run many commands. `make test-all` runs them.
+# These read the whole source, fuzz, try every state, or run many commands.
+# `make test-all` runs them.
 SLOW_UNIT_TESTS = (
     "tests/unit/project/test_architecture.py",
     "tests/unit/project/test_benchmarks.py",
@@ -63,9 +64,15 @@ SLOW_UNIT_TESTS = (
     "tests/unit/cli/test_one_way.py",
     "tests/unit/cli/test_warnings.py",
     "tests/unit/clusterfile/test_cluster_file_hostile.py",
+    "tests/unit/features/dashboard/test_dashboard_history.py",
+    "tests/unit/features/lint/test_lint_understanding.py",
+    "tests/unit/features/operator/test_operator_manifests.py",
     "tests/unit/files/test_one_reader.py",
+    "tests/unit/kube/test_kube_api.py",
     "tests/unit/libs/test_go_templates.py",
     "tests/unit/libs/test_kubernetes_values.py",
+    "tests/unit/planning/test_existing_cluster.py::test_planning_again_after_every_cut_off",
+    "tests/unit/planning/test_repair_table.py::test_every_state_leads_to_health_without_harm[3-4]",
     "tests/unit/project/test_fuzzing.py",
     "tests/unit/project/test_long_run.py",
     "tests/unit/project/test_platform_seam.py",

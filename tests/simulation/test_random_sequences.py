@@ -9,7 +9,7 @@ from lab.generators.simulate.sequence import FAILED, HEALTHY, live, shrink, stor
 from lab.support.extent import LONG, QUICK, only_long
 
 # `make test-all` includes `make test`, so the two take different seeds.
-SEEDS = range(1, 61) if LONG else range(1, 11) if QUICK else range(11, 21)
+SEEDS = range(1, 61) if LONG else range(1, 5) if QUICK else range(5, 21)
 
 
 @pytest.mark.quick

@@ -24,7 +24,7 @@ from lab.generators.repair_table.traces import deviation
 WELL, EMPTY = Member(), Member(unit="down", data="none")
 
 
-@pytest.mark.parametrize(("members", "faults"), [(1, 9), (2, 3), (5, 2), (3, 4)])
+@pytest.mark.parametrize(("members", "faults"), [(1, 9), (2, 3), (3, 2), (5, 2), (3, 4)])
 def test_every_state_leads_to_health_without_harm(members, faults):
     steps = Check().run(members, faults).steps
     assert len(steps) > 100 and max(steps.values()) < 20
