@@ -28,7 +28,7 @@ WITHOUT_HOSTS := --ignore tests/hosts --ignore tests/kubernetes
 WITHOUT_ETCD  := tests/scenarios tests/simulation tests/unit
 
 # The third process works while a test waits for etcd. Each further one would have to import all tests, too.
-test: $(STAMP)          ## test the most important things within 3 minutes; needs no root
+test: $(STAMP)          ## test the most important things in about 3 minutes; needs no root
 	@ETCDPILOT_QUICK=1 $(PYTEST) -n 3 -m quick $(WITHOUT_HOSTS)
 
 test-unit: $(STAMP)     ## test without etcd, also the conventions
