@@ -43,7 +43,12 @@ SETTLING = 15.0  # seconds in which members that run are connected again
 
 async def add_learner(step: AddLearner, context: StepContext) -> None:
     """Identified by its peer URL, so that a repetition finds a member that was already added."""
+    from etcdpilot.applying.cluster_versions import wait_for_cluster_version  # with TLS and HTTP
+
     await end_completed_downgrade(context.connection)
+    # With more members, etcd itself refuses until they have been connected for five seconds.
+    if len(await entries(context.connection)) == 1:
+        await wait_for_cluster_version(context)
     began, has_looked = context.clock.monotonic(), False
 
     def is_new(entry: MemberEntry) -> bool:

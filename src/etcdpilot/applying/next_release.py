@@ -4,30 +4,28 @@ guides."""
 from __future__ import annotations
 
 import asyncio
-import json
 import secrets
 from typing import TYPE_CHECKING
 
+from etcdpilot.applying.cluster_versions import cluster_version
 from etcdpilot.applying.health import PREFIX, write_proof
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed
-from etcdpilot.model.etcd.releases import LAST_OF_OLD, Line
-from etcdpilot.model.etcd.versions import PATTERN, Version
+from etcdpilot.model.etcd.releases import LAST_OF_OLD
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec, Directory
 from etcdpilot.observing.clock import until
 from etcdpilot.observing.members.member_status import ask
 from etcdpilot.observing.members.users import ask_whether_enabled
-from etcdpilot.observing.probes.pages import page_in, read_page
-from etcdpilot.observing.probes.same_subject import MemberSession
 
 if TYPE_CHECKING:
     from etcdpilot.applying.context import StepContext
     from etcdpilot.etcd.cluster_connection import ClusterConnection
     from etcdpilot.model.steps.release_steps import CheckOldRelease
 
-PATIENCE, ANSWER_SECONDS = 60.0, 3.0
+PATIENCE = 60.0
 ONE_CHECK_SECONDS = 6.0  # the leader checks the releases of all members every five seconds
 # Earlier leaders of 3.2 revoke expired leases without a user. With authentication, members of 3.3
 # refuse that, and keep keys that the others have deleted (etcd issue 11689).
@@ -98,12 +96,3 @@ async def cluster_version_reached(context: StepContext) -> None:
 
     show = context.showing(f"waiting until the cluster version is {text}")
     await until(behind, clock, PATIENCE, late=too_late, pause=0.25, show=show)
-
-
-async def cluster_version(connection: ClusterConnection, member: str) -> Line | None:
-    """None if the member does not tell."""
-    with MemberSession(connection, member) as session:
-        found = read_page(await page_in(session, "/version", ANSWER_SECONDS), json.loads)
-    fields = found.value if isinstance(found, Known) and isinstance(found.value, dict) else {}
-    text = str(fields.get("etcdcluster"))
-    return Version.parse(text).line if PATTERN.fullmatch(text) else None

@@ -152,7 +152,7 @@ async def release_is_final(name: str, member: ChangedMember, context: StepContex
     The leader raises it within seconds once all members run the new release. So if no other member
     holds it back, this one stops before the last look.
     """
-    from etcdpilot.applying.next_release import cluster_version
+    from etcdpilot.applying.cluster_versions import cluster_version
 
     wanted = context.wanted
     if not (member.release and wanted.version and member.release.line < wanted.version.line):
