@@ -6,7 +6,8 @@ from etcdpilot.model.errors import HostFailed
 
 # $1 the process, $2 the data directory, $3 the stamp, $4 "inside" if the copy must stay in $2.
 # Prints the place of the copy, which is named like data that is set aside. The process is suspended
-# meanwhile: a database that is written during its copy may be torn.
+# meanwhile: a database that is written during its copy may be torn. `cp` runs in the background,
+# because a trap interrupts only `wait`.
 KEEP_OPEN_FILES = r"""
 set -eu
 pid=$1 kept=$2.$3 member=member
@@ -20,19 +21,25 @@ umask 077
 mkdir -- "$new"
 [ ! -L "$new" ] && cd -- "$new" && [ -O . ] || { echo "$new is not ours" >&2; exit 1; }
 mkdir -p "$member/snap" "$member/wal"
-resume=CONT
+resume=CONT copying=
 ! grep -q '^State:.T' "/proc/$pid/status" || resume=0
-trap 'kill "-$resume" "$pid" || :; rm -rf -- "$new"' EXIT
+trap 'kill "-$resume" "$pid" || :; [ -z "$copying" ] || kill "$copying" 2>/dev/null || :; rm -rf -- "$new"' EXIT
 trap 'exit 1' HUP INT PIPE TERM
 kill -STOP "$pid"
 for open in "/proc/$pid/fd"/*; do
     path=$(readlink "$open") || continue
     path=${path%" (deleted)"}
     case $path in
-    */snap/db) cp -- "$open" "$member/snap/db" ;;
-    *.wal) cp -- "$open" "$member/wal/${path##*/}" ;;
+    */snap/db) copy=$member/snap/db ;;
+    *.wal) copy=$member/wal/${path##*/} ;;
+    *) continue ;;
     esac
+    cp -- "$open" "$copy" &
+    copying=$!
+    wait "$copying"
+    copying=
 done
+kill "-$resume" "$pid"
 sync -f .
 mv -T -- "$new" "$kept"
 sync -f .

@@ -4,6 +4,7 @@ import errno
 import os
 import stat
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 
 from etcdpilot.files.environment import child_environment
 from etcdpilot.model.errors import HostFailed
@@ -19,6 +20,7 @@ UNITS = (
 )
 LARGEST = 4 << 20
 SCRIPT_SECONDS = 30.0
+CLEANUP_SECONDS = 5.0
 
 
 class LocalMachine:
@@ -73,17 +75,29 @@ class LocalMachine:
         words = ("sh", "-c", script, "sh", *arguments)
         failed = f"This machine failed while {doing}."
         try:
-            done = await asyncio.to_thread(
-                subprocess.run,
-                words,
-                input=stdin,
-                env=child_environment(),
-                capture_output=True,
-                timeout=seconds,
-            )
+            code, output, errors = await asyncio.to_thread(run_within, seconds, words, stdin)
         except subprocess.TimeoutExpired:
             why = f"It took longer than {seconds:.0f} s."
             raise HostFailed(self.name, failed, why=why) from None
-        if done.returncode:
-            raise HostFailed(self.name, failed, why=done.stderr.decode(errors="replace")[-300:])
-        return done.stdout
+        if code:
+            raise HostFailed(self.name, failed, why=errors.decode(errors="replace")[-300:])
+        return output
+
+
+def run_within(seconds: float, words: tuple[str, ...], stdin: bytes) -> tuple[int, bytes, bytes]:
+    """Run a program, and return its exit code, stdout and stderr.
+
+    A late one gets SIGTERM before SIGKILL, because its trap may have to resume a suspended etcd.
+    """
+    from subprocess import PIPE, Popen, TimeoutExpired
+
+    with Popen(words, stdin=PIPE, stdout=PIPE, stderr=PIPE, env=child_environment()) as process:
+        try:
+            output, errors = process.communicate(stdin, seconds)
+        except TimeoutExpired:
+            process.terminate()
+            with suppress(TimeoutExpired):
+                process.wait(CLEANUP_SECONDS)
+            process.kill()
+            raise
+    return process.returncode, output, errors

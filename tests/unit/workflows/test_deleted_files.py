@@ -2,6 +2,7 @@
 
 import shutil
 import subprocess
+from functools import partial
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock
 
@@ -14,7 +15,9 @@ from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.state.installed import LogSource
+from etcdpilot.model.steps.restore_steps import KeepDeletedFiles
 from etcdpilot.workflows.repair.rebuild import Rebuild
+from etcdpilot.workflows.repair.report import RepairReport
 
 FILES = {"snap/db": "keys", "wal/1.wal": "older", "wal/2.wal": "newer"}
 
@@ -51,6 +54,28 @@ async def test_a_failed_copy_leaves_nothing_behind_and_the_process_goes_on(holde
     with pytest.raises(HostFailed, match="no member was stopped"):
         await keep_open_files(LocalMachine().run, "a", holder.pid, f"{tmp_path}/data", "aside")
     assert list(tmp_path.glob("data*")) == [in_the_way] and not is_suspended(holder.pid)
+
+
+async def test_a_copy_that_takes_too_long_does_not_leave_the_process_suspended(
+    holder, tmp_path, monkeypatch
+):
+    (slow_copy := tmp_path / "cp").write_text("#!/bin/sh\nexec sleep 60\n")
+    slow_copy.chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    run = partial(LocalMachine().run, seconds=1)
+    with pytest.raises(HostFailed, match="took longer"):
+        await keep_open_files(run, "a", holder.pid, f"{tmp_path}/data", "aside")
+    assert not is_suspended(holder.pid)
+
+
+@pytest.mark.parametrize("inside", [False, True])
+async def test_the_report_of_a_repair_leads_to_the_copy(holder, tmp_path, inside):
+    step, report = KeepDeletedFiles("a", holder.pid, f"{tmp_path}/data"), RepairReport()
+    run = LocalMachine().run
+    kept = await keep_open_files(run, "a", step.pid, step.data, "1-rescued", inside=inside)
+    report.note_step(step)
+    ((_, pattern),) = report.kept
+    assert kept in subprocess.check_output(["bash", "-c", f"echo {pattern}"], text=True).split()
 
 
 async def test_a_rebuild_in_place_copies_them_before_the_stop(holder, tmp_path, monkeypatch):

@@ -35,6 +35,11 @@ class KeepDeletedFiles(OfMember, KeepsMembership, HasReason):
     traits = Trait.NEEDS_NO_MEMBERS
 
     @property
+    def place(self) -> str:
+        """Name the copy: it lies beside the data directory, or in it if that is a mount point."""
+        return f"{self.data}{{,/member}}.*-rescued"
+
+    @property
     def action(self) -> str:
         return f"keep a copy of the deleted files of {self.member}"
 

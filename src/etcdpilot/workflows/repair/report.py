@@ -14,6 +14,7 @@ from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.state.generations import SettingChange
 from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.correction_steps import CorrectMembers, RecordCorrections
+from etcdpilot.model.steps.restore_steps import KeepDeletedFiles
 from etcdpilot.model.steps.steps import InstallBinaries, KeepCopy, MoveDataAside, Step, WriteFiles
 
 
@@ -45,7 +46,7 @@ class RepairReport:
         match step:
             case MoveDataAside():
                 self.kept.append((step.member, step.wording.aside_place.format(path=step.path)))
-            case KeepCopy():
+            case KeepCopy() | KeepDeletedFiles():
                 self.kept.append((step.member, step.place))
             case InstallBinaries() if self.cluster_file:
                 self.kept += [(name, "/usr/local/bin/*.before-etcdpilot") for name in step.members]
