@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
@@ -13,6 +12,7 @@ from etcdpilot.applying.health import prove
 from etcdpilot.applying.members import hand_over_first
 from etcdpilot.applying.waits import answers, time_for_data
 from etcdpilot.etcd.errors import Compacted, Unavailable, UnknownOutcome
+from etcdpilot.etcd.failures import is_answer_lost
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed
@@ -50,8 +50,13 @@ async def compact(step: CompactHistory, context: StepContext) -> None:
     """It is not an error if the revision is already compacted, or if the answer is lost: the next
     step waits until the compaction is finished."""
     seconds = COMPACTING_SECONDS + await time_for_data(context)
-    with suppress(Compacted, UnknownOutcome):
+    try:
         await context.connection.client().kv.compact(step.revision, physical=True, timeout=seconds)
+    except Compacted:
+        pass
+    except UnknownOutcome as error:
+        if not is_answer_lost(error):
+            raise
 
 
 async def defragment(step: DefragmentMember, context: StepContext) -> None:
@@ -65,6 +70,12 @@ async def defragment(step: DefragmentMember, context: StepContext) -> None:
         at = context.connection.client().at(context.connection.endpoints[step.member])
         await at.maintenance.defragment(timeout=limit)
     except (UnknownOutcome, Unavailable) as error:
+        if not is_answer_lost(error):
+            raise ClusterFailed(
+                f"{step.member} was not defragmented.",
+                why=error.why or error.what,
+                remedy=Remedy("Find the cause before you run this again:", Command("doctor")),
+            ) from error
         context.show_wait(
             f"waiting for {step.member}, which does not answer: {error.why or error.what}"
         )

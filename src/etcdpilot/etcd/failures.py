@@ -73,6 +73,18 @@ ANSWERED = frozenset(
         "UNAUTHENTICATED",
     )
 )
+# etcd sends errors without a code of their own, such as those of its disk, as UNKNOWN. With these
+# messages, that code comes from gRPC, a proxy or a deadline instead.
+CUT_OFF = ("stream removed", "http2 header", "no status", "context deadline", "context canceled")
+
+
+def is_answer_lost(error: errors.EtcdError) -> bool:
+    """Tell whether a member may still work on the call: it was sent, and no result came back."""
+    return any(
+        each.code != "UNKNOWN" or any(text in each.text.lower() for text in CUT_OFF)
+        for each in error.failures
+        if classify_failure(each) is FailureMeaning.UNKNOWN
+    )
 
 
 def classify_failure(failure: errors.Failure) -> FailureMeaning:

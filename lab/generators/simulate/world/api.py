@@ -220,6 +220,7 @@ class EtcdApi(AuthApi):
         return {"alarms": alarms}
 
     def defragment(self, request):
+        assert not self.process.has_deleted_data, "a deleted database was defragmented"
         with self.world.change("defragmenting"):
             self.process.data.size = self.store.bytes_in_use
 

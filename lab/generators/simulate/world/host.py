@@ -491,6 +491,7 @@ def process_of(process):
         process.environment,
         process.started,
         "/",
+        has_deleted_data=process.has_deleted_data,
     )
 
 

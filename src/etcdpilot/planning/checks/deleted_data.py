@@ -5,7 +5,9 @@ from collections.abc import Iterator, Sequence
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.steps.member_steps import PromoteLearner
 from etcdpilot.model.steps.restore_steps import KeepDeletedFiles
+from etcdpilot.model.steps.space_steps import DefragmentMember
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step, StopForMaintenance
 from etcdpilot.platforms.registry import platform_of
@@ -19,16 +21,21 @@ def with_deleted_data(inputs: PlanningInput) -> list[str]:
 
 
 def deleted_data_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Refusal]:
-    """Refuse to stop such a member, unless a quorum works without it. It can still be replaced
-    or removed, and a restore copies its files first."""
+    """Refuse to stop or pause such a member, unless a quorum works without it. It can still be
+    replaced or removed, and a restore copies its files first."""
     if any(Trait.ENDS_CLUSTER in step.traits for step in steps):
         return
     members = inputs.observed.membership
     stopping = {name for step in steps if expects_return(step) for name in step.hosts}
+    defragmented = {step.member for step in steps if isinstance(step, DefragmentMember)}
+    promoted = {step.member for step in steps if isinstance(step, PromoteLearner)}
     for name in with_deleted_data(inputs):
-        is_spare = members.quorum.holds and members.state_of(name) is not MemberState.VOTING
+        votes = members.state_of(name) is MemberState.VOTING or name in promoted
+        is_spare = members.quorum.holds and not votes
         if name in stopping and not is_spare:
             what = f"{name} would lose its data if it stopped."
+            if name in defragmented:
+                what = f"{name} could crash and lose its data if it were defragmented."
             yield Refusal(what, DELETED, WAY_OUT, "DATA-021", members=(name,))
 
 
@@ -42,8 +49,8 @@ def keeping_steps(inputs: PlanningInput, stopping: Sequence[str]) -> Iterator[Ke
 
 
 def expects_return(step: Step) -> bool:
-    """Tell whether this step stops members that are to come back with their data."""
-    stops = step.traits & (Trait.RESTARTS | Trait.MAY_COST_QUORUM)
+    """Tell whether this step makes members close their files, and open them again by path."""
+    stops = step.traits & (Trait.RESTARTS | Trait.PAUSES_MEMBER | Trait.MAY_COST_QUORUM)
     return bool(stops) or isinstance(step, StopForMaintenance)
 
 
