@@ -7,6 +7,7 @@ ETCDPILOT_LONG=1, all of them run."""
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -29,7 +30,7 @@ USUAL = {
     ("endpoints", "3.7.3"),
     ("DNS, http", "3.4.23"),
 }
-LISTED = "the members are listed"
+LISTED = re.compile("the members are listed|registers the members and lists them")
 OWN_TRUST = "are only on this machine"
 
 
@@ -144,9 +145,7 @@ def test_three_members_form_a_cluster_and_start_again_without_the_bootstrap_serv
             assert site.lab.hosts[0].run("test -e /etc/etcd/etcd.env", check=False).returncode != 0
             return
         said = site.apply(env=found.environment)
-        assert (LISTED in said or "are listed" in said) == bool(
-            found.said
-        ) and found.said in said, said
+        assert bool(LISTED.search(said)) == bool(found.said) and found.said in said, said
         assert site.healthy()
         require_own_members(site)
         assert site.has_nothing_to_do()
