@@ -2,6 +2,7 @@
 
 import json
 import re
+import shlex
 
 import pytest
 
@@ -274,3 +275,57 @@ def test_beside_a_stopped_server_only_that_one_can_be_replaced(build):
     user.follow(json.loads(refused.stdout)["error"]["remedy"])
 
     assert_one_cluster_with(user, "last")
+
+
+def remedy_of(user, *words, code):
+    """A refused plan is printed before its error."""
+    *_, last = user.site.run(*words, "-o", "json", code=code).stdout.splitlines()
+    return json.loads(last)["error"]["remedy"]
+
+
+@only_long
+def test_the_first_server_is_removed_only_once_systemd_leaves_it_down(build):
+    user = build("k3s", 2)
+    first, second = user.hosts
+    remove = ("member", "remove", member_on(user, first), "--yes")
+    wait_until_healthy(user.site, user.hosts)
+
+    assert "--host HOST…" in remedy_of(user, *remove, *selecting([second]), code=3)
+    user.follow(remedy_of(user, *remove, *selecting(user.hosts), code=3))
+
+    assert_one_cluster_with(user)
+
+
+@only_long
+@pytest.mark.parametrize("restarts", [False, True], ids=["stays down", "restarts empty"])
+def test_a_server_that_is_removed_already_is_replaced_by_the_printed_steps(build, restarts):
+    user = build("k3s", 2)
+    first, second = user.hosts
+    member, (_, hosts) = member_on(user, first), selecting(user.hosts)
+    if not restarts:
+        folder = "/run/systemd/system/k3s.service.d"
+        first.run(f"mkdir -p {folder}; printf '[Service]\\nRestart=no' >{folder}/no-restart.conf")
+        first.run("systemctl daemon-reload")
+    delete = f"k3s kubectl delete node {first.name}"
+    until(lambda: second.run(delete, check=False).returncode == 0, 60)
+    if restarts:
+        until(lambda: first.run(f"ls -d {K3S_DATA}-*[0-9]", check=False).returncode == 0, 60)
+        wait_for_voters(first, "k3s", 1)
+    else:
+        until(lambda: not first.runs("etcd"), 60)
+
+    steps = remedy_of(user, "member", "replace", member, "--via", hosts, code=2)
+    copies, doctor, _, listing, rest = re.split(r" +etcdpilot ((?:doctor|member list) .*)", steps)
+    user.follow(copies)
+    findings = {x["rule"]: x for x in user.site.json_output(*shlex.split(doctor))["findings"]}
+    assert ("CLU-002" in findings) == restarts
+    if restarts:
+        _, *choices = findings["CLU-002"]["remedy"].split("To keep the data of ")
+        user.follow(next(each for each in choices if each.startswith(second.name)))
+    else:
+        listed = user.site.run(*shlex.split(listing)).stdout
+        print(listed)
+        assert f"{first.address}:2380" not in listed
+        user.follow(rest)
+
+    assert_one_cluster_with(user)

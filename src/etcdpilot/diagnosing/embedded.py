@@ -113,6 +113,7 @@ def blocked_starts(
     names, steps = tuple(each.name for each in blocked), manager.recovery
     if has_quorum:
         steps = Remedy(
+            *stops_before_removal(blocked, evidence),
             "From here, free the space of the others. That deletes old revisions, as Kubernetes does:",
             *(Command("member remove {}", each.name) for each in blocked if each.entry),
             COMPACT_ALL,
@@ -133,6 +134,14 @@ def blocked_starts(
         "With this alarm, k3s and RKE2 can hang before they start etcd, and k0s crash-loops.",
         steps,
     )
+
+
+def stops_before_removal(idle: list[FailedMember], evidence: ClusterEvidence) -> Iterator[Remedy]:
+    """Stop the servers that would restart empty once removed. The quorum holds without them."""
+    for member in idle:
+        manager = evidence.manager_of(member.asked.name)
+        if member.entry and not isinstance(manager, K0s):
+            yield Remedy(f"{on_host(member)}, stop it:", manager.stop)
 
 
 def room_for_replay(joining: list[FailedMember], evidence: ClusterEvidence) -> Iterator[str]:

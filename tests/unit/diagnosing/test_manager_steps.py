@@ -107,6 +107,11 @@ def test_systemd_does_not_restart_a_server_between_its_removal_and_its_stop(ranc
     assert sorted(order, key=steps.index) == order
 
 
+def test_after_a_removal_a_second_cluster_is_looked_for_first(rancher):
+    order = ["etcdpilot doctor", "CLU-002", "member list", "Go no further", rancher.stop.line()]
+    assert sorted(order, key=str(rancher.after_removal("n1")).index) == order
+
+
 def test_the_flags_of_the_unit_are_passed_on_without_secrets(rancher):
     assert "--secrets-encryption=true" in str(rancher.restoring)
     assert "--future" in str(rancher.restoring)

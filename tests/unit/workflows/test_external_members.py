@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from etcdpilot.console import external_members
-from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.errors import HostFailed, Refused, SpecError
 from etcdpilot.model.etcd.answers import Header, MemberEntry, MemberStatus
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import PlanningInput
@@ -28,18 +28,18 @@ from etcdpilot.planning.commands.external_members import (
 )
 from etcdpilot.rendering.join_instructions import Newcomer, start_instructions
 from etcdpilot.state.records import Identity
-from etcdpilot.workflows.members.external_members import substitute
+from etcdpilot.workflows.members.external_members import leave, substitute
 
 URLS = {name: f"http://10.0.0.{number}:2380" for number, name in enumerate("abcd", 1)}
 
 
-def inputs(states: str, *, newcomer: str = "") -> PlanningInput:
+def inputs(states: str, *, newcomer: str = "", suffix: str = "") -> PlanningInput:
     """`states` has one letter for each of the members a, b, c and d. V is a voter, D is down, L is
     a learner, and A was added but has never started. The first V is the leader."""
     entries = tuple(
         MemberEntry(
             number,
-            "" if state == "A" else name,
+            "" if state == "A" else name + suffix,
             (URLS[name],),
             () if state == "A" else (f"http://10.0.0.{number}:2379",),
             state in "LA",
@@ -186,3 +186,59 @@ async def test_a_server_that_the_quorum_needs_gets_no_steps_to_replace_it(monkey
     with pytest.raises(SpecError) as unknown:
         await replace_first("VV", "removed")
     assert manager.after_removal("removed").commands[-1] in unknown.value.advice.commands
+
+
+@pytest.fixture
+def removal(monkeypatch):
+    async def of_first(states, manager, unit, *, examined="a", suffix=""):
+        """`unit` is what systemd shows on the one host that is examined."""
+
+        async def look(_):
+            return inputs(states, suffix=suffix)
+
+        async def run(*_):
+            if not unit:
+                raise HostFailed(examined, "There is no systemctl.")
+            return unit.encode()
+
+        monkeypatch.setattr(f"{leave.__module__}.look", look)
+        server = SimpleNamespace(name=examined, manager=manager, machine=SimpleNamespace(run=run))
+        context = SimpleNamespace(
+            wanted=inputs(states, suffix=suffix).wanted,
+            identity=SimpleNamespace(name_of=str),
+            installed=[server] if manager else [],
+        )
+        return await leave(context, "a" + suffix)
+
+    return of_first
+
+
+@pytest.mark.parametrize("manager", [K3s(), Rke2(), Rancher()], ids=lambda each: each.name)
+async def test_no_server_is_removed_while_systemd_would_restart_it(removal, manager):
+    for states, active in (("VV", "active"), ("DVV", "activating")):
+        (refusal,) = (
+            await removal(states, manager, f"Restart=always ActiveState={active}")
+        ).refusals
+        assert refusal.remedy.commands == manager.leaving("a").commands
+    assert not (await removal("VV", manager, "Restart=no ActiveState=active")).refusals
+    assert not (await removal("DVV", manager, "Restart=always ActiveState=inactive")).refusals
+
+
+@pytest.mark.parametrize(
+    ("manager", "unit", "more"),
+    [
+        (K3s(), "Restart=no", {"examined": "b"}),
+        (K3s(), "", {}),
+        (None, "", {"suffix": "-0123abcd"}),
+    ],
+    ids=["another host", "no systemd", "only endpoints"],
+)
+async def test_a_server_with_an_unknown_unit_is_removed_only_if_down(removal, manager, unit, more):
+    assert (await removal("VVV", manager, unit, **more)).refusals
+    plan = await removal("DVV", manager, unit, **more)
+    assert not plan.refusals and "disable its service" in plan.warnings[-1]
+
+
+@pytest.mark.parametrize("manager", [K0s(), None])
+async def test_a_member_that_keeps_its_data_is_removed_although_it_restarts(removal, manager):
+    assert not (await removal("VV", manager, "Restart=always ActiveState=active")).refusals

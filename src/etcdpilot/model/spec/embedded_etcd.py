@@ -178,10 +178,15 @@ class K3s(Embedded):
 
     @copy_first
     def after_removal(self, member: Word) -> Remedy:
+        """Look for a second cluster first: the member list may be that of either."""
+        node = name_of(node_of(member))
         return Remedy(
-            "From here, check that it has not restarted and rejoined by itself:",
+            f"From here, check that {node} has not restarted by itself. Name all servers in --host, also {node}:",
+            Command("doctor"),
+            "If that reports CLU-002, there is a second cluster: follow that finding at once, instead of these steps. "
+            "Otherwise:",
             Command("member list"),
-            f"If that shows {name_of(node_of(member))}, go no further: the quorum may need it.",
+            f"If that shows {node} with a peer URL, it has rejoined. Go no further: the quorum may need it.",
             self._stop_and_rejoin(member),
         )
 

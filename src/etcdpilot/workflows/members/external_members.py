@@ -17,6 +17,7 @@ from etcdpilot.model.steps.member_steps import AddLearner
 from etcdpilot.planning.commands import external_members as planning
 from etcdpilot.workflows.change.planning_input import look
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
+from etcdpilot.workflows.members.embedded_removal import with_restart_check
 
 
 async def join(context: ClusterContext, name: str, host: str | None) -> Plan:
@@ -75,10 +76,10 @@ async def substitute(context: ClusterContext, name: str, host: str | None) -> Pl
                 manager.after_removal(name),
             )
             raise error
-        removal = await leave(context, name)  # the steps of the manager begin with it
+        name = require(context, name).name
+        removal = planning.leave_plan(await look(context), name)  # one of the manager's steps
         if removal.refusals:
             return removal
-        name = require(context, name).name
     require_own_way(context, Command("member replace {}", name))
     old = find(context, name)
     if old is None:  # an interrupted run has removed it already
@@ -160,7 +161,9 @@ def replaced(context: ClusterContext) -> tuple[ReplacedMember, ...]:
 
 
 async def leave(context: ClusterContext, name: str) -> Plan:
-    return planning.leave_plan(await look(context), require(context, name).name)
+    inputs, name = await look(context), require(context, name).name
+    plan = planning.leave_plan(inputs, name)
+    return await with_restart_check(plan, name, inputs, context.installed)
 
 
 async def promote(context: ClusterContext) -> Plan:
