@@ -37,6 +37,13 @@ def select(cluster: Selection) -> None:
         ctx.obj["selection"] = with_given(cluster, ctx)
 
 
+def ssh_option() -> str:
+    """Name the option with which the running command takes the hosts for SSH."""
+    ctx = click.get_current_context(silent=True)
+    options = ctx.command.params if ctx else []
+    return next((spelling_of(each) for each in options if each.name == "external_hosts"), "--host")
+
+
 def repeat_only_options() -> None:
     """For a command that selects no cluster, and whose advice has other arguments."""
     ctx = click.get_current_context()

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 import click
 
 from etcdpilot.console import cluster_selection
-from etcdpilot.console.advice import select, selection, warn
+from etcdpilot.console.advice import select, selection, ssh_option, warn
 from etcdpilot.files.misplaced_secrets import require_paths_in
 from etcdpilot.files.permissions import require_private
 from etcdpilot.files.user_files import read_password
@@ -273,7 +273,8 @@ def in_pods(external: ExternalCluster) -> ExternalCluster:
 
     if external.endpoints or external.hosts.hosts:
         raise SpecError(
-            "--pods cannot be used together with --endpoints or --host.", remedy="Pass only one."
+            f"--pods cannot be used together with --endpoints or {ssh_option()}.",
+            remedy="Pass only one.",
         )
     ctx, external = click.get_current_context(), external.with_password()
     if IN_PODS not in ctx.meta:
@@ -348,7 +349,8 @@ def on_this_machine(missing: cluster_selection.NoClusterFile) -> ExternalCluster
         from etcdpilot.observing.installed.stray_data import stray_data_advice
 
         missing.advice = Remedy(stray_data_advice(LocalMachine(), str(Path.cwd())), missing.advice)
-        missing.advice += "\nOr pass --endpoints, --host for SSH, or --pods, to use a cluster that something else built."
+        options = f"--endpoints, {ssh_option()} for SSH, or --pods"
+        missing.advice += f"\nOr pass {options}, to use a cluster that something else built."
         missing.advice += "\nAfter `docker compose down`, bring its containers up first."
     else:
         ways = (f"    --endpoints {choosing_url(x)}    # {x.where}" for x in found[:MOST_SHOWN])

@@ -11,7 +11,7 @@ from typing import Any
 
 import click
 
-from etcdpilot.console.advice import FOR_PROGRAM, say, shown
+from etcdpilot.console.advice import FOR_PROGRAM, say, shown, ssh_option
 from etcdpilot.console.cluster_selection import select_cluster
 from etcdpilot.console.endpoints import PASSWORD, AnyCluster, ExternalCluster, choose_cluster, split
 from etcdpilot.console.groups import flag
@@ -127,7 +127,7 @@ def hosts_asked(given: dict[str, Any]) -> HostsAsked:
     hosts = tuple(dict.fromkeys(split(",".join(named))))
     identity, accept_new = given.pop("external_identity", ""), given.pop("external_new_keys", False)
     if (named or identity or accept_new) and not hosts:
-        raise click.UsageError("The host is missing. Name it: --host HOST")
+        raise click.UsageError(f"The host is missing. Name it: {ssh_option()} HOST")
     return HostsAsked(hosts, identity or "", accept_new)
 
 

@@ -120,7 +120,7 @@ async def behind(api: KubeApi, service: KubeObject) -> PodGroup:
     if not labels:
         raise SpecError(
             f"The Service {namespace}/{name_of(service)} selects no pods.",
-            remedy="Name the StatefulSet. If etcd runs outside of Kubernetes, use --endpoints or --host.",
+            remedy="Name the StatefulSet. If etcd runs outside of Kubernetes, use --endpoints or SSH: see --help.",
         )
     selector = selector_text({"matchLabels": labels})
     listed = await api.list(POD, namespace, labels=selector)

@@ -40,6 +40,7 @@ def for_external_cluster(remedy: Advice, manager: Manager = PLAIN, latest: str =
 
     if manager.serves_only_its_node and Command("member list") in Remedy(remedy).commands:
         return Remedy(
-            f"Each member of {manager.name} serves only its own host. Pass the hosts of all members with --host."
+            f"Each member of {manager.name} serves only its own host. Pass the hosts of all members with --host, "
+            "or with --via if the command has that."
         )
     return Remedy(manager.corrected(remedy)).replacing(instead)

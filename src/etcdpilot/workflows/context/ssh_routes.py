@@ -119,7 +119,7 @@ def needs_forwarding(member: InstalledMember) -> HostFailed:
         f"The etcd of {member.machine.name} cannot be reached.",
         why=f"Its sshd does not forward connections, and {obstacle}.",
         remedy="Set `AllowTcpForwarding local` and `DisableForwarding no` in its sshd_config, "
-        "or run etcdpilot on that host, without --host.",
+        "or run etcdpilot on that host, without --host or --via.",
     )
 
 
