@@ -82,3 +82,22 @@ def test_a_member_whose_claim_was_removed_by_force_is_replaced(begin):
     replacement = "member replace etcd-0 --allow-reduced-redundancy"
     assert replacement in user.type("status").text, user.transcript[-1]
     assert user.type(replacement).code == 0, user.transcript[-1]
+
+
+def delete_claim_and_volume(user):
+    claim = delete_claim(user)
+    about = {"name": claim["spec"]["volumeName"], "namespace": ""}
+    about["deletionTimestamp"] = "2030-01-01T00:00:00Z"
+    user.world.kubernetes.objects.create({"kind": "PersistentVolume", "metadata": about})
+
+
+@pytest.mark.quick
+def test_a_terminating_volume_keeps_its_claim_and_the_only_member_passes_its_data_on(begin):
+    user = begin(in_pods=True, members=1)
+    delete_claim_and_volume(user)
+    advice = user.type("doctor").text
+    assert "Retain" in advice and "finalizers" not in advice and "member replace" not in advice
+    for command in ("backup save", "member add NAME", "member remove etcd-0"):
+        assert command in advice
+        assert user.type(command.replace("NAME", "etcd-1")).code == 0, user.transcript[-1]
+    assert why_unhealthy(user) == ""

@@ -7,11 +7,11 @@ from etcdpilot.diagnosing.cluster_state import CLUSTER, quorum_of
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.plans.pod_claims import DELETED_CLAIM
+from etcdpilot.model.plans.pod_claims import DELETED_CLAIM, KEEP_DISK, check_of_volumes
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.managers import BACKUP_FIRST
-from etcdpilot.model.spec.pod_manager import InPods
+from etcdpilot.model.spec.pod_manager import InPods, MemberVolume
 from etcdpilot.platforms.registry import platform_of
 
 FIRST_KEEP = f"First follow the finding {DELETED_CLAIM}."
@@ -27,11 +27,23 @@ def with_claims(found: list[Finding], evidence: ClusterEvidence) -> list[Finding
             f"The claim of {listed(tuple(x.pod for x in doomed))} was deleted, and is Terminating."
         )
         why = "As soon as such a pod is deleted or evicted, it loses its volume."
-        task = "Delete no pod. To keep the data, bind each volume to a new claim. The pods keep running:"
-        remedy = Remedy(task, *map(manager.claiming_again, doomed))
+        remedy = Remedy("Delete no pod.", *steps_to_keep(doomed, manager))
         cause = Finding(DELETED_CLAIM, Severity.CRITICAL, CLUSTER, what, why, remedy)
         return [cause, *(replace(each, remedy=FIRST_KEEP) for each in found)]
     return [*scaled_down(manager, evidence), *found]
+
+
+def steps_to_keep(volumes: list[MemberVolume], manager: InPods) -> Iterator[Remedy]:
+    """Give each volume a new claim, unless it was deleted too."""
+    if lasting := [each for each in volumes if not each.is_terminating]:
+        yield Remedy(
+            check_of_volumes(tuple(each.doomed for each in lasting)),
+            "Otherwise bind each volume to a new claim, to keep its data. The pods keep running:",
+            *map(manager.claiming_again, lasting),
+        )
+    if deleted := [each.doomed for each in volumes if each.is_terminating]:
+        yield Remedy(KEEP_DISK, *map(manager.kubectl.retaining, deleted))
+        yield Remedy("Stop the clients.", BACKUP_FIRST, manager.restoring)
 
 
 def with_own_claims(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:

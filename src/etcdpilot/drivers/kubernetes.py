@@ -283,7 +283,8 @@ class KubernetesDriver(PodData):
         """Call this before a pod is ended. Plans check the same, but a claim can be deleted while
         one runs, and rollbacks and restarts of hung members are in no plan."""
         if claim := pod_facts.deleted_claim(found):
-            refusal = claim_refusal(pods.pods_of(self.wanted), plain_name(self.name), claim)
+            place, size = pods.pods_of(self.wanted), len(self.wanted.members)
+            refusal = claim_refusal(place, plain_name(self.name), claim, size)
             raise HostFailed(self.name, refusal.what, why=refusal.why, remedy=refusal.remedy)
 
     async def _write_stateful_set(self, found: MemberObjects) -> MemberObjects:

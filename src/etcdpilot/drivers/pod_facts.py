@@ -170,7 +170,7 @@ def deleted_claim(found: MemberObjects) -> DeletedClaim | None:
     for name in claims_in(pod):
         is_going = claim is not None and claim.name == name and claim.is_going
         if claim and is_going and claim.bound_volume and pod["spec"].get("nodeName"):
-            return DeletedClaim(name, claim.bound_volume, is_served=runs(pod))
+            return DeletedClaim(name, claim.bound_volume, runs(pod), found.is_volume_terminating)
         is_gone = claim is None and name not in existing  # its finalizer was removed
         if (is_going or is_gone) and runs(pod):
             return DeletedClaim(name, "", is_served=True)

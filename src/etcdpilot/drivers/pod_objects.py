@@ -13,6 +13,7 @@ from etcdpilot.hosts.secret_host import contents_of
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.interface import CONFIG_MAP, POD, SECRET, STATEFUL_SET, KubeObject
 from etcdpilot.kube.objects import annotations_of, part
+from etcdpilot.kube.volumes import is_seen_terminating
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.spec import pods
@@ -37,6 +38,7 @@ class MemberObjects:
     claims: tuple[Claim, ...]
     claim: Claim | None  # the current one
     stranger: str
+    is_volume_terminating: bool = False  # asked only if its claim is Terminating
 
     @classmethod
     async def read(cls, api: KubeApi, wanted: ClusterSpec, member: MemberSpec) -> MemberObjects:
@@ -54,7 +56,10 @@ class MemberObjects:
         settings, secret, stateful_set, pod = (None if x in strangers else x for x in found)
         stranger = reference(strangers[0]) if strangers else ""
         current = Claim.current_of(claims)
-        return cls(wanted, member, settings, secret, stateful_set, pod, claims, current, stranger)
+        volume = current.bound_volume if current and current.is_going else ""
+        is_terminating = bool(volume) and await is_seen_terminating(api, volume)
+        objects = (settings, secret, stateful_set, pod)
+        return cls(wanted, member, *objects, claims, current, stranger, is_terminating)
 
     def is_secret(self, path: str) -> bool:
         return posixpath.dirname(path) == self.member.paths.tls

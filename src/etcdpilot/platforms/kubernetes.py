@@ -120,7 +120,8 @@ class MemberPods(Platform):
 
     def volume_refusals(self, name: str, host: HostObservation) -> Iterator[Refusal]:
         if host.pod is not None and host.pod.deleted_claim is not None:
-            yield claim_refusal(pods.pods_of(self.wanted), plain_name(name), host.pod.deleted_claim)
+            place, size = pods.pods_of(self.wanted), len(self.wanted.members)
+            yield claim_refusal(place, plain_name(name), host.pod.deleted_claim, size)
 
     def place_warnings(self, member: MemberSpec, host: HostObservation) -> Iterator[Advice]:
         """A volume can only grow, and Kubernetes may take its time for that."""

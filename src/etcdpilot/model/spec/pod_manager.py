@@ -37,12 +37,16 @@ class Kubectl:
         chosen = Command.shell("kubectl").option("--kubeconfig", self.kubeconfig)
         return chosen.option("--context", self.context).option("-n", self.namespace)
 
+    def retaining(self, volume: str) -> Command:
+        return self.command.plus("patch pv {} -p {}", volume, RETAIN)
+
     def claiming_again(self, claim: str, volume: str) -> Command:
-        """A deletion cannot be undone. So it is finished, and an equal claim gets the volume."""
+        """A deletion cannot be undone. So it is finished, and an equal claim gets the volume.
+        That would also finish the deletion of a Terminating volume: see `check_of_volumes`."""
         kubectl = self.command
         binding = kubectl.plus("get pvc {} -o {}", claim, BINDING)
         return (
-            kubectl.plus("patch pv {} -p {}", volume, RETAIN)
+            self.retaining(volume)
             .plus("&& {} patch pvc {} -p {} -o json", kubectl.words, claim, RELEASE)
             .plus("| {} create -f -", kubectl.words)
             .plus("&& {} patch pv {}", kubectl.words, volume)
@@ -59,6 +63,7 @@ class MemberVolume:
     claim: str
     is_older: bool = False  # a quorum may have formed without it
     doomed: str = ""  # its PersistentVolume, if the claim was deleted and only the pod holds it
+    is_terminating: bool = False  # that volume too; False also if it cannot be read
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,6 +10,7 @@ class DeletedClaim:
     name: str
     volume: str  # its PersistentVolume; empty if the two are no longer bound
     is_served: bool  # etcd runs, so it can give a snapshot
+    is_volume_terminating: bool = False  # False also if the volume cannot be read
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,6 +16,7 @@ from etcdpilot.kube.errors import KubeFailed, KubeForbidden
 from etcdpilot.kube.interface import CLAIM, CONFIG_MAP, KubeObject
 from etcdpilot.kube.objects import name_of, part
 from etcdpilot.kube.port_forward import through_pods
+from etcdpilot.kube.volumes import is_seen_terminating
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
@@ -62,7 +63,8 @@ def reaching(asked: PodsAsked, given: ClientConfig) -> Iterator[FoundPods]:
     hosts = pod_access.hosts_of(pods)
     endpoints = [pod_access.endpoint_of(x, listener_of(x, kubectl), hosts) for x in pods]
     api.blocking(require_forwarding(api, pods[0], endpoints[0].port))
-    volumes = tuple(member_volumes(pods, readable_claims(api, kubectl.namespace)))
+    claims = readable_claims(api, kubectl.namespace)
+    volumes = tuple(with_termination(api, each) for each in member_volumes(pods, claims))
     installed = tuple(installed_member(each, kubectl, volumes, group) for each in pods)
     login = None if given.user else pod_access.login_of(pods[0])
     credentials, used = None, list[str]()
@@ -140,6 +142,12 @@ def readable_claims(api: KubeApi, namespace: str) -> Sequence[KubeObject]:
         return api.blocking(api.list(CLAIM, namespace))
     except KubeFailed:
         return ()
+
+
+def with_termination(api: KubeApi, volume: MemberVolume) -> MemberVolume:
+    if not volume.doomed:
+        return volume
+    return replace(volume, is_terminating=api.blocking(is_seen_terminating(api, volume.doomed)))
 
 
 def installed_member(
