@@ -60,6 +60,9 @@ def test_deleted_data_and_repeated_signals_are_found(lab, tmp_path):
 
     host.run("systemctl restart etcd")
     wait_until_healthy(site, [host])
+    host.run(f"rm {DEBIAN.data}/member/snap/db")
+    refused = site.run("defrag", "--all", "--yes", *selecting([host]), code=3)
+    assert "lose its data" in refused.stderr
     host.run(f"rm -r {DEBIAN.data}/member")
     first = problems_over_ssh(site, [host])[0]
     assert first["rule"] == "DATA-021" and "deleted" in first["what"]

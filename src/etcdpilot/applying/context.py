@@ -61,7 +61,7 @@ class StepContext:
     releases: dict[str, Version] = field(default_factory=dict)  # as members reported in this run
     installed: tuple[InstalledMember, ...] = ()  # of an external cluster
     uncorrected: dict[str, MemberCorrection] = field(default_factory=dict)  # of these, by name
-    failed_starts: list[str] = field(default_factory=list)  # that do not stop the present step
+    problems: list[str] = field(default_factory=list)  # that do not stop the present step
     change_volumes: Callable[[ChangeVolumes], Awaitable[None]] | None = None  # set by `repair`
     is_proven: bool = False  # this run has checked the restored members
     _last_observation: tuple[float, EtcdObservation] | None = None

@@ -63,7 +63,7 @@ async def restart_or_roll_back(
             log = Remedy("Read its log:", member.installed.log.command)
             error = ClusterFailed(f"Could not start {member.installed.where}.", remedy=log)
         elif failure:  # the next round of the repair looks for its next fault
-            context.failed_starts.append(f"{correction.name} did not come up")
+            context.problems.append(f"{correction.name} did not come up")
         await member.finish()
         context.uncorrected.pop(correction.name)
     if error is not None:

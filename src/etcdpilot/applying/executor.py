@@ -114,7 +114,7 @@ class StepExecutor(StepContext):
             self.record(None)
 
     async def execute(self, step: Step, show_wait: Callable[[str], None]) -> str:
-        self.show_wait, self.failed_starts = show_wait, []
+        self.show_wait, self.problems = show_wait, []
         is_watched = self.to_start and Trait.AFTER_FAILURE not in step.traits
         try:
             await (self.watched(step) if is_watched else self.work(step))
@@ -122,7 +122,7 @@ class StepExecutor(StepContext):
             if is_watched:  # the end of a changed member may be the cause
                 await self.roll_back_if_ended()
             raise
-        return "; ".join(self.failed_starts)
+        return "; ".join(self.problems)
 
     async def roll_back_if_ended(self) -> None:
         if self.to_start:

@@ -45,6 +45,7 @@ from etcdpilot.model.reports.health import Health
 from etcdpilot.model.state.restore_record import Restore, can_bump, restore_flags
 from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.restore_steps import (
+    RESCUED,
     ActivateRestoredData,
     KeepDeletedFiles,
     PrepareData,
@@ -114,10 +115,22 @@ async def prepare_on(name: str, restore: Restore, mark: str, context: StepContex
 
 
 async def keep_deleted_files(step: KeepDeletedFiles, context: StepContext) -> None:
-    stamp = f"{time_suffix(context)}-rescued"
-    async with context.driver(step.member).at_data(changes=True) as run:
-        kept = await keep_open_files(run, step.member, step.pid, step.data, stamp)
-    note_kept(context.state, step.member, kept)
+    """Go on if the process has exited: nothing is left to protect, and others may exit soon."""
+    stamp = time_suffix(context) + RESCUED
+    try:
+        async with context.driver(step.member).at_data(changes=True) as run:
+            kept = await keep_open_files(run, step.member, step.pid, step.data, stamp)
+    except HostFailed as error:
+        if not step.is_repeated:
+            raise
+        context.problems.append(error.why or error.what)
+        return
+    if kept:
+        note_kept(context.state, step.member, kept)
+    elif step.is_repeated:
+        context.problems.append("its process has exited")
+    else:
+        context.problems.append("its process has exited, so these files are gone")
 
 
 async def switch_to_restored_cluster(step: SwitchToRestoredCluster, context: StepContext) -> None:

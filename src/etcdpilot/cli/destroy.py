@@ -180,14 +180,10 @@ def kept_text(destroyed: Destroyed) -> Advice:
     if destroyed.way_back:
         lines.append("  CA keys and journal: in the store of the state, as an earlier version")
         what = "data and backups" if destroyed.contained else "backups"
-    lines += [
-        wrapped("  ", f"{what}: {destroyed.state}    (previously {destroyed.before})"),
-        "To bring the cluster back, give this directory its previous name, and run:"
-        if destroyed.contained
-        else "To bring the cluster back, give its members' data and its state directory their previous names, and run:",
-        *destroyed.way_back,
-        Command("apply"),
-    ]
+    if destroyed.contained and destroyed.without_data:
+        what = f"any remaining {what}"
+    lines.append(wrapped("  ", f"{what}: {destroyed.state}    (previously {destroyed.before})"))
+    lines.append(way_back(destroyed))
     for host in destroyed.still_installed:
         lines += [
             f"! etcd is still installed on {host}, which could not be reached. If it comes back, free it:",
@@ -196,10 +192,27 @@ def kept_text(destroyed: Destroyed) -> Advice:
     return Remedy(*lines)
 
 
+def way_back(destroyed: Destroyed) -> Remedy:
+    rename = "give its members' data and its state directory their previous names"
+    if destroyed.contained:
+        rename = "give this directory its previous name"
+    if not destroyed.without_data:
+        how = f"To bring the cluster back, {rename}, and run:"
+        return Remedy(how, *destroyed.way_back, Command("apply"))
+    return Remedy(
+        f"! The data of {listed(destroyed.without_data)} was not kept: its files were already deleted.",
+        f"The cluster can only come back from another member's data or a backup. For that, {rename}, and run:",
+        *destroyed.way_back,
+        Command("repair"),
+    )
+
+
 def kept_data(destroyed: Destroyed) -> list[str]:
     lines = []
     for each in sorted(destroyed.data, key=lambda kept: kept.member):
         what = "snapshots" if each.before == destroyed.snapshots else "data"
+        if what == "data" and each.member in destroyed.without_data:
+            what = "remaining files"
         where = f"{each.path}    (on {each.host}; previously {each.before})"
         lines.append(wrapped("  ", f"{what} of {each.member}: {where}"))
     before = (each.before for each in destroyed.data if each.before != destroyed.snapshots)

@@ -10,7 +10,7 @@ from etcdpilot.console.dialog import Question, confirm, confirm_name
 from etcdpilot.console.groups import flag
 from etcdpilot.console.text import clean, wrapped
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.steps.restore_steps import PrepareData
+from etcdpilot.model.steps.restore_steps import RESCUED, PrepareData
 from etcdpilot.model.units import briefly, plural
 
 if TYPE_CHECKING:
@@ -89,6 +89,12 @@ def after_text(wanted: ClusterSpec, restore: Restore | None) -> str:
         where = "in these volumes" if wanted.pods else "on the hosts"
         lines.append(f"The data from before was kept {where}:")
         lines += [f"    {member}: {clean(path)}" for member, path in restore.kept]
+        if any(path.endswith(RESCUED) for _, path in restore.kept):
+            gap = (
+                f"Deleted files are only in the copies named *{RESCUED}. Use the last one. "
+                "Writes between that copy and the stop were not kept."
+            )
+            lines.append(wrapped("! ", gap))
     if wanted.abilities.follows_manager and restore is not None:
         programs = kubernetes_text(wanted, restore)
     lines += (wrapped("", Remedy(each)) for each in programs or (others,))

@@ -14,7 +14,13 @@ from etcdpilot.diagnosing.data_remedies import (
 )
 from etcdpilot.diagnosing.option_edits import change_options, installed_as, target_of
 from etcdpilot.diagnosing.options import is_on
-from etcdpilot.diagnosing.start_faults import FailedMember, denied_path, is_full, is_unfounded
+from etcdpilot.diagnosing.start_faults import (
+    FailedMember,
+    denied_path,
+    is_full,
+    is_unfounded,
+    member_for,
+)
 from etcdpilot.diagnosing.unit_edits import (
     suspects,
 )
@@ -34,6 +40,9 @@ from etcdpilot.model.edits import (
     SetAside,
     member_edits,
 )
+from etcdpilot.model.etcd.deleted_files import DEADLINE, sends_deleted_database
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import Crash, StartFault
 from etcdpilot.model.sentences import listed
@@ -148,18 +157,31 @@ def copying_database(member: FailedMember) -> Remedy:
     )
 
 
-def saving(member: FailedMember) -> Advice:
-    """For a snapshot, older releases open the database again by its path."""
+def saving(member: FailedMember, evidence: ClusterEvidence) -> Advice:
+    """Advise the copy first: it is quick, and works with every release."""
     if not member.seen.open_database:
         return SAVE
-    return Remedy(
-        copying_database(member),
-        "Then save the keys that it has now:",
-        Command("backup save before-repair.db"),
-        "Older releases of etcd cannot send a deleted database. Only then, make the backup from the copy"
-        + (", after you have fetched it to this machine:" if member.asked.host else ":"),
-        Command("recover data rescued.db --out before-repair.db", selects=False),
-    )
+    fetched = ", after you have fetched it to this machine:" if member.asked.host else ":"
+    if can_send_snapshot(member, evidence):
+        then = Remedy(
+            "Then save the keys that it has now:",
+            Command("backup save before-repair.db"),
+            f"Only if that fails, make the backup from the copy{fetched}",
+        )
+    else:
+        then = Remedy(f"A snapshot may hang with its release. Make a backup from the copy{fetched}")
+    convert = Command("recover data rescued.db --out before-repair.db", selects=False)
+    return Remedy(DEADLINE, copying_database(member), then, convert)
+
+
+def can_send_snapshot(member: FailedMember, evidence: ClusterEvidence) -> bool:
+    asked = member_for(member.asked, evidence)
+    if asked is None or not isinstance(asked.status, Known):
+        return False
+    try:
+        return sends_deleted_database(Version.parse(asked.status.value.version))
+    except ValueError:
+        return False
 
 
 def reattaching(member: FailedMember) -> Advice:
@@ -186,7 +208,7 @@ def host_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
         case StartFault.DISK_FULL:
             return "There is room again. If the disk has a quota, check that."
         case StartFault.DISK_FAILS if member.seen.is_detached:
-            return Remedy("Do not restart it.", saving(member), reattaching(member))
+            return Remedy("Do not restart it.", saving(member, evidence), reattaching(member))
         case StartFault.DISK_FAILS:
             return Remedy(
                 f"{there}, read the kernel's log. Copy {asked.data} to another disk before you repair the file system.",

@@ -7,12 +7,15 @@ from etcdpilot.model.errors import HostFailed
 # $1 the process, $2 the data directory, $3 the stamp, $4 "inside" if the copy must stay in $2.
 # Prints the place of the copy, which is named like data that is set aside. The process is suspended
 # meanwhile: a database that is written during its copy may be torn. `cp` runs in the background,
-# because a trap interrupts only `wait`.
+# because a trap interrupts only `wait`. Prints nothing if the process has exited.
 KEEP_OPEN_FILES = r"""
 set -eu
 pid=$1 kept=$2.$3 member=member
 if [ -n "$4" ] || { [ -d "$2" ] && [ "$(stat -L -c %d -- "$2")" != "$(stat -c %d -- "$2/..")" ]; }; then
     kept=$2/member.$3 member=.
+fi
+if [ -d /proc/1 ]; then # otherwise processes are hidden
+    [ -d "/proc/$pid" ] && ! grep -q '^State:.Z' "/proc/$pid/status" || exit 0
 fi
 ls -l "/proc/$pid/fd" | grep -q /snap/db || { echo "process $pid has no database open" >&2; exit 1; }
 new=$kept.incomplete
@@ -50,7 +53,10 @@ printf %s "$kept"
 async def keep_open_files(
     run: RunScript, member: str, pid: int, data: str, stamp: str, *, inside: bool = False
 ) -> str:
-    """Return the directory of the copy. After HostFailed, the member must not be stopped."""
+    """Return the directory of the copy, or "" if the process has exited.
+
+    After HostFailed, the member must not be stopped.
+    """
     arguments = (str(pid), data, stamp, "inside" if inside else "")
     try:
         kept = await run(f"copying the deleted files of {member}", KEEP_OPEN_FILES, *arguments)

@@ -30,17 +30,19 @@ def processes_of(script: str, data: str) -> list[Process]:
     return [process for process in candidates if is_of(process, script, data)]
 
 
-def is_of(process: Process, script: str, data: str) -> bool:
+def uses_data(process: Process, data: str) -> bool:
     arguments = process.arguments
     directories = [
         *(word.partition("=")[2] for word in arguments if word.startswith("--data-dir=")),
         *(value for flag, value in pairwise(arguments) if flag == "--data-dir"),
     ]
+    return any(is_same(each, data) for each in directories)
+
+
+def is_of(process: Process, script: str, data: str) -> bool:
     ending = f"/{Path(script).name}"
-    scripts = [word for word in arguments if word.endswith(ending)]
-    return any(is_same(each, data) for each in directories) or any(
-        is_same(each, script) for each in scripts
-    )
+    scripts = [word for word in process.arguments if word.endswith(ending)]
+    return uses_data(process, data) or any(is_same(each, script) for each in scripts)
 
 
 def is_same(named: str, own: str) -> bool:
@@ -183,6 +185,17 @@ def has_deleted_data(paths: Sequence[str]) -> bool:
         any(path.endswith(f"{ending} (deleted)") for path in paths)
         and not any(path.endswith(ending) for path in paths)
         for ending in ("/snap/db", ".wal")
+    )
+
+
+def any_has_deleted_data(directories: Sequence[str]) -> bool:
+    """Tell whether an etcd with one of these data directories runs on deleted files."""
+    if not PROC.joinpath("self", "cmdline").exists():
+        return False
+    return any(
+        has_deleted_data(list(open_files(process.pid)))
+        for process in _from_proc("--data-dir")
+        if any(uses_data(process, data) for data in directories)
     )
 
 

@@ -79,23 +79,26 @@ def test_a_member_that_serves_deleted_data_is_not_stopped_but_restored(cluster, 
     next(tmp_path.rglob("data/member/snap/db")).unlink()
     for command in ("down", "restart"):
         assert "would lose its data" in cluster.run(command, "--yes", code=3).err
+    assert "lose its data" in cluster.run("defrag", "--all", "--yes", code=3).err
+    assert "was deleted" in cluster.run("status", code=1).out
     assert "Do not restart etcd-0" in repr(cluster.run("apply", "--yes"))
     assert cluster.members() == before
 
     finding = cluster.run("doctor", "-o", "json", code=1).document["findings"][0]
-    copy, _, convert = finding["commands"]
+    copy, *_, convert = finding["commands"]
     check_call(["sh", "-c", copy["line"]], cwd=cluster.path)
     cluster.run(*convert["argv"][1:])
     cluster.run("kv", "put", "later", "only in deleted files")
     next(tmp_path.rglob("data/member/wal/*.wal")).unlink()
     said = cluster.run("restore", "before-repair.db", "--yes", "--yes-i-mean", "dev").out
     assert "from the beginning" in cluster.run("kv", "get", "kept").out
-    rescued = re.search(r"etcd-0: (\S+-rescued)", said)[1]
+    assert "were not kept" in " ".join(said.split())
+    rescued = re.findall(r"etcd-0: (\S+-rescued)", said)[-1]
     cluster.run("kv", "undo", "later", "--backup", rescued, "--only-missing", "--yes")
     assert "only in deleted files" in cluster.run("kv", "get", "later").out
 
     next(tmp_path.rglob("data/member/snap/db")).unlink()
-    cluster.run("destroy", "--yes-i-mean", "dev")
+    assert "etcd-0 was not kept" in cluster.run("destroy", "--yes-i-mean", "dev").out
     assert not cluster.members()
 
 

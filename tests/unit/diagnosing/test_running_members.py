@@ -122,3 +122,16 @@ def test_a_suspended_member_with_deleted_data_rejoins_only_beside_a_quorum():
     assert errors(cluster_evidence(dead(2), starts=(start,)))[0].rule == "DATA-001"
     alone = errors(all_down(start))
     assert alone[0].rule == "DATA-021" and not alone[0].remedy.edits
+
+
+@pytest.mark.parametrize(
+    ("release", "sends"), [("3.3.27", False), ("3.5.16", False), ("3.5.30", True), ("3.7.3", True)]
+)
+def test_a_snapshot_of_a_deleted_database_is_advised_only_where_it_works(release, sends):
+    holder = member(2)
+    holder = replace(holder, status=Known(replace(holder.status.value, version=release)))
+    start = seen(2, SERVES, runs=True, is_detached=True, open_database="/proc/9/fd/7")
+    findings = errors(cluster_evidence(holder, starts=(start,)))
+    (advice,) = (str(each.remedy) for each in findings if each.rule == "DATA-021")
+    assert ("backup save" in advice) == sends
+    assert "30 s" in advice and "recover data" in advice

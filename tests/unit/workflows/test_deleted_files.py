@@ -2,12 +2,14 @@
 
 import shutil
 import subprocess
+from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from etcdpilot.applying.restore_steps import keep_deleted_files
 from etcdpilot.hosts.deleted_files import keep_open_files
 from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.hosts.processes import is_suspended
@@ -16,6 +18,7 @@ from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.steps.restore_steps import KeepDeletedFiles
+from etcdpilot.observing.clock import SystemClock
 from etcdpilot.workflows.repair.rebuild import Rebuild
 from etcdpilot.workflows.repair.report import RepairReport
 
@@ -90,3 +93,25 @@ async def test_a_rebuild_in_place_copies_them_before_the_stop(holder, tmp_path, 
 
     ((_, kept),) = rebuild.rescued
     assert Path(kept).parent == tmp_path / "data" and files_in(kept) == FILES
+
+
+def step_context():
+    driver = Mock(at_data=lambda changes: nullcontext(LocalMachine().run))
+    return Mock(driver=lambda _: driver, clock=SystemClock(), problems=[])
+
+
+async def test_a_restore_says_that_the_files_have_ended_with_their_process(holder, tmp_path):
+    holder.kill()
+    holder.wait()
+    context = step_context()
+    await keep_deleted_files(KeepDeletedFiles("a", holder.pid, f"{tmp_path}/data"), context)
+    assert "are gone" in context.problems[0] and not list(tmp_path.glob("data*"))
+
+
+async def test_a_restore_needs_the_first_copy_but_not_the_second(holder, tmp_path):
+    (tmp_path / "file").touch()
+    step, context = KeepDeletedFiles("a", holder.pid, f"{tmp_path}/file/data"), step_context()
+    with pytest.raises(HostFailed, match="no member was stopped"):
+        await keep_deleted_files(step, context)
+    await keep_deleted_files(step.repeated(), context)
+    assert context.problems

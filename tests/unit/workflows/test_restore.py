@@ -550,7 +550,7 @@ def test_a_cluster_id_that_this_cluster_never_had_is_refused_also_after_a_restor
 
 
 @pytest.mark.parametrize("lost", [(), ("b",)])
-def test_deleted_files_are_copied_right_before_their_process_stops(lost: tuple[str, ...]) -> None:
+def test_deleted_files_are_copied_first_and_before_the_stop(lost: tuple[str, ...]) -> None:
     cluster = begun()
     inputs = cluster.inputs()
     host = inputs.observed.reachable["b"]
@@ -560,6 +560,7 @@ def test_deleted_files_are_copied_right_before_their_process_stops(lost: tuple[s
 
     steps = [each.step for each in restore_plan(inputs, restore_of(cluster, *lost)).steps]
 
-    (keep,) = (each for each in steps if isinstance(each, KeepDeletedFiles))
+    first, keep = (each for each in steps if isinstance(each, KeepDeletedFiles))
+    assert first is steps[0] and not first.is_repeated and keep == first.repeated()
     assert (keep.member, keep.pid) == ("b", 42)
     assert isinstance(steps[steps.index(keep) + 1], SwitchToRestoredCluster)

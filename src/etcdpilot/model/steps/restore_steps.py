@@ -5,6 +5,8 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.steps.step_facts import HasReason, KeepsMembership, OfMember, OfMembers, Trait
 
+RESCUED = "-rescued"  # ends the name of a copy of deleted files
+
 
 @dataclass(frozen=True, slots=True)
 class PrepareData(OfMembers, KeepsMembership):
@@ -31,17 +33,23 @@ class KeepDeletedFiles(OfMember, KeepsMembership, HasReason):
     pid: int
     data: str
     because: str = "only its process still has them"
+    is_repeated: bool = False  # an earlier copy exists, so the plan goes on if this one fails
 
     traits = Trait.NEEDS_NO_MEMBERS
+
+    def repeated(self) -> "KeepDeletedFiles":
+        because = "clients may have written since the first"
+        return KeepDeletedFiles(self.member, self.pid, self.data, because, is_repeated=True)
 
     @property
     def place(self) -> str:
         """Name the copy: it lies beside the data directory, or in it if that is a mount point."""
-        return f"{self.data}{{,/member}}.*-rescued"
+        return f"{self.data}{{,/member}}.*{RESCUED}"
 
     @property
     def action(self) -> str:
-        return f"keep a copy of the deleted files of {self.member}"
+        copy = "a newer copy" if self.is_repeated else "a copy"
+        return f"keep {copy} of the deleted files of {self.member}"
 
 
 @dataclass(frozen=True, slots=True)

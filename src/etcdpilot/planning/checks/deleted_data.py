@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.etcd.deleted_files import DEADLINE
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import PromoteLearner
@@ -13,11 +14,18 @@ from etcdpilot.model.steps.steps import Step, StopForMaintenance
 from etcdpilot.platforms.registry import platform_of
 
 DELETED = "Its database or WAL was deleted, and only its process still has it."
-WAY_OUT = Remedy("See how to save its keys:", Command("doctor"))
+WAY_OUT = Remedy(DEADLINE, "See how to save its keys:", Command("doctor"))
 
 
 def with_deleted_data(inputs: PlanningInput) -> list[str]:
     return [name for name, host in inputs.observed.reachable.items() if host.runs_on_deleted_data]
+
+
+def closing_refusal(name: str, *, is_defragmented: bool) -> Refusal:
+    what = f"{name} would lose its data if it stopped."
+    if is_defragmented:
+        what = f"{name} could crash and lose its data if it were defragmented."
+    return Refusal(what, DELETED, WAY_OUT, "DATA-021", members=(name,))
 
 
 def deleted_data_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Refusal]:
@@ -33,10 +41,7 @@ def deleted_data_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Itera
         votes = members.state_of(name) is MemberState.VOTING or name in promoted
         is_spare = members.quorum.holds and not votes
         if name in stopping and not is_spare:
-            what = f"{name} would lose its data if it stopped."
-            if name in defragmented:
-                what = f"{name} could crash and lose its data if it were defragmented."
-            yield Refusal(what, DELETED, WAY_OUT, "DATA-021", members=(name,))
+            yield closing_refusal(name, is_defragmented=name in defragmented)
 
 
 def keeping_steps(inputs: PlanningInput, stopping: Sequence[str]) -> Iterator[KeepDeletedFiles]:

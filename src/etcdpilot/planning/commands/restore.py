@@ -27,6 +27,7 @@ from dataclasses import dataclass, replace
 
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.edits import SpecEdit
+from etcdpilot.model.etcd.deleted_files import DEADLINE
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
@@ -145,6 +146,9 @@ def restore_steps(inputs: RestoreInput) -> Iterator[Step]:
         for name, host in observed.reachable.items()
         if not inputs.has_restored_data(name) and host.is_up
     )
+    # First, because such a member may exit at any moment.
+    first_copies = tuple(keeping_steps(inputs, stopping))
+    yield from first_copies
     yield from authority_steps(inputs)
     yield from nodes.renewal_steps(expired_for_restore(inputs), nodes.EXPIRED)
     lacking = tuple(
@@ -163,7 +167,8 @@ def restore_steps(inputs: RestoreInput) -> Iterator[Step]:
         observed.reachable[name].data.has_member for name in leaving
     )
     if not inputs.begun or stopping or has_unread_logs:
-        yield from keeping_steps(inputs, stopping)
+        if unprepared:  # which takes long
+            yield from (each.repeated() for each in first_copies)
         yield SwitchToRestoredCluster(stopping, restore.members, restore.cluster_id, inputs.because)
     for name in leaving:
         if inputs.wanted.abilities.starts_at_boot and observed.reachable[name].is_enabled:
@@ -406,7 +411,10 @@ def fate_of_present_data(inputs: RestoreInput) -> str:
     wording = platform_of(inputs.wanted).wording
     kept = f"The present data is {wording.data_is_kept}, not deleted."
     if holders := tuple(with_deleted_data(inputs)):
-        kept += f" Files of {listed(holders)} are already deleted, but still open: they are copied before the stop."
+        kept += (
+            f" Files of {listed(holders)} are already deleted, but still open: they are copied first, "
+            f"if etcd still runs then. {DEADLINE}"
+        )
     return kept
 
 

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from typing import assert_never
 
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.etcd.deleted_files import DEADLINE
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
@@ -74,6 +75,7 @@ def data_that_ends(inputs: PlanningInput, stopping: list[MemberSpec]) -> Iterato
         if inputs.observed.reachable[member.name].runs_on_deleted_data:
             yield Remedy(
                 f"The data of {member.name} will not be kept: its files were deleted, and only its process has them.",
+                DEADLINE,
                 "To see how to save it first:",
                 Command("doctor"),
             )

@@ -132,6 +132,15 @@ async def shows_signs(run: RunScript, asked: StartQuestion) -> bool:
         return False
 
 
+async def runs_on_deleted_data(etcd: InstalledMember) -> bool:
+    from etcdpilot.observing.starts.failed_starts import examine
+
+    run, asked = etcd.machine.run, question_about(etcd)
+    if not await shows_signs(run, asked):
+        return False
+    return bool((await examine(run, asked, with_data=False)).open_database)
+
+
 async def glance(
     run: RunScript, asked: StartQuestion, evidence: ClusterEvidence, earlier: Diagnosis | None
 ) -> StartEvidence | None:

@@ -46,13 +46,22 @@ async def judged_cluster(context: ClusterContext, meanwhile: Meanwhile) -> Statu
     is_interrupted = not status.is_missing and unfinished_step(context.state)
     if not (work.destruction or work.restore or is_interrupted or gives_cause(status)):
         status, is_due = await status_certificates.of_cluster(status, context)
-        if not (is_due or await may_lose_volumes(status, context)):
+        if not (is_due or runs_on_deleted_data(context) or await may_lose_volumes(status, context)):
             return status
     from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
 
     look = partial(status_of_cluster, context, with_hosts=True)
     diagnose = partial(diagnose_cluster, context, effort=Effort.NONE)
     return await diagnosed(status, look, diagnose, meanwhile)
+
+
+def runs_on_deleted_data(context: ClusterContext) -> bool:
+    """Look only at members on this machine: a login to each host would make `status` slow."""
+    if not context.wanted.abilities.lives_in_its_folder:
+        return False
+    from etcdpilot.hosts.processes import any_has_deleted_data
+
+    return any_has_deleted_data([each.paths.data for each in context.wanted.members])
 
 
 async def may_lose_volumes(status: Status, context: ClusterContext) -> bool:

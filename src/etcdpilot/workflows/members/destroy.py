@@ -26,6 +26,7 @@ from etcdpilot.model.spec.pods import DATA_LABEL, ClaimState
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.recorded_state import remember_identity
+from etcdpilot.planning.checks.deleted_data import with_deleted_data
 from etcdpilot.planning.converge.destroy import destroy_plan
 from etcdpilot.rendering.schedule import on_members
 from etcdpilot.state.directory import StateFolder
@@ -70,6 +71,7 @@ class Destroyed:
     way_back: tuple[
         Command, ...
     ] = ()  # what gives a shared state and the volumes their places again
+    without_data: tuple[str, ...] = ()  # members that ran on deleted files
 
 
 @dataclass
@@ -84,6 +86,7 @@ class Destruction:
     not_reached: tuple[str, ...] = ()
     still_installed: tuple[str, ...] = ()
     contained: bool = False
+    without_data: set[str] = field(default_factory=set)
 
     async def plan(self, context: ClusterContext) -> Plan:
         left = left_machines(context.wanted, context.state)
@@ -102,6 +105,7 @@ class Destruction:
             host for name, host in (lost | self.left).items() if name in inputs.observed.unreachable
         )
         self.contained = is_contained(context)
+        self.without_data.update(with_deleted_data(inputs))
         found = destroy_plan(
             inputs,
             gone,
@@ -167,7 +171,9 @@ async def destroy(
     destroyed = Destroyed(
         name, known, root, place, contained, kept, still_installed, snapshots, timers, cron_line
     )
-    return replace(destroyed, way_back=way_back)
+    return replace(
+        destroyed, way_back=way_back, without_data=tuple(sorted(destruction.without_data))
+    )
 
 
 def leave_store(root: Path) -> tuple[Command, ...]:

@@ -17,7 +17,7 @@ from etcdpilot.hosts.member_data import BLOCK_STARTS, CLEAR, SWAP, MemberData, S
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.libs.salvage.new_member import raft_files, write_database
 from etcdpilot.libs.snapshot.table_values import StoredMember
-from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
 from etcdpilot.observing.starts.failed_starts import examine
@@ -105,7 +105,12 @@ class Rebuild:
             seen = await examine(member.run_script, member.place, with_data=False)
             if seen.open_database:
                 pid = int(seen.open_database.split("/")[2])  # /proc/PID/fd/NUMBER
-                self.rescued.append((member.place.host, await member.keep_open_files(pid)))
+                kept = await member.keep_open_files(pid)
+                if not kept:
+                    what = f"{member.place.name} has exited, so its deleted files are gone."
+                    remedy = "No member was stopped. Run this again to go on without these files."
+                    raise HostFailed(member.place.name, what, remedy=remedy)
+                self.rescued.append((member.place.host, kept))
 
     async def stage(self) -> None:
         """The new IDs keep members with old data out."""

@@ -46,7 +46,7 @@ class RepairReport:
         match step:
             case MoveDataAside():
                 self.kept.append((step.member, step.wording.aside_place.format(path=step.path)))
-            case KeepCopy() | KeepDeletedFiles():
+            case KeepCopy() | KeepDeletedFiles(is_repeated=False):
                 self.kept.append((step.member, step.place))
             case InstallBinaries() if self.cluster_file:
                 self.kept += [(name, "/usr/local/bin/*.before-etcdpilot") for name in step.members]
