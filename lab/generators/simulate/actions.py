@@ -4,7 +4,7 @@ import shlex
 
 from etcdpilot.libs.envelope.keys import public_key_of
 from etcdpilot.state.directory import StateFolder
-from lab.generators.simulate import copy_faults, disasters, in_pods, sharing
+from lab.generators.simulate import copy_faults, disasters, in_pods, learners, sharing
 from lab.generators.simulate.drawing import DAYS, FAULTS
 from lab.generators.simulate.endings import lost_hosts
 from lab.generators.simulate.site import AUTH, NAMES
@@ -29,6 +29,9 @@ def prepare(user, action):
         return None
     if action.name in copy_faults.DRAFTS:
         copy_faults.draft(user, action.name.split()[1], action.pick)
+        return None
+    if action.name in learners.EVENTS:
+        learners.EVENTS[action.name](user, action.pick)
         return None
     if action.name == "disaster":
         return disasters.strike(user, action.pick)

@@ -11,6 +11,7 @@ from functools import partial
 
 from lab.generators.simulate import drawing
 from lab.generators.simulate.copies import draw_copies
+from lab.generators.simulate.learners import draw_learner
 from lab.generators.simulate.operated import sequences as operated
 from lab.generators.simulate.operated.installation import operated_site
 from lab.generators.simulate.protecting import protected
@@ -40,6 +41,7 @@ def asked():
     parser.add_argument(
         "--copies", action="store_true", help="copies of the data disagree, or edits are unapplied"
     )
+    parser.add_argument("--learner", action="store_true", help="somebody adds a learner by hand")
     return parser.parse_args()
 
 
@@ -109,6 +111,7 @@ def command(options):
     draw = partial(drawing.draw, only_pods=options.pods, second=options.second_machine)
     draw = partial(drawing.draw_half_done, only_pods=options.pods) if options.half_done else draw
     draw = draw_copies if options.copies else draw
+    draw = draw_learner if options.learner else draw
     draw = partial(draw_protected, draw) if options.protected else draw
     draw = operated.draw if options.operator else draw
     if options.runs == 1:

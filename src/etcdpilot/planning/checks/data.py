@@ -1,6 +1,6 @@
 """Checks data directories. Data is never deleted, and a member only starts with its own."""
 
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 
 from etcdpilot.model.advice import Advice, Command, Remedy
@@ -14,7 +14,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.state.membership import MemberState, Quorum
 from etcdpilot.model.state.observation import HostObservation, Observation
 from etcdpilot.model.state.returned import BEFORE
-from etcdpilot.model.steps.steps import MoveDataAside
+from etcdpilot.model.steps.steps import MoveDataAside, RestartMember, Step, WriteFiles
 from etcdpilot.planning.checks.last_runs import last_run_of
 from etcdpilot.planning.checks.learners import upgrade_first
 from etcdpilot.platforms.registry import platform_of
@@ -219,11 +219,15 @@ def lost_warnings(inputs: PlanningInput) -> Iterator[Advice]:
 
 
 def moved_data(wanted: ClusterSpec, observed: Observation) -> dict[str, str]:
-    """Voters whose data is in another place than the cluster file says, and that place."""
+    """Members whose data is in another place than the cluster file says, and that place.
+
+    A working learner counts, because it is promoted before it restarts. A stopped one rejoins.
+    """
     platform, hosts = platform_of(wanted), observed.reachable
     found = {}
     for member in wanted.members:
-        if member.name in hosts and member.name in observed.membership.voters:
+        is_learning = observed.membership.state_of(member.name) is MemberState.LEARNING
+        if member.name in hosts and (is_learning or member.name in observed.membership.voters):
             place = platform.present_data_place(member, hosts[member.name])
             if place not in ("", platform.data_place(member)):
                 found[member.name] = place
@@ -234,6 +238,34 @@ def data_elsewhere(wanted: ClusterSpec, observed: Observation) -> dict[str, str]
     """Those of them whose new place is free."""
     moved = moved_data(wanted, observed).items()
     return {name: place for name, place in moved if not observed.reachable[name].data.has_member}
+
+
+def empty_restart_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Refusal]:
+    """Refuse to restart a member with new files that name a directory without its data.
+
+    Nothing moves the data if its place is unknown, as with a unit that has no --data-dir. This
+    judges the steps and not the member list, which earlier steps may change.
+    """
+    if not inputs.wanted.abilities.has_shell:
+        return
+    hosts = inputs.observed.reachable
+    running = {name for name, host in hosts.items() if host.runs and not host.runs_on_deleted_data}
+    empty = {name for name in running & inputs.wanted.names if not hosts[name].data.has_member}
+    empty -= data_elsewhere(inputs.wanted, inputs.observed).keys()
+    configured: set[str] = set()
+    for step in steps:
+        if isinstance(step, WriteFiles):
+            configured.update(step.hosts)
+        elif isinstance(step, RestartMember) and step.member in empty & configured:
+            place = platform_of(inputs.wanted).data_place(inputs.wanted.member(step.member))
+            yield Refusal(
+                f"{step.member} would restart without its data.",
+                f"{place} does not contain it, and its options do not say where it is.",
+                f"Set paths.data of {step.member} to the directory that it uses now.",
+                "I7",
+                members=(step.member,),
+            )
+            return
 
 
 def of_other_clusters(inputs: PlanningInput) -> set[str]:

@@ -17,6 +17,7 @@ from etcdpilot.model.spec.upgrade_first import workable
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import StartMembers, Step
 from etcdpilot.planning.checks.adopted import program_warnings, static_pod_refusals
+from etcdpilot.planning.checks.data import empty_restart_refusals
 from etcdpilot.planning.checks.deleted_data import deleted_data_refusals
 from etcdpilot.planning.checks.deleted_volumes import deleted_volume_refusals
 from etcdpilot.planning.checks.failover import with_failover_paused
@@ -66,6 +67,7 @@ CheckName = Literal[
     "expiry",
     "clocks",
     "disk space",
+    "empty restart",
     "deleted data",
     "deleted volumes",
     "systems",
@@ -110,6 +112,7 @@ CHECKS = (
     GeneralCheck("expiry", Trait.MEETS_PEERS_AGAIN, expiry_refusals),
     GeneralCheck("clocks", Trait.INSTALLS, late_clock_refusals),
     GeneralCheck("disk space", Trait.RESTARTS, full_disk_refusals),
+    GeneralCheck("empty restart", Trait.RESTARTS, empty_restart_refusals),
     GeneralCheck("deleted data", EVERY_PLAN, deleted_data_refusals),
     GeneralCheck("deleted volumes", EVERY_PLAN, deleted_volume_refusals),
     GeneralCheck("suspect change", Trait.STARTS, suspect_refusals),

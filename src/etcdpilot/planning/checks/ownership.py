@@ -4,15 +4,17 @@ from collections.abc import Iterator, Sequence
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation, Observation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step
+from etcdpilot.planning.checks.adopted import is_untouched
 from etcdpilot.planning.checks.data import began_otherwise
 from etcdpilot.planning.checks.outdated import THIS_COPY
 from etcdpilot.platforms.ownership import is_a_strangers
@@ -62,9 +64,43 @@ def ownership_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     if strangers := tuple(sorted(name for name in names if is_of_another_state(name, inputs))):
         yield of_another_state(inputs, strangers)
     for member, host in inputs.observed.with_hosts(wanted.members):
-        if member.name not in busy:
+        if member.name in busy:
+            continue
+        if is_learner_of_others(inputs, member, host):
+            yield learner_of_others(inputs, member)
+        else:
             yield from of_another_cluster(wanted, member, host)
             yield from platform.start_refusals(inputs, member, host)
+
+
+def is_learner_of_others(inputs: PlanningInput, member: MemberSpec, host: HostObservation) -> bool:
+    """Tell whether a learner works on a host that etcdpilot has neither set up nor adopted."""
+    entry = inputs.entries.get(member.name)
+    is_at_its_address = entry is not None and entry.is_at(member.advertise_peer_urls)
+    return (
+        inputs.wanted.abilities.has_shell
+        and inputs.observed.membership.state_of(member.name) is MemberState.LEARNING
+        and entry is not None
+        and (host.runs or is_at_its_address)
+        and isinstance(host.marker, Absent)
+        and not is_untouched(inputs.wanted, host)
+    )
+
+
+def learner_of_others(inputs: PlanningInput, member: MemberSpec) -> Refusal:
+    return Refusal(
+        f"{member.name} is a learner that etcdpilot did not set up.",
+        "It would have to restart with other files when the quorum already depends on it.",
+        Remedy(
+            "To leave it as it is, take it out of the cluster file.",
+            "To make it a voter, remove it first. The voters keep the data:",
+            Command("ctl -- member remove {}", as_hex(inputs.entries[member.name].id)),
+            f"Stop and disable its service on {member.host}. Then let it rejoin:",
+            Command("apply"),
+        ),
+        "I24",
+        members=(member.name,),
+    )
 
 
 def unreadable_marker(wanted: ClusterSpec, member: MemberSpec, why: str) -> Refusal:

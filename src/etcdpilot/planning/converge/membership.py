@@ -152,14 +152,14 @@ def unknown_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             )
             if not entry.client_urls and len(inputs.entries) == 2 and not entry.is_learner:
                 remove = Remedy(Command("recover quorum"))  # it has never started, and is needed
+            advice = "To keep it, add it to the cluster file with this peer URL. To remove it:"
+            if entry.is_learner:
+                advice = "It is a learner. Ask whoever added it. To remove it:"
             yield Refusal(
                 f"{name} is a member of the cluster, but etcdpilot did not add it.",
                 f"Its ID is {as_hex(entry.id)}, its peer URL {', '.join(entry.peer_urls)}; it is neither in the "
                 "cluster file nor in the state directory.",
-                Remedy(
-                    "To keep it, add it to the cluster file with this peer URL. To remove it:",
-                    remove,
-                ),
+                Remedy(advice, remove),
                 "I24",
             )
 
@@ -168,10 +168,8 @@ def moved_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     """A member runs on another host than the cluster file says."""
     for member in inputs.wanted.members:
         host = inputs.observed.reachable.get(member.name)
-        if (
-            host is None
-            or inputs.observed.membership.state_of(member.name) is not MemberState.VOTING
-        ):
+        state = inputs.observed.membership.state_of(member.name)
+        if host is None or state not in (MemberState.VOTING, MemberState.LEARNING):
             continue
         if not host.runs and not host.data.has_member and not host.data.exists:
             place = platform_of(inputs.wanted).data_place(member)

@@ -115,8 +115,8 @@ def rejoin_plan(inputs: PlanningInput, old_id: str, name: str = "") -> Plan:
 
 def removal_reason(name: str, inputs: PlanningInput) -> str:
     members = inputs.observed.membership
-    is_working_learner = name in members.learners and members.standing_of(name).works
-    if is_working_learner and name not in inputs.wanted.names:
+    may_work = not members.standing_of(name).has_failed
+    if name in members.learners and may_work and name not in inputs.wanted.names:
         return "it is a learner that the cluster file does not have"
     return "it cannot run with its data"
 

@@ -24,6 +24,7 @@ from etcdpilot.observing.starts.log_endings import log_report
 from etcdpilot.planning.checks import data
 from etcdpilot.planning.checks.scattered import moved_members, new_address_refusals
 from etcdpilot.planning.converge.members import voting
+from etcdpilot.planning.converge.membership import is_added_by_others
 from etcdpilot.planning.converge.returned import returned_names
 from etcdpilot.rendering.pods import STATEFUL_SET_FILE, placement
 from etcdpilot.workflows.repair.interface import Attempts
@@ -90,6 +91,9 @@ def own_member(
         can_be_spared = members.quorum.is_complete and members.quorum.tolerance > 0
         if not (failed and failed.is_spoiled and can_be_spared):  # it works between its crashes
             return member
+    is_unasked = seat is Seat.LEARNER and is_added_by_others(name, inputs)  # by plans
+    if is_unasked and any(x.name == name and x.answers for x in diagnosis.evidence.members):
+        return member
     is_held = name in dict(diagnosis.evidence.stops)
     is_silent = place in silent_hosts(inputs) or place not in inputs.observed.reachable
     if members.quorum.holds and role_of(name) is MemberRole.RETIRED:  # the user has given it up

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain
 
+from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.member_refs import retired
@@ -127,15 +128,23 @@ class OwnWays:
 
     def about_learner_of_others(self, cause: Finding, name: str) -> Question:
         """Ask before the removal: it may be a standby, or the first step of a migration."""
-        urls = ", ".join(self.inputs.entries[name].peer_urls)
         text = f"{name} is a working learner that etcdpilot did not add. May it be removed?"
         keep = Remedy(
             "No: Ask whoever added it. No member can join until it is promoted or removed.",
-            f"To make it a voter, add it to the cluster file with the peer URL {urls}.",
         )
         remove = Repair.by(cause, REPAIR, f"Yes: Remove {name}. Its etcd exits")
         answers = (ManualTask(cause, keep), replace(remove, options=(ACCEPT_GUESS,)))
-        return Question(cause, Topic.CONSENT, text, answers)
+        return Question(cause, Topic.CONSENT, text, (*answers, *self.way_to_voter(cause, name)))
+
+    def way_to_voter(self, cause: Finding, name: str) -> Iterator[ManualTask]:
+        """Say how a learner of others rejoins. Its service and its data are not taken over."""
+        abilities = self.inputs.wanted.abilities
+        if abilities.follows_manager or not abilities.has_shell:
+            return
+        host = MemberUrl.parse(self.inputs.entries[name].peer_urls[0]).host
+        add = Command("member add {}", name).plus(host if abilities.needs_host else "")
+        first = f"To make it a voter, remove it, stop and disable its service on {host}, and run:"
+        yield ManualTask(cause, Remedy(first, APPLY if name in self.hosts_in_file else add))
 
     def after_change_of_tls(self, cause: Finding, name: str) -> NextStep:
         text = f"{name} cannot join during the change of tls.mode. May the others finish it first?"
