@@ -16,6 +16,7 @@ from lab.generators.broken.stage import wait_for
 from lab.hosts import Lab
 
 STEPS = {"campaigning", "stops"}  # these may end between two looks
+NO_FAULTS = ("unknown", "harmless")  # `explain` shows frequent elections as harmless lines
 BETWEEN = 62  # seconds, after which a fault counts as another episode
 
 
@@ -68,7 +69,7 @@ def causes_in_logs(program: Program) -> set[str]:
         [program.path, "explain", str(file), "-o", "json"], cwd=lab.home, timeout=120
     )
     messages = json.loads(done.stdout).get("messages", ())
-    return {x["id"] for x in messages if x["kind"] != "unknown" and not x["probe"]} - STEPS
+    return {x["id"] for x in messages if x["kind"] not in NO_FAULTS and not x["probe"]} - STEPS
 
 
 def oversights(program: Program, causes: set[str]) -> list[str]:
