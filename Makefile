@@ -160,6 +160,7 @@ faults-simulation: $(STAMP)
 	@$(BIN)/python lab/bin/simulate --seed $(SEED) --runs 2000 --operator
 	@$(BIN)/python lab/bin/simulate --seed $(SEED) --runs 2000 --half-done
 	@$(BIN)/python lab/bin/simulate --seed $(SEED) --runs 3000 --copies
+	@$(BIN)/python lab/bin/simulate --seed $(SEED) --runs 500 --learner
 
 faults-parsers: $(STAMP)
 	@$(BIN)/python lab/bin/fuzz --seed $(SEED) --runs 50000
