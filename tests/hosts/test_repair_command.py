@@ -103,8 +103,9 @@ def test_all_members_have_new_addresses(site):
     site.lab.remove_additional_addresses()
     site.start()
     site.wait_for_failure()
-    assert "--rebuild" in site.repair("--accept-guess", code=3)
-    site.repair("--rebuild")
+    advice = site.repair("--accept-guess", code=3).splitlines()[-1].split()
+    assert "--rebuild" in advice
+    site.run(*advice[1:])
     site.assert_whole(adopted=True)
 
 

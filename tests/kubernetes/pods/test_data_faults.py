@@ -127,6 +127,7 @@ def test_a_pod_takes_a_backup_and_tests_it(cluster: ClusterWithData) -> None:
     for command in ("upkeep run", "backup drill", "restore latest --yes-i-mean prod"):
         run_in_pod(namespace, text, command)
     cluster.wait_until_healthy()
+    cluster.run("apply", "--yes", "--allow-revert")  # the restore has recorded the pod's store
 
 
 def run_in_pod(namespace: Namespace, file: str, command: str) -> None:
