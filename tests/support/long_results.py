@@ -54,6 +54,11 @@ class Results:
     def has_passed(self, file: str) -> bool:
         return {outcome.verdict for outcome in self.of_file(file).values()} == {PASSED}
 
+    def has_ended_well(self, file: str) -> bool:
+        """Like `has_passed`, but some tests may be skipped, such as those of another release."""
+        verdicts = {outcome.verdict for outcome in self.of_file(file).values()}
+        return PASSED in verdicts and not verdicts & {FAILED, NOT_RUN}
+
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--results", type=Path, help="The log of outcomes.")

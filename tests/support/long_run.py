@@ -11,6 +11,7 @@ import sys
 import time
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -55,12 +56,13 @@ def main(arguments: Sequence[str]) -> int:
     began = time.time()
     deadline = began + 60 * options.minutes
     broken_parts = []
-    for part in PARTS:
-        results = Results.read(LOG)
-        files = [file for file in options.files if part_of(file) is part]
-        files = [file for file in files if not results.has_passed(file)]
-        if files and time.time() < deadline and not run_part(part, files, deadline):
-            broken_parts.append(part.name)
+    with suppress(KeyboardInterrupt):
+        for part in PARTS:
+            results = Results.read(LOG)
+            files = [file for file in options.files if part_of(file) is part]
+            files = [file for file in files if not results.has_passed(file)]
+            if files and time.time() < deadline and not run_part(part, files, deadline):
+                broken_parts.append(part.name)
     results = Results.read(LOG)
     save_times(results)
     print(f"\nThe long tests, after {(time.time() - began) / 60:.0f} minutes of this run:")
@@ -141,7 +143,12 @@ def run_part(part: Part, files: Sequence[str], deadline: float) -> bool:
     if processes > 1:
         command += ["-n", str(processes), "--dist=loadfile", "--no-loadscope-reorder"]
     environment = os.environ | {"ETCDPILOT_LONG": "1", "ETCDPILOT_QUICK": "0"}
-    code = subprocess.run([*command, *files], env=environment, check=False).returncode
+    process = subprocess.Popen([*command, *files], env=environment)
+    try:
+        code = process.wait()
+    except KeyboardInterrupt:
+        process.wait()  # pytest has got Ctrl-C too, and removes its hosts and clusters
+        raise
     if code == pytest.ExitCode.INTERRUPTED:
         return time.time() > deadline
     return code in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED)
@@ -149,7 +156,7 @@ def run_part(part: Part, files: Sequence[str], deadline: float) -> bool:
 
 def save_times(results: Results) -> None:
     times = parse_times(KNOWN_TIMES.read_text())
-    for file in filter(results.has_passed, results.tests):
+    for file in filter(results.has_ended_well, results.tests):
         times[file] = sum(outcome.seconds for outcome in results.of_file(file).values())
     lines = [f"{times[file]:.1f}\t{file}\n" for file in sorted(times) if Path(file).exists()]
     MEASURED_TIMES.write_text("".join(lines))

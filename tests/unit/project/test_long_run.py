@@ -55,6 +55,15 @@ def test_one_summary_has_the_failures_of_all_parts_and_only_those_run_again(writ
     write("tests/hosts/test_unreadable.py", "def test_it(): pass")
     assert long_run.main(["--continue"]) == 0
     assert capsys.readouterr().out.endswith("\n4 passed, 1 skipped\n")
+    assert "tests/unit/test_mixed.py" in long_run.MEASURED_TIMES.read_text()
+
+
+def test_ctrl_c_lets_pytest_end_and_prints_the_summary(write, capsys):
+    interrupt = "os.kill(os.getppid(), signal.SIGINT); time.sleep(1)"
+    write("tests/unit/test_a.py", f"import os, signal, time\ndef test_it(): {interrupt}")
+    write("tests/local/test_later.py", "def test_it(): pass")
+    assert long_run.main([]) == long_run.UNFINISHED
+    assert "1 passed\nFiles not begun: 1\n" in capsys.readouterr().out
 
 
 def test_a_run_that_is_out_of_time_counts_what_is_left_and_is_no_success(write, capsys):
