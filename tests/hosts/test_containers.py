@@ -301,7 +301,7 @@ def test_an_adoption_says_that_a_wrapped_member_leaves_its_container(site, tmp_p
         both = f"cd {tmp_path}; exec 2>&1; {adopt} >cluster.yaml && {ETCDPILOT} recover data"
         said = site.lab.controller(["sh", "-c", both], check=False).stdout
     finally:
-        site.run(f"rm {script} {unit}")
+        site.run(f"rm {script} {unit}; systemctl daemon-reload")
     assert f"is started by the script {script}" in said, said
     assert "etcd runs outside it" in said, said
 
@@ -367,7 +367,8 @@ def test_the_printed_move_saves_the_data_of_a_container_without_compose(site, en
 def test_a_unit_that_creates_a_container_without_a_volume_is_not_restarted(site):
     unit = "/etc/systemd/system/etcd.service"
     run = f"/usr/bin/docker run --rm --name etcd --net host {IMAGE} /usr/local/bin/etcd"
-    site.run(f"printf '[Service]\\nExecStart={run}' >{unit}; systemctl start etcd")
+    site.run(f"printf '[Service]\\nExecStart={run}' >{unit}")
+    site.run("systemctl daemon-reload; systemctl start etcd")
     try:
         site.fill("etcd")
         first, *others = findings(site)
