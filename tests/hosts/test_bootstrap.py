@@ -223,7 +223,7 @@ def test_a_host_that_loses_its_power_while_it_waits_is_in_the_cluster_after_the_
         site.lab.hosts[0].power_on()
         journal = "previously registered|duplicate id"
         until(lambda: re.search(journal, site.lab.hosts[0].journal("etcd")) is not None, 30)
-        until(lambda: "holds the lock" not in site.run("plan", code=None).stderr, 60)
+        site.expire_locks()
         said = site.apply()
         assert "etcd-0, etcd-1 already registered" in said, said
         assert site.healthy() and site.has_nothing_to_do()
