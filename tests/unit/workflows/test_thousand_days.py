@@ -184,6 +184,7 @@ class World:
             identity=identity,
             done=[],
             connection=None,
+            installed=(),
             state=StateFolder(self.folder),
         )
 
