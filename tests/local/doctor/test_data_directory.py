@@ -13,6 +13,7 @@ import pytest
 from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
+from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.etcd.revisions import BUMP
 from lab.generators.salvage.server import EVERY_KEY, Session, running
 from lab.support.extent import long_case, only_long
@@ -219,11 +220,13 @@ def test_the_printed_commands_lead_from_a_volume_to_its_data_without_a_wal(etcd,
 
 def repair_with(functions, data, monkeypatch):
     """Put these shell functions before every script."""
-    run = subprocess.run
+    run = LocalMachine.run
+
+    def run_with_functions(machine, doing, script, *arguments, **options):
+        return run(machine, doing, functions + script, *arguments, **options)
+
     with monkeypatch.context() as patch:
-        patch.setattr(
-            subprocess, "run", lambda x, **k: run((*x[:2], functions + x[2], *x[3:]), **k)
-        )
+        patch.setattr(LocalMachine, "run", run_with_functions)
         return repair(data)
 
 
