@@ -225,7 +225,7 @@ def test_a_host_that_loses_its_power_while_it_waits_is_in_the_cluster_after_the_
         until(lambda: re.search(journal, site.lab.hosts[0].journal("etcd")) is not None, 30)
         site.expire_locks()
         said = site.apply()
-        assert "etcd-0, etcd-1 already registered" in said, said
+        assert "etcd-0 and etcd-1 registered with the discovery service" in said, said
         assert site.healthy() and site.has_nothing_to_do()
         assert json.loads((site.state / "identity.json").read_text())["token"] == token
     require_restart_without_discovery(site)
