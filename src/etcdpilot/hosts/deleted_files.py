@@ -42,7 +42,7 @@ for open in "/proc/$pid/fd"/*; do
     wait "$copying"
     copying=
 done
-kill "-$resume" "$pid"
+kill "-$resume" "$pid" || :
 sync -f .
 mv -T -- "$new" "$kept"
 sync -f .

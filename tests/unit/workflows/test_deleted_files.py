@@ -59,6 +59,16 @@ async def test_a_failed_copy_leaves_nothing_behind_and_the_process_goes_on(holde
     assert list(tmp_path.glob("data*")) == [in_the_way] and not is_suspended(holder.pid)
 
 
+async def test_the_copy_stays_if_the_process_cannot_be_resumed(holder, tmp_path):
+    """It may have been killed meanwhile, and then the copy is all that is left."""
+
+    def run(doing, script, *arguments):
+        return LocalMachine().run(doing, 'kill() { [ "$1" != -CONT ]; }' + script, *arguments)
+
+    kept = await keep_open_files(run, "a", holder.pid, f"{tmp_path}/data", "aside")
+    assert files_in(f"{kept}/member") == FILES
+
+
 async def test_a_copy_that_takes_too_long_does_not_leave_the_process_suspended(
     holder, tmp_path, monkeypatch
 ):
