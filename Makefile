@@ -35,12 +35,12 @@ test-unit: $(STAMP)     ## test without etcd, also the conventions
 	@ETCDPILOT_QUICK=1 $(PYTEST) -n 2 tests/unit tests/scenarios
 
 # Each part is also a target, so that several machines can share the work (.github/workflows/ci.yml).
-.PHONY: test-local test-hosts test-kubernetes test-without-etcd lab-releases lab-hosts
+.PHONY: test-local test-hosts test-kubernetes test-kubeadm test-pods test-without-etcd lab-releases lab-hosts
 
-# The tests on Kubernetes leave a processor idle, so those without etcd run beside them.
+# The tests in pods mostly wait, so those on kubeadm and then those without etcd run beside them.
 test-all: test lab      ## run what CI runs: all tests but the long ones, as root also on real hosts; up to an hour
 	@$(MAKE) --no-print-directory -j 1 test-local test-hosts
-	@$(MAKE) --no-print-directory -j 2 test-kubernetes test-without-etcd
+	@$(MAKE) --no-print-directory -j 2 test-pods test-kubeadm test-without-etcd
 
 # Tests with real members often wait, so four files at a time keep two processors busy.
 test-local: $(STAMP)
@@ -52,13 +52,18 @@ test-hosts: $(STAMP)
 	@$(BIN)/python lab/bin/require hosts
 	@$(PYTEST) -n 4 tests/hosts
 
+test-kubernetes: test-kubeadm test-pods
+
 # These share a cluster, which a failed test may leave broken.
-test-kubernetes: $(STAMP)
+test-kubeadm: $(STAMP)
 	@$(BIN)/python lab/bin/require kubernetes
 	@$(PYTEST) --exitfirst tests/kubernetes --ignore tests/kubernetes/pods
+
+test-pods: $(STAMP)
+	@$(BIN)/python lab/bin/require kubernetes
 	@$(PYTEST) tests/kubernetes/pods
 
-# `make test` has the other unit tests. The simulation outlasts the tests on Kubernetes, and then gets both processors.
+# `make test` has the other unit tests. The simulation takes what the tests in pods leave of both processors.
 test-without-etcd: $(STAMP)
 	@$(PYTEST) -m "not quick" tests/unit
 	@nice $(PYTEST) -n 2 tests/simulation
