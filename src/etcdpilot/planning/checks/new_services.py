@@ -23,17 +23,16 @@ def with_services_tried(inputs: PlanningInput, steps: tuple[Step, ...]) -> tuple
     later = steps[steps.index(stop) :]
     starting = {name for step in later if Trait.STARTS in step.traits for name in step.hosts}
     written = (each for step in later if isinstance(step, WriteFiles) for each in step.files)
-    changed = tuple(
-        (name, files)
-        for name, files in written
-        if name in starting and changes_service(inputs, name, files)
-    )
+    changed: dict[str, list[str]] = {}  # several steps may write the files of one member
+    for name, files in written:
+        if name in starting and changes_service(inputs, name, files):
+            changed.setdefault(name, []).extend(file.path for file in files)
     if not changed:
         return steps
     replaces_data = Trait.ENDS_CLUSTER in stop.traits
     # Without new data, members stop for certificates with which their own units cannot work.
-    own = tuple(name for name, _ in changed if replaces_data and has_own_unit(inputs, name))
-    paths = tuple((name, tuple(file.path for file in files)) for name, files in changed)
+    own = tuple(name for name in changed if replaces_data and has_own_unit(inputs, name))
+    paths = tuple((name, tuple(dict.fromkeys(changed[name]))) for name in changed)
     return (TryServices(paths, replaces_data, own), *steps)
 
 

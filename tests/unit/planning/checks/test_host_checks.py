@@ -406,6 +406,14 @@ def test_new_units_are_tried_before_running_members_stop_together(first, stop, s
     assert [each.with_own_units for each in trials] == own_units
 
 
+def test_a_member_whose_files_are_written_in_two_steps_is_tried_once_with_all_of_them():
+    state = inputs(running(), wanted=cluster(adopted=ADOPTED))
+    first = WriteFiles(((A, state.files[A]),), "")
+    second = WriteFiles(((A, (FileSpec("/env", 0, "", Text("B=1")),)),), "")
+    trial = new_services.with_services_tried(state, (STOP, first, START, second))[0]
+    assert trial.written == ((A, (*(file.path for file in state.files[A]), "/env")),)
+
+
 @pytest.mark.parametrize(
     ("present", "changes"),
     [("B=1", False), ("A=1", True), ("C=1", True), ("B=1\nETCD_INITIAL_CLUSTER=a", False)],
