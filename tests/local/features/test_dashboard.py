@@ -322,7 +322,6 @@ def test_the_cas_are_rotated_through_three_plans(server: Server):
 @only_long
 @pytest.mark.timeout(4000)
 def test_ten_open_pages_do_not_make_memory_grow(server: Server):
-    """Takes a few seconds, and in the long form an hour."""
     assert server.process is not None
     statistics = Path(f"/proc/{server.process.pid}/status")
     if not statistics.exists():
@@ -344,10 +343,10 @@ def test_ten_open_pages_do_not_make_memory_grow(server: Server):
         assert each.getresponse().status == 200
     look(20)
     before = memory()
-    end = time.monotonic() + (3600 if LONG else 5)
+    end = time.monotonic() + 3600
     while time.monotonic() < end:
         look(1)
-        time.sleep(5 if LONG else 0)
+        time.sleep(5)
     assert memory() < before + 10_000, "the memory of the dashboard grew by 10 MB or more"
     for each in events:
         each.close()
