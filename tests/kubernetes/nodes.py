@@ -63,7 +63,8 @@ def follow(node: Host, finding: Finding) -> None:
     begins with `adopt`."""
     assert finding["commands"], finding
     for command in takewhile(lambda each: " adopt " not in each["line"], finding["commands"]):
-        node.run(command["line"], timeout=PATIENCE)
+        answer = " --yes" if " repair --data-dir " in command["line"] else ""  # it asks
+        node.run(command["line"] + answer, timeout=PATIENCE)
 
 
 def printed(advice: str, part: str) -> str:
