@@ -1,4 +1,4 @@
-"""A restore stops a member that runs on deleted files, and its keys survive."""
+"""The keys of a member that runs on deleted or moved files survive."""
 
 import re
 
@@ -23,3 +23,18 @@ def test_a_restore_copies_the_deleted_files_of_a_service(three_hosts, tmp_path):
     rescued = host.root / re.search(r"etcd-0: /(\S+-rescued)", said)[1]
     site.run("kv", "undo", "later", "--backup", str(rescued), "--only-missing", "--yes")
     assert "only-in-deleted-files" in site.ctl("get", "later")
+
+
+def test_a_service_is_not_restarted_on_an_older_copy_of_its_data(three_hosts, tmp_path):
+    host = three_hosts.hosts[0]
+    site = Site(three_hosts, tmp_path).init(host.address)
+    site.apply()
+    host.run("cd /var/lib; cp -a etcd /srv/new; mv etcd etcd.old; ln -s /srv/new etcd")
+    site.ctl("put", "later", "only-in-moved-files")
+
+    assert "would lose its data" in site.run("restart", "--yes", code=3).stderr
+    assert "/var/lib/etcd.old/member/" in site.run("doctor", code=1).stdout
+
+    host.run("cd /var/lib; rm etcd; mv etcd.old etcd")
+    site.run("restart", "--yes")
+    assert "only-in-moved-files" in site.ctl("get", "later")

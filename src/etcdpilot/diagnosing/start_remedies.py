@@ -188,8 +188,11 @@ def reattaching(member: FailedMember) -> Advice:
     if not member.seen.displaced:
         return "Then replace it, or restore that backup."
     pid, database = member.seen.displaced
+    undo = "Then undo what has changed since its start: `data-dir`, a link, or the name of a directory."
+    if not member.asked.log.container:
+        return Remedy(undo, f"It writes to {database}.")
     return Remedy(
-        "Then undo what has changed since its start: `data-dir`, a link, or the name of a directory.",
+        undo,
         f"In its container it has {database} open. {on_host(member)}, see where that is mounted from:",
         Command.shell("findmnt --task {} --list -o TARGET,SOURCE", pid),
     )

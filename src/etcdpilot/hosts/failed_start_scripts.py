@@ -4,6 +4,7 @@ signs of a fault. They change nothing, and run on this machine or over SSH."""
 import re
 from collections.abc import Awaitable, Callable
 
+from etcdpilot.hosts.moved_files import MOVED_FILE
 from etcdpilot.model.reports.starts import BadFile, FileState, ListedFile, StartQuestion
 from etcdpilot.model.spec.containers import OWN_ENGINE
 
@@ -24,6 +25,7 @@ TLS_FILES = tuple(
 # then OPTION=FILE.
 GLANCE = (
     OWN_ENGINE
+    + MOVED_FILE
     + r"""
 say() { printf '%s\0' "$@"; }
 data=$1 wal=$2 user=$3 unit=$4 file=$5 pods=$6 engine=$7 container=$8
@@ -44,7 +46,9 @@ done 2>/dev/null
     findmnt -n -o OPTIONS -T "$place" | tail -n 1 | grep -qE '^ro(,|$)' && say mounted ro
     database=$(readlink -m -- "$data/member/snap/db")
     state=${engine:+$("$engine" inspect -f '{{.State.Pid}} {{.RestartCount}}' "$container")}
-    for pid in $(pidof etcd); do
+    # etcd locks its database, also under another name or inside another program.
+    candidates=$(printf '/proc/%s/fd\n' $(pidof etcd; sed -n 's/^[0-9]*: FLOCK .* WRITE \([0-9]*\) .*/\1/p' /proc/locks))
+    for pid in $(find $candidates -lname '*/snap/db*' -o -lname '*.wal' | cut -d / -f 3 | sort -u); do
         open=$(find "/proc/$pid/fd" -lname "$database" -o -lname "$database (deleted)")
         for each in $open; do [ "$each" -ef "/proc/$pid/root$database" ] && open=''; done
         # In a container, the file has another path. Its next start resolves the mounts again.
@@ -54,6 +58,9 @@ done 2>/dev/null
                 [ "$(id -u)" != 0 ] || [ "$each" -ef "$data/member/snap/db" ] || [ ! -e "$each" ] ||
                     say displaced "$pid $(readlink "$each")"
             done
+        elif [ -z "$open$engine" ] && moved_file "$pid" "$data" "$wal"; then
+            say displaced "$pid $moved"
+            open=$(find "/proc/$pid/fd" -lname '*/snap/db')
         fi
         for each in "$wal"/*.wal; do
             [ -e "$each" ] || [ -z "$(find "/proc/$pid/fd" -lname '*.wal (deleted)')" ] ||

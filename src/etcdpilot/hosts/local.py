@@ -28,10 +28,9 @@ from etcdpilot.hosts.interface import STACK, Binaries, HostFacts, HostQuery, Res
 from etcdpilot.hosts.lock import HostLock
 from etcdpilot.hosts.processes import (
     environment_of,
-    has_deleted_data,
+    has_lost_its_files,
     is_running,
     is_suspended,
-    open_files,
     processes_of,
     respelled,
     started_at,
@@ -247,7 +246,7 @@ class LocalHost:
                 environment=environment_of(each.pid),
                 started=started_at(each.pid),
                 is_suspended=is_suspended(each.pid),
-                has_deleted_data=has_deleted_data(list(open_files(each.pid))),
+                has_deleted_data=has_lost_its_files(each.pid, each.arguments),
             )
         return None
 

@@ -12,7 +12,8 @@ from collections.abc import Iterator
 
 from etcdpilot.hosts.data import data_seen
 from etcdpilot.hosts.interface import STACK, HostFacts, HostQuery
-from etcdpilot.hosts.inventory import CONFIGURATION, DESCRIBE, FIND, POD_PROCESS, PROPERTIES
+from etcdpilot.hosts.inventory import DESCRIBE, FIND, POD_PROCESS, PROPERTIES
+from etcdpilot.hosts.moved_files import MOVED_FILE
 from etcdpilot.hosts.processes import has_deleted_data, started
 from etcdpilot.hosts.programs import VERSION_OF
 from etcdpilot.hosts.script_output import Answers, pairs_in
@@ -57,7 +58,7 @@ done
 # peers, $8 the marker, $9 a separate directory of the WAL; then the files.
 LOOK = VERSION_OF + (
     DESCRIBE
-    + CONFIGURATION
+    + MOVED_FILE
     + POD_PROCESS
     + r"""
 say() { printf '%s\0' "$@"; }
@@ -114,7 +115,8 @@ if [ "${pid:-0}" -gt 0 ] && exe=$(readlink "/proc/$pid/exe"); then
     say pid "$pid" exe "$exe"
     say arguments "$(base64 -w 0 "/proc/$pid/cmdline")" environment "$(base64 -w 0 "/proc/$pid/environ")"
     read -r life <"/proc/$pid/stat" && say life "${life##*) }"
-    find "/proc/$pid/fd" -lname '/*' -printf 'opened\0%l\0' 2>/dev/null
+    (cd "/proc/$pid/fd" && readlink -z -- *) 2>/dev/null | sed -z -n 's|^/|opened\x00/|p'
+    moved_file "$pid" "$data" "$wal" && say moved yes
     say directory "$(readlink "/proc/$pid/cwd")" config "$(configuration_of "$pid")"
 else
     for table in /proc/net/tcp /proc/net/tcp6; do
@@ -301,7 +303,7 @@ def process(facts: Answers) -> Process | None:
         directory=printable(facts.first("directory")),
         config=text_of(facts.first("config")),
         is_suspended=facts.first("life").startswith("T"),
-        has_deleted_data=has_deleted_data(facts["opened"]),
+        has_deleted_data=has_deleted_data(facts["opened"]) or bool(facts["moved"]),
     )
 
 

@@ -31,12 +31,14 @@ def processes_of(script: str, data: str) -> list[Process]:
 
 
 def uses_data(process: Process, data: str) -> bool:
-    arguments = process.arguments
-    directories = [
-        *(word.partition("=")[2] for word in arguments if word.startswith("--data-dir=")),
-        *(value for flag, value in pairwise(arguments) if flag == "--data-dir"),
+    return any(is_same(each, data) for each in flag_values(process.arguments, "--data-dir"))
+
+
+def flag_values(arguments: Sequence[str], name: str) -> list[str]:
+    return [
+        *(word.partition("=")[2] for word in arguments if word.startswith(f"{name}=")),
+        *(value for flag, value in pairwise(arguments) if flag == name),
     ]
-    return any(is_same(each, data) for each in directories)
 
 
 def is_of(process: Process, script: str, data: str) -> bool:
@@ -188,12 +190,29 @@ def has_deleted_data(paths: Sequence[str]) -> bool:
     )
 
 
+def has_lost_its_files(pid: int, arguments: Sequence[str]) -> bool:
+    """Tell whether a new start would not find the database and the WAL that an etcd has open."""
+    paths = list(open_files(pid))
+    if has_deleted_data(paths):
+        return True
+    data = flag_values(arguments, "--data-dir")
+    if not data:
+        return False
+    wal = flag_values(arguments, "--wal-dir") or [f"{data[-1]}/member/wal"]
+    for ending, expected in (("/snap/db", f"{data[-1]}/member/snap"), (".wal", wal[-1])):
+        for folder in {str(Path(path).parent) for path in paths if path.endswith(ending)}:
+            is_first_start = folder.endswith(".tmp")
+            if not is_first_start and not is_same(folder, str(PROC / f"{pid}/cwd" / expected)):
+                return True
+    return False
+
+
 def any_has_deleted_data(directories: Sequence[str]) -> bool:
     """Tell whether an etcd with one of these data directories runs on deleted files."""
     if not PROC.joinpath("self", "cmdline").exists():
         return False
     return any(
-        has_deleted_data(list(open_files(process.pid)))
+        has_lost_its_files(process.pid, process.arguments)
         for process in _from_proc("--data-dir")
         if any(uses_data(process, data) for data in directories)
     )

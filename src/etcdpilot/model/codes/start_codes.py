@@ -107,7 +107,7 @@ START_CODES: dict[str, Explanation] = {
     "DATA-021": Explanation(
         "The disk of a member is full, read-only, failing or not mounted",
         "etcd crashes when it cannot write its WAL or its database. Without its disk, it may start on the empty "
-        "directory below the mount point. If its files are deleted, it serves them until it stops.",
+        "directory below the mount point. If its files are deleted or moved, it serves them until it stops.",
         IS_DOWN,
         "Free space, or mount or repair the disk, then start the member. Delete nothing in its data directory.",
     ),

@@ -248,5 +248,5 @@ class StartEvidence:
     resume: tuple[str, ...] = ()  # if it is suspended: the command that kills or resumes it
     is_detached: bool = False  # the database that its process has open is not at its path
     open_database: str = ""  # if that was deleted: its path below /proc
-    displaced: tuple[str, ...] = ()  # if that still exists: the PID, and the path in its container
+    displaced: tuple[str, ...] = ()  # if that still exists: the PID, and the path as it sees it
     restarts: int = 0  # by systemd, the kubelet or a container engine, since the last command

@@ -60,7 +60,7 @@ class Process:
     directory: str = ""  # in which it runs, for relative paths; empty if unknown
     config: str = ""  # the text of its configuration file, which replaces all other options
     is_suspended: bool = False  # by a signal, such as SIGSTOP
-    has_deleted_data: bool = False  # not known of pods
+    has_deleted_data: bool = False  # or data that was moved away under it; not known of pods
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""Protects members that still run on deleted files. Their data ends with their process."""
+"""Protects members that run on deleted or moved files, which they would not find again."""
 
 from collections.abc import Iterator, Sequence
 
@@ -13,7 +13,9 @@ from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step, StopForMaintenance
 from etcdpilot.platforms.registry import platform_of
 
-DELETED = "Its database or WAL was deleted, and only its process still has it."
+DELETED = (
+    "Its database or WAL was deleted or moved while it ran, and a new start would not find it."
+)
 WAY_OUT = Remedy(DEADLINE, "See how to save its keys:", Command("doctor"))
 
 

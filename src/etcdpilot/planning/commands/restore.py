@@ -412,7 +412,7 @@ def fate_of_present_data(inputs: RestoreInput) -> str:
     kept = f"The present data is {wording.data_is_kept}, not deleted."
     if holders := tuple(with_deleted_data(inputs)):
         kept += (
-            f" Files of {listed(holders)} are already deleted, but still open: they are copied first, "
+            f" Files of {listed(holders)} are already deleted or moved, but still open: they are copied first, "
             f"if etcd still runs then. {DEADLINE}"
         )
     return kept

@@ -74,7 +74,7 @@ def data_that_ends(inputs: PlanningInput, stopping: list[MemberSpec]) -> Iterato
     for member in stopping:
         if inputs.observed.reachable[member.name].runs_on_deleted_data:
             yield Remedy(
-                f"The data of {member.name} will not be kept: its files were deleted, and only its process has them.",
+                f"The data of {member.name} will not be kept: the files that it has open are no longer in its data directory.",
                 DEADLINE,
                 "To see how to save it first:",
                 Command("doctor"),
