@@ -30,6 +30,15 @@ def test_a_learner_of_others_in_the_cluster_file_must_rejoin(user):
     assert len(user.world.leader.store.voters) == 2
 
 
+def test_a_voter_of_others_in_the_cluster_file_must_rejoin(user):
+    learners.add_by_hand(user)
+    learners.promote_by_hand(user)
+    learners.add_to_file(user)
+    assert "is a voter that etcdpilot did not set up" in must(user, "apply", 3)
+    settle(user)
+    assert len(user.world.leader.store.voters) == 2
+
+
 def test_the_data_of_an_own_learner_moves_like_that_of_a_voter(user):
     interrupt_join(user)
     edit(user, "data", 0)

@@ -1,4 +1,4 @@
-"""Somebody adds a learner by hand, and the user may write it into the cluster file."""
+"""Somebody adds a learner or a voter by hand, and the user may write it into the cluster file."""
 
 import random
 from types import SimpleNamespace
@@ -25,7 +25,10 @@ def draw_learner(seed):
     actions = [draw_command(chance.choice(COMMANDS), chance) for _ in range(chance.randint(1, 2))]
     if chance.random() < 0.7:
         actions.insert(chance.randrange(len(actions)), Action("list learner"))
-    return Sequence(variant, (Action("add learner", chance.randrange(PICKS)), *actions))
+    added = Action("add learner", chance.randrange(PICKS))
+    if chance.random() < 0.3:
+        actions.insert(0, Action("promote learner"))
+    return Sequence(variant, (added, *actions))
 
 
 def add_by_hand(user, pick=0):
@@ -45,6 +48,15 @@ def add_by_hand(user, pick=0):
     world.settle()
 
 
+def promote_by_hand(user, pick=0):
+    world = user.world
+    user.say(f"somebody promotes {NAME}")
+    for number, member in list(world.leader.store.members.items()):
+        if member.name == NAME:
+            EtcdApi(world, world.leader, "root", {}).member_promote(SimpleNamespace(id=number))
+    world.settle()
+
+
 def add_to_file(user, pick=0):
     if any(each["name"] == NAME for each in user.members):
         return
@@ -53,4 +65,8 @@ def add_to_file(user, pick=0):
         document["members"].append({"name": NAME, "host": HOST})
 
 
-EVENTS = {"add learner": add_by_hand, "list learner": add_to_file}
+EVENTS = {
+    "add learner": add_by_hand,
+    "promote learner": promote_by_hand,
+    "list learner": add_to_file,
+}

@@ -66,20 +66,22 @@ def ownership_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     for member, host in inputs.observed.with_hosts(wanted.members):
         if member.name in busy:
             continue
-        if is_learner_of_others(inputs, member, host):
-            yield learner_of_others(inputs, member)
+        if is_member_of_others(inputs, member, host):
+            yield member_of_others(inputs, member)
         else:
             yield from of_another_cluster(wanted, member, host)
             yield from platform.start_refusals(inputs, member, host)
 
 
-def is_learner_of_others(inputs: PlanningInput, member: MemberSpec, host: HostObservation) -> bool:
-    """Tell whether a learner works on a host that etcdpilot has neither set up nor adopted."""
+def is_member_of_others(inputs: PlanningInput, member: MemberSpec, host: HostObservation) -> bool:
+    """Tell whether a member works on a host that etcdpilot has neither set up nor adopted."""
     entry = inputs.entries.get(member.name)
     is_at_its_address = entry is not None and entry.is_at(member.advertise_peer_urls)
+    state = inputs.observed.membership.state_of(member.name)
+    is_new_voter = state is MemberState.VOTING and is_unknown_to_markers(inputs, member.name)
     return (
         inputs.wanted.abilities.has_shell
-        and inputs.observed.membership.state_of(member.name) is MemberState.LEARNING
+        and (state is MemberState.LEARNING or is_new_voter)
         and entry is not None
         and (host.runs or is_at_its_address)
         and isinstance(host.marker, Absent)
@@ -87,13 +89,26 @@ def is_learner_of_others(inputs: PlanningInput, member: MemberSpec, host: HostOb
     )
 
 
-def learner_of_others(inputs: PlanningInput, member: MemberSpec) -> Refusal:
+def is_unknown_to_markers(inputs: PlanningInput, name: str) -> bool:
+    """Tell a stranger from an own voter that has lost its marker: the other hosts list that one."""
+    voters: dict[str, str] = {}
+    for host in inputs.observed.reachable.values():
+        if isinstance(host.marker, Known):
+            voters.update(host.marker.value.member_ids)
+    entry = inputs.entries.get(name)
+    if not voters or entry is None:
+        return False
+    return name not in voters and as_hex(entry.id) not in voters.values()
+
+
+def member_of_others(inputs: PlanningInput, member: MemberSpec) -> Refusal:
+    role = "learner" if inputs.entries[member.name].is_learner else "voter"
     return Refusal(
-        f"{member.name} is a learner that etcdpilot did not set up.",
-        "It would have to restart with other files when the quorum already depends on it.",
+        f"{member.name} is a {role} that etcdpilot did not set up.",
+        "It would have to restart with other files while the quorum depends on it.",
         Remedy(
             "To leave it as it is, take it out of the cluster file.",
-            "To make it a voter, remove it first. The voters keep the data:",
+            "To manage it with etcdpilot, remove it first. The other members keep the data:",
             Command("ctl -- member remove {}", as_hex(inputs.entries[member.name].id)),
             f"Stop and disable its service on {member.host}. Then let it rejoin:",
             Command("apply"),

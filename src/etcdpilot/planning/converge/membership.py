@@ -152,7 +152,9 @@ def unknown_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
             )
             if not entry.client_urls and len(inputs.entries) == 2 and not entry.is_learner:
                 remove = Remedy(Command("recover quorum"))  # it has never started, and is needed
-            advice = "To keep it, add it to the cluster file with this peer URL. To remove it:"
+            advice = (
+                "If your cluster file is outdated, add it there with this peer URL. To remove it:"
+            )
             if entry.is_learner:
                 advice = "It is a learner. Ask whoever added it. To remove it:"
             yield Refusal(
