@@ -38,12 +38,16 @@ if [ -e "$new" ]; then
 fi
 [ -e "$old" ] || [ -e "$new.copied" ] || { echo "there is no data in $1" >&2; exit 1; }
 make_user "$4"
+take_over() { # data that was written by a service with another user
+    [ "$(stat -c %u -- "$1")" = "$(id -u -- "$2")" ] || chown -h -R -- "$(with_group "$2")" "$1"
+}
 if [ ! -d "$2" ]; then
     (umask 022 && mkdir -p -- "$(dirname -- "$2")" && mkdir -m 0700 -- "$2")
 fi
 if [ -e "$old" ] && [ "$(stat -c %d -- "$old")" = "$(stat -c %d -- "$2")" ]; then
     give_away "$2" "$4"
     go_to "$2"
+    take_over "$old" "$4"
     mv -T -- "$old" member
 else
     give_away "$2" root # so that etcd's user cannot create a link where root writes
@@ -57,6 +61,7 @@ else
         sync -- . # before the old data gets another name
         mv -T -- "$old" "$aside"
     fi
+    take_over member.copied "$4"
     give_away "$2" "$4"
     mv -T -- member.copied member
 fi

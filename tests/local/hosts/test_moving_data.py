@@ -33,8 +33,20 @@ def test_data_that_a_member_wrote_after_an_interrupted_move_is_moved_too(tmp_pat
         (before / "member" / "db").write_text("new")
         assert move(NO_CHECK) == 0
         assert (after / "member" / "db").read_text() == "new"
+        assert (after / "member" / "db").owner() == "nobody"
         assert [each.name for each in after.iterdir()] == ["member"]
         assert (before / "member.aside" / "db").read_text() == "new"
+
+
+@as_root
+def test_the_user_of_the_new_service_gets_the_data_but_no_target_of_a_link(tmp_path: Path) -> None:
+    before, after = tmp_path / "before", tmp_path / "after"
+    (before / "member/wal").mkdir(parents=True)
+    (before / "member/link").symlink_to(tmp_path)
+    subprocess.check_call(
+        ["sh", "-c", NO_CHECK + MOVE_DATA, "sh", before, after, "aside", "nobody"]
+    )
+    assert ((after / "member/wal").owner(), tmp_path.owner()) == ("nobody", "root")
 
 
 @as_root
