@@ -42,6 +42,8 @@ async def follow(finding: Mapping[str, Any], user: User, member: Member) -> None
 def edit_options(finding: Mapping[str, Any], member: Member) -> None:
     for change in (x for edit in finding["edits"] for x in edit.get("changes", ())):
         old, new = (flag_options(tuple(shlex.split(" ".join(change[x])))) for x in ("old", "new"))
+        if "ExecStart=" in change["new"]:  # a drop-in that replaces the whole command line
+            old = dict(member.options)
         member.options |= new.items() - old.items()
         for name in old.keys() - new.keys():
             del member.options[name]

@@ -173,7 +173,8 @@ async def test_a_copied_data_directory_is_named(tmp_path: Path, source: str) -> 
         else:
             options = dict(member.options)
             member.options["initial-cluster"] = f"{member.name}={member.peer_url}"
-            await user.cluster.start(member)
+            member.start()  # without a write, which would make it a history to choose (CLU-001)
+            await user.cluster.insist("get", PROOF, at=member)
             await member.stop()
             member.options = options
         first, *_ = await user.asks_doctor()

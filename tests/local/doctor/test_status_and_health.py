@@ -257,7 +257,8 @@ def test_status_works_with_the_endpoints_of_any_cluster(
         "etcd-2",
     ]
     for member in document["members"]:
-        has_shape(member, MEMBER)
+        tells_quota = cluster.wanted.version.line >= (3, 6)
+        has_shape(member, MEMBER, nullable=() if tells_quota else ("db_size_quota",))
     assert elsewhere.run("health", *external(cluster, cluster.endpoints[1]))
 
 

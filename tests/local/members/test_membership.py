@@ -271,6 +271,7 @@ CHANGES = {
 }
 
 
+@pytest.mark.timeout(900)  # a swap of all members takes dozens of runs
 @pytest.mark.parametrize("change", CHANGES if LONG else ("replace",))
 def test_a_change_that_was_interrupted_at_any_step_is_finished_by_the_same_command(
     cluster: Cluster, change: str
