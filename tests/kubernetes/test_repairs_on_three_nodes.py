@@ -149,7 +149,10 @@ def test_a_lost_quorum_is_recovered_and_the_nodes_that_return_are_stopped(
 
     until(second_cluster, PATIENCE, what="a report of the old cluster")
     assert site.run("status", code=None).returncode != 0
-    assert "kubeadm reset" in site.apply(timeout=PATIENCE)
+    choice = "repair --member h1"  # the old majority has written meanwhile
+    until(lambda: choice in site.run("apply", "--dry-run", code=None).stderr, PATIENCE)
+    done = site.run(*choice.split(), "--yes", timeout=PATIENCE)
+    assert "kubeadm reset" in done.stdout + done.stderr
     assert not any(each.runs(x) for each in gone for x in ("etcd", "kube-apiserver"))
 
     reset(cluster, gone[0])

@@ -222,7 +222,7 @@ async def removed(cluster: RawCluster, client: CoreClient) -> None:
 
 def elsewhere(port: int) -> str:
     """Still loopback, but in a spelling that `doctor` takes for the address of another machine."""
-    return f"http://[::ffff:127.0.0.2]:{port}"
+    return f"http://[::ffff:7f00:2]:{port}"
 
 
 def at_other_address(*names: str) -> Break:
