@@ -236,7 +236,7 @@ def test_apply_renews_expiring_certificates_before_it_restarts_a_member(
     assert cluster.members() == processes
     cluster.edit("etcd:\n", "etcd:\n  options: {max-txn-ops: 256}\n")
     steps = [line for line in cluster.run("apply", "--yes").out.splitlines() if "✓" in line]
-    assert "peer.crt" in steps[0] and "restart" not in steps[0]
+    assert "certificates of etcd-1" in steps[0] and "restart" not in steps[0]
     assert all(pid != processes[name] for name, pid in cluster.members().items())
     assert read_certificate(path.read_bytes()).not_after > datetime.now(UTC) + timedelta(days=300)
     cluster.assert_healthy_and_unchanged(*NAMES)

@@ -69,10 +69,12 @@ class Node:
         (self.etc / "kubeadm").chmod(0o755)
         own = self.cluster.members["a"]
         self.flags = (
+            "--name=a",
+            f"--initial-advertise-peer-urls={own.peer_url}",
             f"--advertise-client-urls={self.url}",
             f"--listen-client-urls={self.url}",
             f"--listen-peer-urls={own.peer_url}",
-            f"--initial-cluster=a={own.peer_url}",
+            f"--initial-cluster=a={own.peer_url},b={self.cluster.members['b'].peer_url}",
             *tls_flags(PKI),
         )
         (self.etc / "kubernetes/manifests/etcd.yaml").write_text(pod("etcd", *self.flags))
@@ -163,8 +165,8 @@ def test_without_a_client_port_the_peer_port_and_the_unit_show_what_has_expired(
     pair = f"{PKI}/etcd/healthcheck-client"
     access = ("--endpoints", node.url, "--cacert", f"{PKI}/etcd/ca.crt")
     access += ("--cert", f"{pair}.crt", "--key", f"{pair}.key", "-o", "json")
-    first = node.run("doctor", *access).document["findings"][0]
-    assert "peer port" in first["what"] and "expired on" in first["what"]
+    first, *others = node.run("doctor", *access).document["findings"]
+    assert "peer port" in first["what"] and "expired on" in first["what"], others
 
     (node.etc / "systemd/system").mkdir(parents=True)
     unit = f"[Service]\nExecStart=/usr/bin/etcd {' '.join(node.flags)}\n"
@@ -172,7 +174,8 @@ def test_without_a_client_port_the_peer_port_and_the_unit_show_what_has_expired(
     node.cluster.members["a"].kill()
     report = node.run("pki", "status", *access)
     expired = [each["path"] for each in report.document["certificates"] if each["findings"]]
-    assert report.code == 1 and expired == [f"{PKI}/etcd/peer.crt"]
+    assert report.code == 1
+    assert expired == [f"{PKI}/etcd/peer.crt", node.cluster.members["b"].peer_url]
     assert "kubeadm" not in json.dumps(report.document["certificates"])
 
 

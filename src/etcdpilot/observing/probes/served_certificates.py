@@ -5,7 +5,7 @@ import ssl
 from collections.abc import Iterator, Sequence
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
-from etcdpilot.etcd.dialer import certified_name, opening_seconds
+from etcdpilot.etcd.dialer import certified_name, only_accepts, opening_seconds
 from etcdpilot.etcd.endpoints import Endpoint, is_endpoint
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.libs.values import dataclass
@@ -76,6 +76,8 @@ async def chains_at(
 
 
 async def chain_at(endpoint: Endpoint, context: ssl.SSLContext | None, within: float) -> Chain:
+    if only_accepts(endpoint.host, endpoint.port):
+        return SILENT
     target = HandshakeTarget(f"https://{endpoint.address}", b"", server_name=endpoint.name)
     try:
         async with asyncio.timeout(scaled(within) + opening_seconds()):
