@@ -149,8 +149,10 @@ def test_a_lost_quorum_is_recovered_and_the_nodes_that_return_are_stopped(
 
     until(second_cluster, PATIENCE, what="a report of the old cluster")
     assert site.run("status", code=None).returncode != 0
-    choice = "repair --member h1"  # the old majority has written meanwhile
-    until(lambda: choice in site.run("apply", "--dry-run", code=None).stderr, PATIENCE)
+    write = f"kubectl --server https://{gone[0].address}:6443 create configmap late"
+    until(lambda: gone[0].run(write, check=False).returncode == 0, PATIENCE, what=write)
+    choice = "repair --member h1"
+    assert choice in site.run("apply", "--yes", code=3, timeout=PATIENCE).stderr
     done = site.run(*choice.split(), "--yes", timeout=PATIENCE)
     assert "kubeadm reset" in done.stdout + done.stderr
     assert not any(each.runs(x) for each in gone for x in ("etcd", "kube-apiserver"))
