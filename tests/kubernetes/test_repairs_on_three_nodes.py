@@ -152,9 +152,10 @@ def test_a_lost_quorum_is_recovered_and_the_nodes_that_return_are_stopped(
     write = f"kubectl --server https://{gone[0].address}:6443 create configmap late"
     until(lambda: gone[0].run(write, check=False).returncode == 0, PATIENCE, what=write)
     choice = "repair --member h1"
-    assert choice in site.run("apply", "--yes", code=3, timeout=PATIENCE).stderr
+    stopped = site.run("apply", "--yes", code=3, timeout=PATIENCE)
+    assert choice in stopped.stderr
     done = site.run(*choice.split(), "--yes", timeout=PATIENCE)
-    assert "kubeadm reset" in done.stdout + done.stderr
+    assert "kubeadm reset" in stopped.stdout + done.stdout, (stopped, done)
     assert not any(each.runs(x) for each in gone for x in ("etcd", "kube-apiserver"))
 
     reset(cluster, gone[0])
