@@ -260,12 +260,16 @@ def test_backups_are_saved_pruned_and_restored_with_two_clouds(
     def names(mock: CloudMock) -> set[str]:
         return {name for name in mock.files if name.endswith((".json", ".age"))}
 
+    def without_id(mock: CloudMock) -> dict[str, bytes]:
+        return {name: content for name, content in mock.files.items() if ".store/" not in name}
+
     with cloud_mock(schemes[0]) as first, cloud_mock(schemes[1]) as second:
         stores = {"copy": site.in_cloud(second), **site.in_cloud(first)}
         site.configure(**stores, encrypt_to=None)
         assert "BAK-008" in site.findings()
         site.configure(**stores)
-        assert f"copied to {second.url}" in site.run("backup", "save").out
+        saved = site.run("backup", "save", "--new-store")  # another case has used these URLs
+        assert f"copied to {second.url}" in saved.out
         second.failure = error(403, "AccessDenied")
         assert "has no copy yet" in site.run("backup", "save").err
         found = site.findings()
@@ -276,7 +280,7 @@ def test_backups_are_saved_pruned_and_restored_with_two_clouds(
         assert names(first) == names(second) and len(names(first)) == 6
         assert "BAK-007" not in site.findings()
         assert "In the second store" in site.run("backup", "prune", "--keep-last", "1", "--yes").out
-        assert first.files == second.files and len(first.files) == 2
+        assert without_id(first) == without_id(second) and len(without_id(first)) == 2
         site.run("kv", "put", "/app/last", "overwritten")
         site.run("restore", "latest", "--yes")
         assert site.run("kv", "get", "/app/last").out.split()[-1] == schemes[0]

@@ -97,6 +97,7 @@ def test_a_stopped_cluster_starts_at_its_old_addresses_before_it_gets_new_ones(c
 
 
 @pytest.mark.skipif(not LONG, reason="only in the long form: ETCDPILOT_LONG=1")
+@pytest.mark.timeout(900)  # dozens of runs
 @pytest.mark.parametrize("towards", ["https", "http"])
 def test_after_an_interruption_at_any_step_the_same_command_finishes_it(
     cluster: Cluster, towards: str

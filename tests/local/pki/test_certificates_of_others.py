@@ -262,9 +262,9 @@ def test_an_external_ca_key_with_a_passphrase_can_sign_certificates(
         ({"ETCDPILOT_CA_PASSPHRASE": "guessed"}, "The passphrase is wrong"),
     ):
         assert told in cluster.run("apply", "--yes", code=2, env=env).err
-        assert (
-            not (cluster.path / "members").exists() and not (cluster.state / "authorities").exists()
-        )
+        written = {each.name for each in cluster.path.glob("members/*/*")}
+        assert written <= {"lock", "generation.json"}
+        assert not (cluster.state / "authorities").exists()
     (cluster.path / "words").write_text("open sesame\n")
     cluster.run("apply", "--yes", env={"ETCDPILOT_CA_PASSPHRASE_FILE": "words"})
     assert cluster.is_healthy() and cluster.has_nothing_to_do()

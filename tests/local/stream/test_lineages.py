@@ -73,7 +73,8 @@ def test_without_a_state_the_user_chooses_between_two_lineages(cluster):
     assert "cannot tell" in cluster.run("backup", "prune", "--keep-last", "1", "--yes").out
     restore = ("restore", "latest", "--yes-i-mean", "dev")
     assert lineage in cluster.run(*restore, code=3).err
-    cluster.run(*restore, "--lineage", lineage)
+    assert "--without-state" in cluster.run(*restore, "--lineage", lineage, code=3).err
+    cluster.run(*restore, "--lineage", lineage, "--without-state")
     assert cluster.read() == "old"
 
 
