@@ -1,4 +1,4 @@
-"""Data that is moved or deleted under a running process is noticed, whatever its program is called."""
+"""Data that is moved or deleted under a process is noticed, whatever its program is called."""
 
 import subprocess
 import sys
