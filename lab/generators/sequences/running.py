@@ -40,7 +40,7 @@ ATTEMPTS = 12  # the number of commands after which a change must be complete
 ENDINGS = (0, 1, 2, 3, 4, 5, 6, -signal.SIGKILL)
 ABORTED = 130
 SUGGESTED = re.compile(
-    r"etcdpilot ((?:apply|up|member|restart|recover|restore|pki|upgrade|defrag)\b[^\n`,;()]*)"
+    r"etcdpilot ((?:apply|up|member|repair|restart|recover|restore|pki|upgrade|defrag)\b[^\n`,;()]*)"
 )
 APPLY = ("apply", "--yes")
 UPKEEP = ("upkeep", "run")
