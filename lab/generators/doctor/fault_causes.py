@@ -78,9 +78,8 @@ async def damaged_log(cluster: RawCluster, client: CoreClient) -> None:
     member = cluster.members["b"]
     member.kill()
     log = next((cluster.folder / "b.etcd" / "member" / "wal").glob("*.wal"))
-    content = bytearray(log.read_bytes())
-    content[200:2000] = os.urandom(1800)
-    log.write_bytes(content)
+    # Inside a record. etcd may take a damaged length for a torn write, and then starts.
+    log.write_bytes(log.read_bytes().replace(b"peerURLs", b"DAMAGED!", 1))
     member.start(cluster.initial_cluster, "existing")
     assert member.process is not None
     await asyncio.get_running_loop().run_in_executor(None, member.process.wait)

@@ -195,8 +195,8 @@ def test_a_voter_whose_machine_goes_back_to_the_old_data_is_replaced(cluster: Re
     earlier.rename(folder)
     assert "etcdpilot member replace etcd-2" in cluster.run("apply", "--yes", code=3).err
     boot(cluster, "etcd-2")
-    assert "etcdpilot member replace etcd-2" in finding(cluster)["remedy"]
-    cluster.run("member", "replace", "etcd-2", "--yes")
+    assert "etcdpilot repair" in finding(cluster)["remedy"]
+    cluster.run("repair", "--yes")
     require_healthy(cluster)
 
 
