@@ -99,4 +99,5 @@ def server_context(options: dict[str, str]) -> ssl.SSLContext | None:
     if options.get("peer-client-cert-auth") == "true":
         context.load_verify_locations(options["peer-trusted-ca-file"])
         context.verify_mode = ssl.CERT_REQUIRED
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # etcd trusts an intermediate CA too
     return context
