@@ -35,12 +35,12 @@ def had_quorum(seen: dict[str, Any]) -> bool:
 def reserve_port_pairs() -> list[tuple[int, int]]:
     """Eight pairs of a client port and a peer port, all consecutive. They are reserved, so that no
     other process of this test run takes those of members that start later or are down."""
-    first = next(
-        port
-        for port in (random.randrange(12000, 29000) for _ in range(1000))
-        if all(take_port(port + place) for place in range(16))
-    )
-    return [(first + 2 * place, first + 2 * place + 1) for place in range(8)]
+    # Blocks do not overlap, because a failed attempt keeps the ports that it has got.
+    blocks = range(12000, 29000, 16)
+    for first in random.sample(blocks, len(blocks)):
+        if all(take_port(first + place) for place in range(16)):
+            return [(first + 2 * place, first + 2 * place + 1) for place in range(8)]
+    raise RuntimeError("The test runs on this machine have reserved all ports.")
 
 
 class Cluster(Folder):
