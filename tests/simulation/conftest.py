@@ -1,14 +1,26 @@
 import pytest
 
-from lab.generators.simulate.site import open_site
+from lab.generators.simulate.site import open_site, open_workplace
 from lab.generators.simulate.user import User
 from lab.generators.simulate.variants import Variant
 
 
+@pytest.fixture(scope="session")
+def shared_workplace():
+    with open_workplace() as opened:
+        yield opened
+
+
 @pytest.fixture
-def site():
+def workplace(request, shared_workplace):
+    """Tests begin with copies of the same clusters. One that patches the code builds its own."""
+    return None if "monkeypatch" in request.fixturenames else shared_workplace
+
+
+@pytest.fixture
+def site(workplace):
     """For one test only, because it replaces the time and the sockets of the whole process."""
-    with open_site() as opened:
+    with open_site(workplace) as opened:
         yield opened
 
 

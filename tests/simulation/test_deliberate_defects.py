@@ -101,12 +101,12 @@ def test_a_deliberate_defect_is_detected(site, name):
     assert run.ending == FAILED and defect.problem in run.problem, run.transcript
 
 
-def test_a_failing_sequence_shrinks_to_what_is_needed(site):
+def test_a_failing_sequence_shrinks_to_what_is_needed(site, monkeypatch):
     needed = Action("wipe")
     sequence = Sequence(
         Variant(tls="off"), (Action("defrag", 7, killed_at=3), needed, Action("env"))
     )
-    with pytest.MonkeyPatch.context() as patch:
+    with monkeypatch.context() as patch:
         replace_everywhere(patch, DEFECTS["advice has an unknown option"].replaced)
         shortest, _ = shrink(site, sequence, live(site, sequence))
     assert shortest == Sequence(Variant(), (needed,))

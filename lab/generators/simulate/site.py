@@ -4,7 +4,8 @@ import os
 import pickle
 import shutil
 import tempfile
-from contextlib import chdir, contextmanager
+from contextlib import ExitStack, chdir, contextmanager
+from dataclasses import dataclass, field
 from pathlib import Path
 from unittest import mock
 
@@ -28,13 +29,22 @@ AUTH = {
 }
 
 
-class Site:
-    """One for all sequences of a process, which keeps each kind of cluster that it has built."""
+@dataclass
+class Workplace:
+    """The path of a site, and each kind of cluster that was built there. Their files contain that
+    path. Sites that use one workplace after the other need not build the clusters again."""
 
-    def __init__(self, root, stage):
-        self.root, self.stage, self.home = root, stage, root / "home"
+    root: Path
+    built: dict = field(default_factory=dict)
+
+
+class Site:
+    """One for all sequences of a process."""
+
+    def __init__(self, workplace, stage):
+        self.root, self.built, self.stage = workplace.root, workplace.built, stage
+        self.home = self.root / "home"
         self.file = self.home / "site/cluster.yaml"
-        self.built = {}
         self.home.mkdir(mode=0o700)
         for release in (*BEFORE_3_5, *RELEASES):
             self.binaries(release).mkdir(parents=True, mode=0o700)
@@ -293,28 +303,28 @@ class Site:
 
 
 @contextmanager
-def open_site():
+def open_workplace():
     """In memory, where the machine has /dev/shm."""
-    root = Path(
-        tempfile.mkdtemp(
-            prefix="etcdpilot-", dir="/dev/shm" if os.access("/dev/shm", os.W_OK) else None
-        )
-    )
-    environment = {
-        "HOME": str(root / "home"),
-        "XDG_CACHE_HOME": str(root / "cache"),
-        "ETCDPILOT_PASSPHRASE": "correct horse battery staple",
-        "COLUMNS": "10000",
-        "PATH": str(root / "bin"),
-    }
-    try:
-        with (
-            mock.patch.dict(os.environ, environment, clear=True),
-            mock.patch.object(tempfile, "tempdir", str(root)),
-            chdir(root),
-            simulated() as stage,
-        ):
-            yield Site(root, stage)
-    finally:
-        ELSEWHERE.clear()
-        shutil.rmtree(root)
+    memory = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
+    with tempfile.TemporaryDirectory(prefix="etcdpilot-", dir=memory) as root:
+        yield Workplace(Path(root))
+
+
+@contextmanager
+def open_site(workplace=None):
+    with ExitStack() as stack:
+        workplace = workplace or stack.enter_context(open_workplace())
+        root = workplace.root
+        environment = {
+            "HOME": str(root / "home"),
+            "XDG_CACHE_HOME": str(root / "cache"),
+            "ETCDPILOT_PASSPHRASE": "correct horse battery staple",
+            "COLUMNS": "10000",
+            "PATH": str(root / "bin"),
+        }
+        stack.callback(folder.put_back, root, {})
+        stack.callback(ELSEWHERE.clear)
+        stack.enter_context(mock.patch.dict(os.environ, environment, clear=True))
+        stack.enter_context(mock.patch.object(tempfile, "tempdir", str(root)))
+        stack.enter_context(chdir(root))
+        yield Site(workplace, stack.enter_context(simulated()))

@@ -5,8 +5,8 @@ from lab.generators.simulate.variants import Variant
 
 
 @pytest.fixture
-def site():
-    with operated_site() as opened:
+def site(workplace):
+    with operated_site(workplace) as opened:
         yield opened
 
 

@@ -40,9 +40,9 @@ AUTOMATIC = ["certificates", "defragment", "nospace", "replace"]
 
 
 @contextmanager
-def operated_site():
+def operated_site(workplace=None):
     """Open a site whose object store is a directory. A round runs in this process."""
-    with open_site() as site, pytest.MonkeyPatch.context() as patch:
+    with open_site(workplace) as site, pytest.MonkeyPatch.context() as patch:
         site.stage.kube = OperatorKube(site.stage)
         patch.setattr(api_factory, "open_api", lambda *_, **__: site.stage.kube)
         patch.setattr(store_urls, "_object_store", lambda *_: DirectoryStore(site.home / "bucket"))
@@ -175,12 +175,13 @@ class Owner(User):
 def owner_of(site, variant):
     """Return the owner of a healthy cluster that the operator has built."""
     site.variant = variant
-    if variant not in site.built:
+    kind = ("operated", variant)
+    if kind not in site.built:
         folder.put_back(site.home, {})
         site.stage.enter(world_with_resource(variant), 0)
         Owner(site).round()
-        site.built[variant] = pickle.dumps(site.world), folder.copy_of(site.home)
-    world, files = site.built[variant]
+        site.built[kind] = pickle.dumps(site.world), folder.copy_of(site.home)
+    world, files = site.built[kind]
     folder.put_back(site.home, files)
     site.stage.enter(pickle.loads(world), 1)
     owner = Owner(site)
