@@ -11,10 +11,14 @@ from typing import Any
 def until(condition: Callable[[], Any], within: float = 30, *, what: str = "the condition") -> Any:
     """Wait until a condition is true, and return its value. AssertionError if it takes too long."""
     deadline = time.monotonic() + within
-    while not (found := condition()):
-        assert time.monotonic() < deadline, f"{what} did not become true within {within:g} s"
-        time.sleep(0.02)
-    return found
+    while True:
+        asked_at = time.monotonic()
+        if found := condition():
+            return found
+        now = time.monotonic()
+        assert now < deadline, f"{what} did not become true within {within:g} s"
+        # A condition that starts programs would take the processors from what it waits for.
+        time.sleep(min(max(0.02, now - asked_at), 2))
 
 
 async def async_until(condition: Callable[[], object], within: float = 30) -> None:

@@ -20,6 +20,7 @@ from lab.support.extent import WRITES_PER_SECOND
 from lab.support.load import LoadProcess
 from lab.support.local.commands import Ended, Folder
 from lab.support.local.ports import take_port
+from lab.support.waits import until
 
 KILLED = -signal.SIGKILL
 MOST_RUNS = 100
@@ -93,8 +94,7 @@ class Cluster(Folder):
 
     def kill(self, name: str) -> None:
         os.kill(self.members()[name], signal.SIGKILL)
-        while name in self.members():
-            pass
+        until(lambda: name not in self.members())
 
     def renamed_data_directories(self) -> list[str]:
         """Data directories that were renamed."""
