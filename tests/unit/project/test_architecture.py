@@ -24,6 +24,7 @@ from etcdpilot.cli.main import VERBS
 from etcdpilot.model.steps.steps import Step
 from lab.support.extent import LONG
 from lab.support.paths import ROOT
+from tests.unit.project.command_parser import modules
 
 PACKAGE = Path(etcdpilot.__file__).parent
 ARCHITECTURE = (ROOT / "ARCHITECTURE.md").read_text()
@@ -199,9 +200,9 @@ def test_the_first_steps_of_a_new_cluster_do_not_wait_for_the_import_of_grpc():
 def calls_in_source() -> list[tuple[str, str, ast.Call]]:
     """Each with its file, and the name of what it calls."""
     return [
-        (path.relative_to(PACKAGE).as_posix(), ast.unparse(node.func).rpartition(".")[2], node)
-        for path in PACKAGE.rglob("*.py")
-        for node in ast.walk(ast.parse(path.read_text()))
+        (file, ast.unparse(node.func).rpartition(".")[2], node)
+        for file, tree in modules().items()
+        for node in ast.walk(tree)
         if isinstance(node, ast.Call)
     ]
 
@@ -221,10 +222,11 @@ def test_only_plan_of_makes_a_plan_or_decides_on_its_steps():
 def test_kinds_of_steps_are_grouped_only_by_their_traits():
     """A list of classes would not be completed when a step is added."""
     kinds = {kind.__name__ for kind in typing.get_args(Step)}
-    for path in PACKAGE.rglob("*.py"):
+    for file, tree in modules().items():
+        path = PACKAGE / file
         if path.name.endswith("steps.py") or "Upkeep = " in path.read_text():
             continue  # they define the closed set
-        for node in ast.walk(ast.parse(path.read_text())):
+        for node in ast.walk(tree):
             if isinstance(node, ast.Assign):
                 group = node.value
             elif isinstance(node, ast.Call) and ast.unparse(node.func) == "isinstance":
@@ -270,8 +272,8 @@ def test_no_two_classes_have_the_same_name():
     """A search for the name finds one class, and the codec tags stored values with it."""
     names = Counter(
         node.name
-        for path in PACKAGE.rglob("*.py")
-        for node in ast.parse(path.read_text()).body
+        for tree in modules().values()
+        for node in tree.body
         if isinstance(node, ast.ClassDef)
     )
     assert [name for name, times in names.items() if times > 1] == []
