@@ -37,10 +37,10 @@ test-unit: $(STAMP)     ## test without etcd, also the conventions
 # Each part is also a target, so that several machines can share the work (.github/workflows/ci.yml).
 .PHONY: test-local test-hosts test-kubernetes test-kubeadm test-pods test-without-etcd lab-releases lab-hosts
 
-# The tests in pods mostly wait, so those on kubeadm and then those without etcd run beside them.
+# The tests on Kubernetes often wait, so those without etcd run beside them.
 test-all: test lab      ## run what CI runs: all tests but the long ones, as root also on real hosts; up to an hour
 	@$(MAKE) --no-print-directory -j 1 test-local test-hosts
-	@$(MAKE) --no-print-directory -j 2 test-pods test-kubeadm test-without-etcd
+	@$(MAKE) --no-print-directory -j 3 test-pods test-kubeadm test-without-etcd
 
 # Tests with real members often wait, so four files at a time keep two processors busy.
 test-local: $(STAMP)
