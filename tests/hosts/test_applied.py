@@ -326,6 +326,7 @@ def test_a_file_that_was_changed_by_hand_is_shown_in_the_plan_and_restored(
             assert fingerprint(other) == others[other.name]
 
 
+@only_long
 def test_a_changed_option_restarts_one_member_at_a_time_and_the_leader_last(
     prod: Site,
 ) -> None:

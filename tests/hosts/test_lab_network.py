@@ -134,6 +134,7 @@ def test_an_unplugged_host_loses_its_network_link(three_hosts: Lab) -> None:
     until(lambda: reaches(three_hosts, "ctl", "h3"))
 
 
+@only_long
 def test_latency_delays_each_direction_and_ends_with_heal(three_hosts: Lab) -> None:
     three_hosts.latency(40)
     assert round_trip(three_hosts, "h1") >= 0.08  # the injected delay, which no load can shorten
@@ -170,6 +171,7 @@ def test_loss_drops_a_share_of_the_packets(three_hosts: Lab) -> None:
     assert 40 < arrived < 160
 
 
+@only_long
 def test_names_of_the_lab_resolve_everywhere_and_others_nowhere(three_hosts: Lab) -> None:
     three_hosts.dns(
         [

@@ -17,6 +17,7 @@ from lab.support.extent import only_long
 ROOT = Path(__file__).resolve().parents[2]
 
 
+@only_long
 def test_two_sets_of_test_hosts_can_use_the_same_addresses(three_hosts: Lab) -> None:
     with Lab.up(1) as other:
         other.host("h1").run("echo other > /var/lib/mine")

@@ -6,7 +6,7 @@ from lab.generators.simulate.actions import edit, fault
 from lab.generators.simulate.sequence import followable, settle
 from lab.generators.simulate.terminal import KILLED
 from lab.generators.simulate.variants import HOSTS, RELEASES
-from lab.support.extent import only_long
+from lab.support.extent import long_case, only_long
 
 
 def voters(user):
@@ -14,7 +14,7 @@ def voters(user):
     return sorted(store.members[each].name for each in store.voters)
 
 
-@pytest.mark.parametrize("loss", ["lose", "wipe"])
+@pytest.mark.parametrize("loss", ["lose", long_case("wipe")])
 def test_a_member_is_replaced_although_the_removal_of_another_waits(begin, loss):
     user = begin()
     fault(user, loss, 0)
@@ -45,7 +45,7 @@ def test_two_lost_members_are_replaced_before_a_removal_that_waits(begin):
     assert voters(user) == ["etcd-0", "etcd-2", "etcd-3", "etcd-4"]
 
 
-@pytest.mark.parametrize("loss", ["lose", "wipe"])
+@pytest.mark.parametrize("loss", [long_case("lose"), "wipe"])
 def test_the_replacement_of_one_of_two_lost_members_leads_to_that_of_the_other(begin, loss):
     user = begin(members=5)
     fault(user, loss, 0)
@@ -79,7 +79,9 @@ def test_after_a_restore_a_change_of_tls_does_not_wait_for_a_lost_host(begin):
     assert len(voters(user)) == 3
 
 
-@pytest.mark.parametrize("losses", [("lose", "lose"), ("wipe", "wipe"), ("lose", "wipe")])
+@pytest.mark.parametrize(
+    "losses", [long_case(("lose", "lose")), long_case(("wipe", "wipe")), ("lose", "wipe")]
+)
 def test_two_lost_members_do_not_block_each_other_while_a_change_of_tls_waits(begin, losses):
     user = begin(members=5)
     for place, loss in enumerate(losses):

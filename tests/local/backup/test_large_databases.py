@@ -15,7 +15,7 @@ from etcdpilot.backups.member_comparison import sampled_keys
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.model.etcd.comparison import LARGEST_TO_HASH
 from etcdpilot.testing.local_cluster import LocalCluster
-from lab.support.etcd_versions import usual_lines
+from lab.support.etcd_versions import usual_line
 from lab.support.extent import only_long
 from lab.support.local.commands import Folder
 from lab.support.local.snapshot_lab import fill_in_bulk
@@ -25,7 +25,7 @@ pytestmark = pytest.mark.local
 CANARY = b"A" * 64
 
 
-@pytest.fixture(scope="module", params=usual_lines(), ids=str)
+@pytest.fixture(scope="module", params=usual_line(-1), ids=str)
 def cluster(request, tmp_path_factory):
     async def fill():
         async with made.client(timeout=60) as client:

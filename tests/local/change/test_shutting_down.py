@@ -13,7 +13,7 @@ import pytest
 
 from etcdpilot.hosts.local import is_taken
 from lab.support.etcd_versions import usual_line
-from lab.support.extent import only_long
+from lab.support.extent import long_case, only_long
 from lab.support.local.changing import Cluster
 
 pytestmark = pytest.mark.local
@@ -52,7 +52,7 @@ def repeat_and_let_it_end(cluster, pid, *command):
     assert cluster.run("ctl", "--", "get", "kept").out == "kept\nfrom the beginning\n"
 
 
-@pytest.mark.parametrize("command", ["up", "restart --yes", "apply --yes"])
+@pytest.mark.parametrize("command", ["up", "restart --yes", long_case("apply --yes")])
 def test_a_member_that_has_closed_its_client_port_is_started_again(cluster, command):
     pid, port = cluster.members()["etcd-0"], cluster.ports[0][0]
     if command.startswith("apply"):

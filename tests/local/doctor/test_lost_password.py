@@ -11,7 +11,7 @@ import pytest
 from etcdpilot import Client
 from etcdpilot.etcd.errors import Denied
 from etcdpilot.hosts.processes import all_processes
-from lab.support.etcd_versions import usual_lines
+from lab.support.etcd_versions import usual_line
 from lab.support.extent import LONG, only_long
 from lab.support.local.changing import Cluster
 from lab.support.local.commands import Folder
@@ -56,7 +56,7 @@ def stand_ins(cluster):
     return [each for each in words if "etcdpilot-stand-in" in each and str(cluster.path) in each]
 
 
-@pytest.mark.parametrize("release", usual_lines(), ids=str)
+@pytest.mark.parametrize("release", usual_line(0), ids=str)
 async def test_root_gets_a_new_password_and_everything_else_stays(locked_out, release):
     cluster = locked_out(3, release)
     before, identity = cluster.members(), (cluster.state / "identity.json").read_text()

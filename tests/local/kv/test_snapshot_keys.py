@@ -22,6 +22,7 @@ from etcdpilot.observing.members.digests import checksum_of
 from etcdpilot.observing.probes import snapshot_keys
 from etcdpilot.testing.local_cluster import LocalCluster
 from lab.support.etcd_versions import usual_etcd
+from lab.support.extent import long_case
 from lab.support.local.snapshot_lab import fill_in_bulk
 
 
@@ -80,7 +81,7 @@ async def change_at_random(etcd, chance):
         await etcd.leases.revoke(lease)
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", [0, long_case(1), long_case(2)])
 async def test_random_histories_give_the_keys_of_range_reads(etcd, seed, monkeypatch):
     monkeypatch.setattr(snapshot_keys, "SURPLUS", math.inf)
     chance = random.Random(seed)

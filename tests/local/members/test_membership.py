@@ -19,7 +19,7 @@ from etcdpilot.planning.checks import proof
 from etcdpilot.workflows.change import operations, planning_input
 from etcdpilot.workflows.context import cluster_context, cluster_file
 from lab.support.etcd_versions import Etcd, all_versions
-from lab.support.extent import LONG, only_long
+from lab.support.extent import LONG, long_case, only_long
 from lab.support.local.changing import EVERY_MOMENT, Cluster, had_quorum
 from tests.support.states import writing
 
@@ -172,7 +172,7 @@ def test_a_live_member_is_replaced_on_other_ports(cluster: Cluster):
     cluster.assert_healthy_and_unchanged("etcd-0", "etcd-1", "etcd-2")
 
 
-@pytest.mark.parametrize("which", ["peer", "client", "both"])
+@pytest.mark.parametrize("which", [long_case("peer"), long_case("client"), "both"])
 def test_a_member_moves_to_other_ports_and_stays_who_it_is(
     cluster: Cluster, etcd: Etcd, which: str
 ):

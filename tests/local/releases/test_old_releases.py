@@ -48,7 +48,7 @@ def releases(cluster: Cluster) -> set[str]:
     return {row["version"] for row in cluster.rows().values()}
 
 
-@pytest.mark.parametrize("etcd", OLD_RELEASES, ids=str)
+@pytest.mark.parametrize("etcd", OLD_RELEASES if LONG else OLD_RELEASES[-1:], ids=str)
 def test_the_option_table_has_exactly_the_flags_of_the_release(etcd: Etcd):
     """etcd names the first flag that it does not know, and then starts nothing."""
 

@@ -133,7 +133,7 @@ def test_etcd_parses_each_option_as_the_type_that_the_table_says(etcd: Etcd):
     assert parsed - {"cors"} == {each.name for each in options if each.kind in PARSED_BY_ETCD}
 
 
-@newest_of_each_line
+@pytest.mark.parametrize("etcd", usual_lines(), ids=str)
 def test_whole_numbers_are_told_from_durations_as_etcd_does(etcd: Etcd):
     options = [
         each for each in options_for(Version.parse(etcd.version)) if each.kind in PARSED_BY_ETCD
