@@ -3,6 +3,8 @@
 import pytest
 
 from etcdpilot.drivers.helper_pods import HelperPods
+from etcdpilot.drivers.pod_objects import MemberObjects
+from etcdpilot.model.errors import HostFailed
 from etcdpilot.workflows.backup import backups
 from etcdpilot.workflows.backup.backups import restore_as_test
 from lab.generators.simulate.actions import fault
@@ -190,3 +192,18 @@ def test_an_upload_that_etcd_ends_after_a_pause_is_repeated(begin, monkeypatch, 
     user.type("backup save")
     monkeypatch.setattr(Upload, "read", read)
     assert (user.type("restore latest").code == 0) is succeeds, user.transcript[-1]
+
+
+def test_a_look_at_an_unbound_claim_does_not_bind_it_to_the_node_of_another_member(
+    begin, monkeypatch
+):
+    user = begin(in_pods=True)
+
+    def fail(_):
+        raise HostFailed("etcd-3", "The API server fails between the claim and the StatefulSet.")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(MemberObjects, "next_stateful_set", fail)
+        assert user.type("member add etcd-3").code == 5
+    assert user.type("member add etcd-3").code == 0, "\n".join(user.transcript)
+    require_settled(user)

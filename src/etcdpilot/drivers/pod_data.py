@@ -176,8 +176,12 @@ class PodData(InNamespace, Driver):
             raise HostFailed(name, f"The volume of {name} was deleted, so it cannot be read.")
         node = pod["spec"].get("nodeName", "") if pod else ""
         name = self.helpers.new_name(job)
-        parts = helper_pods.reading(self.wanted, claim.name, claim.directory, node, writes=changes)
-        async with self.helpers.running(name, parts, image_advice=NEEDS_TOOLS):
+        container, spec = helper_pods.reading(
+            self.wanted, claim.name, claim.directory, node, writes=changes
+        )
+        if claim.has_no_volume and not node:
+            spec |= {"affinity": helper_pods.where_the_member_fits(self.wanted, self.member, ())}
+        async with self.helpers.running(name, (container, spec), image_advice=NEEDS_TOOLS):
             yield name
 
     @asynccontextmanager
