@@ -80,13 +80,15 @@ def is_key(file: FileSpec) -> bool:
 def collect_host(
     member: MemberSpec, host: HostObservation, inputs: CertificateInput
 ) -> Iterator[Collected]:
-    """Collect what a member uses. An adopted one gets the files of etcdpilot with its marker."""
+    """Collect what a member uses. An adopted or a planned one gets our files with its marker."""
     wanted = inputs.wanted
     if isinstance(host.original, Known):
         yield from collect_originals(member, host.original.value, inputs)
     elif isinstance(host.original, Unknown):
         yield member.name, host.original.why
-    gets_them_later = wanted.adopted is not None and isinstance(host.marker, Absent)
+    is_planned = inputs.recorded.formed and member.name not in dict(inputs.recorded.member_ids)
+    is_unmarked = isinstance(host.marker, Absent)
+    gets_them_later = is_unmarked and (wanted.adopted is not None or (is_planned and not host.runs))
     if not (gets_them_later and wanted.tls.issuer.installs_files):
         yield from collect_files(member, host, inputs)
 
