@@ -3,8 +3,10 @@
 import pytest
 
 from etcdpilot.planning.repair.goal import distrusted
+from etcdpilot.state.generations import HAD_HERE
 from lab.generators.simulate.actions import edit, fault
 from lab.generators.simulate.health import why_unhealthy
+from lab.generators.simulate.terminal import KILLED
 from lab.generators.simulate.variants import HOSTS, NEW
 from lab.support.extent import only_long
 
@@ -149,3 +151,23 @@ def test_damage_does_not_make_a_draft_the_correction_of_the_last_change(begin):
     fault(user, "damage", 0)
     assert user.type("repair --yes").code == 0, user.transcript[-1]
     assert [each.options["max-txn-ops"] for each in user.world.processes] == ["200"] * 3
+
+
+def test_the_goal_of_a_repair_is_not_taken_for_an_outdated_cluster_file(begin):
+    user = begin()
+    with user.site.editing() as document:
+        document["etcd"]["options"] = {"max-txn-ops": 200}
+    assert user.type("apply", killed_at="configure").code == KILLED
+    (user.site.state / HAD_HERE).unlink()  # as in a colleague's clone
+    fault(user, "wipe", 0)
+    repaired = user.type("repair --yes")
+    assert repaired.code == 0 and "+ etcd.options.max-txn-ops: 200" in repaired.text, repaired.text
+
+
+def test_a_member_that_is_only_planned_lacks_no_certificates(begin):
+    user = begin()
+    with user.site.editing() as document:
+        document["members"].append({"name": "etcd-3", "host": HOSTS[3]})
+    assert user.type("pki status").code == 0
+    user.world.machines[HOSTS[0]].files.clear()
+    assert "TLS-009 etcd-0" in user.type("pki status").text

@@ -10,7 +10,7 @@ from etcdpilot.libs.saved_text import saved_like
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import Problem, StalePlanError
 from etcdpilot.model.inputs import CLUSTER_FILE
-from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.cluster import ClusterSpec, FileText
 from etcdpilot.rendering import first_release
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.change.interface import Change, CurrentFile, Origin
@@ -33,6 +33,11 @@ class EditedFile:
     @property
     def differs(self) -> bool:
         return self.text != self.before
+
+    @property
+    def users_file(self) -> FileText:
+        """Return the text that can be outdated. The goal of a repair is older on purpose."""
+        return FileText(str(self.path), self.on_disk)
 
     def to_write(self, text: str) -> str:
         """Return the file on the disk, with what `text` has changed."""
@@ -67,7 +72,7 @@ async def read_and_edit(path: Path, state: StateFolder, change: Change) -> Edite
             # Its first records must have the members and the release from before the edit.
             async with cluster_context.open_cluster(wanted, state):
                 pass
-        async with outdated_first(wanted, state, change.waived):
+        async with outdated_first(wanted, FileText(str(path), on_disk), state, change.waived):
             text = await change.edit(CurrentFile(path, before, wanted, state))
         wanted, warnings = cluster_file.interpret(text, path)
     if wanted.pods is not None:

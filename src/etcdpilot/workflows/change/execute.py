@@ -92,7 +92,7 @@ async def open_and_lock(
     """Connect to the cluster and lock its hosts, until `held` is closed."""
     cluster = cluster_context.open_cluster(file.wanted, state, file.warnings)
     context = await held.enter_async_context(cluster)
-    async with outdated_first(file.wanted_before, state, change.waived, context):
+    async with outdated_first(file.wanted_before, file.users_file, state, change.waived, context):
         lock = hosts_locked(context, state, without=change.lost)
         return await held.enter_async_context(lock)
 
@@ -150,7 +150,7 @@ async def preview(path: Path, root: Path, change: Change, dialog: Dialog | None 
     async with cluster_context.open_cluster(file.wanted, state, file.warnings) as context:
         context.waived = change.waived
         planning = plan_if_allowed(context, change)
-        plan = await if_current(context, planning, file.wanted_before.file)
+        plan = await if_current(context, planning, file.users_file)
         if dialog is not None:
             dialog.show_plan(plan)
             require_no_refusals(plan)

@@ -147,6 +147,7 @@ async def require_current(
 @asynccontextmanager
 async def outdated_first(
     wanted: ClusterSpec,
+    file: FileText,
     state: StateFolder,
     waived: frozenset[str],
     opened: ClusterContext | None = None,
@@ -166,7 +167,7 @@ async def outdated_first(
                 if opened is None:
                     opened = await stack.enter_async_context(open_cluster(wanted, state))
                 opened.waived = waived
-                found = await find_outdatedness(opened, HINT_SECONDS, wanted.file)
+                found = await find_outdatedness(opened, HINT_SECONDS, file)
         if found is None:
             raise
         raise Outdated(found.what, why=found.why, remedy=found.remedy) from None

@@ -98,7 +98,7 @@ async def check_generations(stage: Stage, file: EditedFile) -> StageGenerations:
     """Refuse an outdated state or cluster file. Return what records this stage on the hosts."""
     before = FileText(str(file.path), file.before)
     after = FileText(str(file.path), file.text)
-    current = await require_current(stage.context, before)
+    current = await require_current(stage.context, file.users_file)
     applies_file = stage.change.goal is Goal.MATCH_FILE or file.differs
     applies_file |= stage.change.command in RESTORES
     applied_files = (before, after) if applies_file else ()

@@ -34,6 +34,7 @@ from etcdpilot.state.shared_problems import not_shared_yet
 from etcdpilot.workflows.change.edited_file import replace_text
 from etcdpilot.workflows.change.lost_members import sightings_of
 from etcdpilot.workflows.change.open_operations import binding_operations
+from etcdpilot.workflows.change.outdated_copies import REVERT
 from etcdpilot.workflows.change.planning_input import look
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.cluster_file import read_file
@@ -74,6 +75,7 @@ async def own_platform(
             if goal.basis == earlier.basis:
                 break
             context = await stack.enter_async_context(goal.cluster.open())
+            context.waived |= {REVERT}  # the first diagnosis has checked the user's file
             if run is not None:
                 run.user.log_in(context.connection)
             diagnosis = await diagnose_cluster(context, effort=effort, reads_volumes=bool(effort))
