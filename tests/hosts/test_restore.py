@@ -206,6 +206,7 @@ def test_after_a_majority_is_lost_the_cluster_is_rebuilt_from_the_remaining_memb
     states = {row["name"]: row["state"] for row in site.json_output("status")["members"]}
     assert states == {"etcd-0": "voting", "etcd-1": "absent", "etcd-2": "voting"}
     site.lab.hosts[1].replug()
+    site.lab.hosts[1].wait_until_up()
     site.apply()
     assert [row["state"] for row in site.json_output("status")["members"]] == ["voting"] * 3
     assert site.ctl("get", "last", "--print-value-only") == "word\n"

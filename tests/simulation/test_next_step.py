@@ -263,7 +263,10 @@ def test_a_damaged_member_is_replaced_before_a_rescue_is_finished(begin):
     user = broken(begin(), "damage stop stop")
     assert user.type("pki rescue --new-ca").code == 6
     step = document_of(user, "doctor")["next_step"]
-    assert step["commands"][0]["line"] == "etcdpilot member replace etcd-0"
+    assert step["commands"][0]["line"] == "etcdpilot repair"
+    repaired = user.type("repair --yes")
+    assert repaired.code == 0
+    assert repaired.text.index("promote etcd-0") < repaired.text.index("archive the old")
 
 
 def test_an_external_learner_that_does_not_run_is_not_to_be_promoted(begin):
