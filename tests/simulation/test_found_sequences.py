@@ -265,9 +265,11 @@ def test_repair_asks_for_an_overwritten_release_that_the_source_lacks(begin, ori
     document = user.site.read()
     document["etcd"] |= {"version": NEW, "source": {"directory": str(user.site.binaries(NEW))}}
     user.site.write(document)
-    first, *_ = user.type("repair --yes").error["commands"]
-    assert first["argv"][1:] == ["upgrade", OLD, "--etcd-dir", "DIR"]
-    assert user.type(f"upgrade {OLD} --etcd-dir {user.site.binaries(OLD)}").code == 0
+    moved = user.site.binaries(OLD).rename(user.site.root / "elsewhere")
+    refused = user.type("repair --yes")
+    advised = [each["argv"][1:] for each in refused.error["commands"]]
+    assert advised[:1] == [["upgrade", OLD, "--etcd-dir", "DIR"]], refused.text
+    assert user.type(f"upgrade {OLD} --etcd-dir {moved}").code == 0
     assert why_unhealthy(user) == ""
 
 

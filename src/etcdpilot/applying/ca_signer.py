@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 
 Issue = Callable[[CertificateSpec, datetime], "Issued"]
 PROBE_LIFETIME = timedelta(minutes=10)
+SET_SIGNER_BACK = "Set tls.signer back in the cluster file."
 
 
 class SignerChanged(SpecError):
@@ -54,7 +55,7 @@ def issuing(name: str, pair: KeptPair, wanted: ClusterSpec) -> Issue:
         f"No signing key or command is available for {name}.",
         why="Its key is not in the state, and tls.signer has no command for this CA.",
         remedy=Remedy(
-            "Set tls.signer back in the cluster file.",
+            SET_SIGNER_BACK,
             "Or, if no other change is waiting, change to the new CA: " + Command("pki rotate-ca"),
         ),
     ).with_facts(setting="tls.signer", ca=name)

@@ -145,6 +145,8 @@ def document(error: EtcdpilotError, cluster: Selection) -> dict[str, object]:
         found["next_step"] = next_step_document(error.next_step, cluster)
     if isinstance(error, Refused):
         found["code"] = error.code
+    elif error.promise:
+        found["code"] = error.promise
     if isinstance(error, SpecError):
         from etcdpilot.console.documents import fields_of
 

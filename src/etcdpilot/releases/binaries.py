@@ -87,7 +87,11 @@ def checked_directory(directory: Path, version: Version, architecture: str) -> P
     if not (directory / "etcd").is_file() or not (directory / "etcdctl").is_file():
         raise SpecError(
             f"{directory} does not contain etcd and etcdctl.",
-            remedy="Name a directory with etcd, etcdctl and (from 3.5 on) etcdutl as etcd.source.directory.",
+            remedy=Remedy(
+                "Name a directory with etcd, etcdctl and (from 3.5 on) etcdutl as etcd.source.directory.",
+                "If the cluster exists, this sets it together with the release:",
+                Command("upgrade {} --etcd-dir DIR", version),
+            ),
         )
     require_trusted(directory, "The directory of binaries", there=True)
     require_trusted_programs(directory)

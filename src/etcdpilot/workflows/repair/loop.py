@@ -38,6 +38,7 @@ from etcdpilot.model.next_step import (
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.survivors import RECOVERIES
+from etcdpilot.planning.checks.suspects import FAILED_BEFORE
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
 from etcdpilot.workflows.doctor.external import diagnose_external_cluster
@@ -192,7 +193,10 @@ class RepairLoop:
         what = "etcdpilot cannot repair this by itself."
         if "topic" in task.facts:
             return Refused(what, remedy=task.remedy, code="REF-001").with_facts(**task.facts)
-        return LeftUnhealthy(what, remedy=task.remedy).with_facts(**task.facts)
+        error = LeftUnhealthy(what, remedy=task.remedy).with_facts(**task.facts)
+        if cause.rule == FAILED_BEFORE:  # only a person knows whether the change was at fault
+            error.promise = FAILED_BEFORE
+        return error
 
     def show_causes(self, step: Repair | Question, diagnosis: Diagnosis) -> None:
         """Show each cause once. One step may make the edits of several findings."""

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Iterator
 
+from etcdpilot.applying.ca_signer import SET_SIGNER_BACK, SignerChanged
 from etcdpilot.diagnosing.data import raised
 from etcdpilot.diagnosing.histories import sides_of
 from etcdpilot.diagnosing.start_faults import FailedMember, failed_members, is_full
@@ -103,4 +104,6 @@ def ways_to_free_space(cause: Finding) -> Iterator[Repair | Question]:
 
 
 def task_for(cause: Finding, error: EtcdpilotError) -> ManualTask:
-    return ManualTask(cause, Remedy(error.what, error.why, error.advice), dict(error.facts))
+    # The other way out of a changed signer is a rotation, which needs a healthy cluster.
+    advice = SET_SIGNER_BACK if isinstance(error, SignerChanged) else error.advice
+    return ManualTask(cause, Remedy(error.what, error.why, advice), dict(error.facts))
