@@ -282,7 +282,10 @@ def test_a_separate_wal_takes_part_in_every_repair(
         site.stop()
         for host in site.hosts[1:]:
             host.run(f"rm -r {wal}")
-        site.follow(["recover", "quorum"])
+        # The two lost WALs were a majority, so they may have had a later write.
+        refused = site.run("recover", "quorum", "--yes-i-mean", site.name, code=3)
+        assert "later writes may be missing" in refused.stderr
+        site.follow(["recover", "quorum", "--accept-data-loss"])
         site.apply()
         assert site.is_repaired() and "write" in site.ctl("get", "last")
     first.run(f"ls {wal}/*.wal && test ! -e /var/lib/etcd/member/wal")

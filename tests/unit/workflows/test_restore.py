@@ -456,6 +456,7 @@ def test_data_with_gaps_is_used_only_if_it_keeps_more_writes_than_exact_data() -
     newer = Survivor("b", False, 2, 150, replace(SOURCE, revision=150), is_exact=False)
     assert loses_least((sound, replace(newer, lost=((10, 19),)))).name == "b"
     assert loses_least((replace(newer, lost=((10, 59),)), sound)).name == "a"
+    assert loses_least((sound, replace(sound, name="b", doubtful=21))).name == "a"
     assert len(list(losses(replace(newer, lost=((10, 19),)), {}))) == 2
 
 

@@ -122,6 +122,7 @@ def most_advanced(survivors: tuple[Survivor, ...]) -> Survivor:
             each.term if by_term else 0,
             each.index,
             each.source.revision,
+            -each.doubtful,
             each.running,
             each.name,
         ),
