@@ -191,6 +191,8 @@ def test_doctor_sees_the_members_although_the_cluster_cannot_be_opened(begin, ca
     fault(user, "lose", 0)
     text = must(user, "doctor", 1)
     assert "TOOL-007" in text and "2 of 3 voters" in text and "etcd-0  CLU-004" in text, text
+    step = user.results[-1].documents.steps[0]
+    assert step["cause"]["rule"] == "TOOL-007"
 
 
 @pytest.mark.parametrize("seed", [30035, 40068, 50200, 50392, 50505, 50830, 50889, 50926])

@@ -11,6 +11,7 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.next_step import ManualTask
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.observing.certificates.member_hosts import look_at_hosts
@@ -51,4 +52,5 @@ async def diagnose_unopened(wanted: ClusterSpec, root: Path, error: EtcdpilotErr
     first = Finding.error("TOOL-007", CLUSTER, error.what, error.why, error.advice)
     later = (replace(each, remedy="First solve TOOL-007.") for each in diagnosis.findings)
     unchecked = ("certificates, backups and the cluster file: see TOOL-007", *diagnosis.unchecked)
-    return replace(diagnosis, findings=(first, *later), unchecked=unchecked)
+    step = ManualTask(first, Remedy(first.remedy), dict(error.facts))
+    return replace(diagnosis, findings=(first, *later), unchecked=unchecked, next_step=step)
