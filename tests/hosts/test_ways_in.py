@@ -163,17 +163,19 @@ def as_debian_installs_it(host: Host) -> str:
 
 
 @only_long
-def test_the_service_that_debians_package_started_is_stopped_and_stays_overridden(
+def test_the_service_that_debians_package_started_is_removed_as_advised_and_stays_overridden(
     site: Site,
 ) -> None:
     theirs = [as_debian_installs_it(host) for host in site.lab.hosts]
     site.init()
     said = site.apply(code=3)
-    assert "contains files that do not belong to etcd" in said and "/var/lib/etcd" in said, said
+    assert said.count("as etcd.service, data in /var/lib/etcd/default") == 3, said  # not its alias
     assert [pid(host) for host in site.lab.hosts] == theirs  # nothing was changed
-    text = site.file.read_text()
-    site.write(re.sub(r"data: /var/lib/etcd\b", "data: /var/lib/etcd/prod", text))
-    assert "/var/lib/etcd/prod" in site.file.read_text(), text
+    removal = re.search(r"(systemctl disable .*?)  ", said)[1]
+    for host in site.lab.hosts:
+        host.run(removal)
+    assert "contains files that do not belong to etcd" in site.apply(code=3)
+    site.write(re.sub(r"data: /var/lib/etcd\b", "data: /var/lib/etcd/prod", site.file.read_text()))
     site.apply()
     assert site.healthy() and site.has_nothing_to_do()
     for host, before in zip(site.lab.hosts, theirs, strict=True):
@@ -183,7 +185,7 @@ def test_the_service_that_debians_package_started_is_stopped_and_stays_overridde
             "[Unit]\nDescription=etcd - highly"
         )
         # The data of the package's etcd is still there.
-        assert host.run("test -d /var/lib/etcd/default/member/wal").returncode == 0
+        assert host.run(f"test -d {removal.split()[-1]}/member/wal").returncode == 0
         assert host.output_of("systemctl is-enabled etcd") == "enabled"
     site.lab.power_cut_all()
     site.lab.power_on_all()

@@ -164,8 +164,10 @@ for file in $(
     other=${file##*/}
     case $described in *" $other "*) continue ;; esac
     grep -qs '^Type=oneshot' "$file" && continue
-    described="$described$other "
     theirs=$(systemctl show -p "$properties" -- "$other")
+    id=$(printf '%s\n' "$theirs" | sed -n 's/^Id=//p') # differs for an alias, such as Debian's etcd2.service
+    case $described in *" ${id:-$other} "*) continue ;; esac
+    described="$described$other $id "
     main=${theirs#*MainPID=}
     mains="$mains${main%%[!0-9]*} "
     say etcd "$(describe "$theirs")"
