@@ -126,10 +126,10 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_make_collect_report(collector: pytest.Collector):
-    """Let each worker of `make test` begin with other files. In a fresh clone, all would compile
-    the same file at the same time."""
+    """Let each worker begin with other files. In a fresh clone, all would compile the same file
+    at the same time."""
     report = yield
-    if QUICK and is_worker(collector.config) and isinstance(collector, pytest.Directory):
+    if is_worker(collector.config) and isinstance(collector, pytest.Directory):
         worker = collector.config.workerinput
         number = int(worker["workerid"].removeprefix("gw"))
         first = len(report.result) * number // worker["workercount"]
