@@ -80,7 +80,9 @@ def settings_of(
     named, _, secret = environment.get("ETCDCTL_USER", "").partition(":")
     if user is None and named:
         user = named
-        password = password or secret or environment.get("ETCDCTL_PASSWORD", "")
+        password = password or secret
+    if user:
+        password = password or environment.get("ETCDCTL_PASSWORD", "")
     return {
         "endpoints": endpoints or environment.get("ETCDCTL_ENDPOINTS") or LOCAL,
         "tls": tls,

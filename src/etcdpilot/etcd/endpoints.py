@@ -41,14 +41,17 @@ class Endpoint:
         try:
             return cls._parse(text.strip(), secure)
         except ValueError as wrong:
+            shown = f"…@{text.rpartition('@')[2]}" if "@" in text else text
             raise SpecError(
-                f"{text!r} is not an etcd endpoint.",
+                f"{shown!r} is not an etcd endpoint.",
                 why=str(wrong),
                 remedy="Write it as https://HOST:PORT or http://HOST:PORT, IPv6 addresses in brackets.",
             ) from None
 
     @classmethod
     def _parse(cls, text: str, secure: bool) -> Endpoint:
+        if "@" in text:  # before urlsplit, whose errors repeat parts of the text
+            raise ValueError("it contains more than a host and a port")
         if "://" not in text:
             text = f"{'https' if secure else 'http'}://{text}"
         parts = urlsplit(text)
@@ -56,7 +59,7 @@ class Endpoint:
             raise ValueError(f"its scheme is {parts.scheme}, not http or https")
         if not parts.hostname or any(character.isspace() for character in parts.hostname):
             raise ValueError("it contains no host")
-        if parts.path.strip("/") or parts.query or parts.fragment or parts.username is not None:
+        if parts.path.strip("/") or parts.query or parts.fragment:
             raise ValueError("it contains more than a host and a port")
         port = DEFAULT_PORT if parts.port is None else parts.port
         return cls(parts.hostname, port, parts.scheme == "https")

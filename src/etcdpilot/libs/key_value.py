@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from etcdpilot.libs.values import dataclass
 
 
@@ -16,3 +18,14 @@ class KeyValue:
     mod_revision: int
     version: int
     lease: int
+
+    @property
+    def text(self) -> str:
+        """The value as text. Raises UnicodeDecodeError if it is not UTF-8."""
+        return self.value.decode()
+
+    def json(self) -> Any:
+        """Parse the value. Raises ValueError if it is not JSON."""
+        import json
+
+        return json.loads(self.value)

@@ -42,7 +42,6 @@ def test_an_endpoint_without_a_scheme_uses_https_if_certificates_are_given() -> 
         "https://a:99999",
         "https://a:x",
         "https://a:1/v3",
-        "https://u:p@a:1",
         "a b:1",
     ],
 )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import warnings
+from collections.abc import Iterator
 from enum import Enum
 
 from etcdpilot.libs.key_value import KeyValue
@@ -29,6 +30,16 @@ class RangeResult:
     count: int
     more: bool
 
+    def __iter__(self) -> Iterator[KeyValue]:
+        return iter(self.kvs)
+
+    def __bool__(self) -> bool:
+        """Return True, also for an empty range: programs rely on that."""
+        if not (self.kvs or self.count):
+            text = "The range is empty, but its result is always true. Test `.kvs` or `.count`."
+            warnings.warn(text, RuntimeWarning, stacklevel=2)
+        return True
+
 
 @dataclass(frozen=True, slots=True)
 class PutResult:
@@ -45,6 +56,13 @@ class DeleteResult:
     header: Header
     deleted: int
     previous: tuple[KeyValue, ...]
+
+    def __bool__(self) -> bool:
+        """Return True, also if there was no such key: programs rely on that."""
+        if not self.deleted:
+            text = "No key was deleted, but the result is always true. Test `.deleted`."
+            warnings.warn(text, RuntimeWarning, stacklevel=2)
+        return True
 
 
 @dataclass(frozen=True, slots=True)
