@@ -7,10 +7,10 @@ import asyncio
 from contextlib import suppress
 
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.etcd.calls import Calls
+from etcdpilot.etcd.calls import Calls, TryFailed
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import EtcdError
-from etcdpilot.etcd.methods import MEMBER_LIST, MEMBER_LIST_LOCAL
+from etcdpilot.etcd.methods import MEMBER_LIST, WATCH_LOCAL
 from etcdpilot.model.errors import SpecError
 
 FIRST_SECONDS = 1.0  # a short program needs no list of members
@@ -71,15 +71,23 @@ class JoinedMembers:
             self._calls.use(found)
 
     async def _member_at(self, endpoint: Endpoint) -> int | None:
-        """The ID of the member that answers there. No password is sent."""
+        """The ID of the member that answers there. No password is sent.
+
+        Since 3.5.28 and 3.6.9, the member list needs a login. The answer to a watch names its
+        member even if it refuses the watch."""
         if endpoint.secure != self._given[0].secure:
             return None
         alone = self._calls.without_login(endpoint, LIMIT_SECONDS)
         try:
-            answer = await alone.unary(MEMBER_LIST_LOCAL, pb.MemberListRequest())
-        except EtcdError:
+            async with (
+                asyncio.timeout(LIMIT_SECONDS),
+                alone.stream(alone.current, WATCH_LOCAL) as stream,
+            ):
+                await stream.write(pb.WatchRequest(create=pb.WatchCreateRequest(key=b"\0")))
+                answer = await stream.read()
+        except (TryFailed, TimeoutError):
             return None
-        return int(answer.header.member_id)
+        return answer.header.member_id if isinstance(answer, pb.WatchResponse) else None
 
 
 def endpoints_of(member: pb.Member) -> list[Endpoint]:

@@ -56,6 +56,7 @@ COMPACT = RpcMethod("KV/Compact", pb.CompactionRequest, pb.CompactionResponse)
 WATCH = RpcMethod(
     "Watch/Watch", pb.WatchRequest, pb.WatchResponse, repeatable=True, kind=CallKind.BOTH_STREAM
 )
+WATCH_LOCAL = replace(WATCH, needs_leader=False)
 
 LEASE_GRANT = RpcMethod("Lease/LeaseGrant", pb.LeaseGrantRequest, pb.LeaseGrantResponse)
 LEASE_REVOKE = RpcMethod("Lease/LeaseRevoke", pb.LeaseRevokeRequest, pb.LeaseRevokeResponse)
