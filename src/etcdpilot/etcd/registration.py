@@ -4,40 +4,74 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 
 from etcdpilot.etcd.calls import cancel_and_wait
+from etcdpilot.etcd.claims import CancelWhen, until_deleted
 from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import EtcdError
+from etcdpilot.etcd.errors import Denied, EtcdError, Unavailable, UnknownOutcome
+from etcdpilot.etcd.keep_alive import KeptLease
+from etcdpilot.etcd.txn import If, Put
 
 PAUSE = 0.2
+
+
+class KeptKey:
+    """Writes a key, and then again whenever it is missing.
+
+    Only the first write replaces another value, so a successor with the same key keeps it.
+    """
+
+    def __init__(self, client: CoreClient, key: str | bytes, value: str | bytes, ttl: int) -> None:
+        self._client, self._key, self._value, self._ttl = client, key, value, ttl
+        self.written: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+
+    async def run(self) -> None:
+        while True:
+            try:
+                async with self._client.leases.keep(self._ttl) as lease:
+                    await self._keep_with(lease)
+            except EtcdError:
+                if not self.written.done():
+                    raise
+                await asyncio.sleep(PAUSE)
+
+    async def _keep_with(self, lease: KeptLease) -> None:
+        """Return when the lease is lost."""
+        is_first = not self.written.done()
+        if is_first:
+            await self._client.kv.put(self._key, self._value, lease=lease, repeat=True)
+            self.written.set_result(None)
+        try:
+            with suppress(TimeoutError):
+                async with CancelWhen(lease.lost):
+                    await self._rewrite_when_missing(lease)
+        except Denied:  # a user who may only write cannot see whether the key is missing
+            if not is_first:
+                await self._client.kv.put(self._key, self._value, lease=lease, repeat=True)
+            await lease.lost.wait()
+
+    async def _rewrite_when_missing(self, lease: KeptLease) -> None:
+        kv, put = self._client.kv, Put(self._key, self._value, lease)
+        while True:
+            with suppress(Unavailable, UnknownOutcome):
+                present = await kv.range(self._key)
+                if present.kvs:
+                    await until_deleted(self._client, present.kvs[0], present.header.revision)
+                await kv.txn([If.missing(self._key)], [put], repeat=True)
+            await asyncio.sleep(PAUSE)
 
 
 @asynccontextmanager
 async def registered(
     client: CoreClient, key: str | bytes, value: str | bytes, ttl: int
 ) -> AsyncIterator[None]:
-    """Keep a key in etcd while the block runs. If its lease expires during an outage, the key is
-    written again afterwards. Raises the error of the first write."""
-
-    async def keep_key() -> None:
-        while True:
-            try:
-                async with client.leases.keep(ttl) as lease:
-                    await client.kv.put(key, value, lease=lease, repeat=True)
-                    if not written.done():
-                        written.set_result(None)
-                    await lease.lost.wait()
-            except EtcdError:
-                if not written.done():
-                    raise
-                await asyncio.sleep(PAUSE)
-
-    written: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-    keeping = client._calls.spawn(keep_key())
+    """Keep a key in etcd while the block runs. Raises the error of the first write."""
+    kept = KeptKey(client, key, value, ttl)
+    keeping = client._calls.spawn(kept.run())
     try:
-        await asyncio.wait((written, keeping), return_when=asyncio.FIRST_COMPLETED)
-        if not written.done():
+        await asyncio.wait((kept.written, keeping), return_when=asyncio.FIRST_COMPLETED)
+        if not kept.written.done():
             await keeping  # raises why it ended
         yield
     finally:

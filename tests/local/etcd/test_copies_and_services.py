@@ -64,11 +64,25 @@ async def test_a_service_is_registered_while_it_runs_and_comes_back(client: Clie
         await client.leases.revoke(found.lease)
 
         async def there_again() -> bool:
-            return await client.get("services/1") is not None
+            again = await client.get("services/1")
+            return again is not None and again.lease != found.lease
 
-        assert not await there_again()
         await eventually(there_again)
     assert await client.get("services/1") is None
+
+
+async def test_a_registration_leaves_the_key_to_a_successor_until_that_ends(client: Client) -> None:
+    async def has_new_lease() -> bool:
+        return bool(set(await client.leases.list()) - leases)
+
+    async with client.register("services/2", "old", ttl=3):
+        old = await client.get("services/2")
+        async with client.watch("services/2") as events, asyncio.timeout(60):
+            async with client.register("services/2", "new", ttl=60):
+                leases = set(await client.leases.list())
+                await client.leases.revoke(old.lease)
+                await eventually(has_new_lease)
+            assert [(await anext(events)).kv.text for _ in range(3)] == ["new", "", "old"]
 
 
 async def test_a_client_uses_members_that_joined_and_outlives_those_it_was_given(
