@@ -18,6 +18,7 @@ from etcdpilot.etcd.errors import Compacted, Lost, NotFound, Rejected, Unavailab
 from etcdpilot.etcd.keep_alive import KeptLease
 from etcdpilot.etcd.keys import queue_of
 from etcdpilot.etcd.txn import Get, If, Put, SortBy
+from etcdpilot.etcd.watch import after_read
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.etcd.answers import RangeResult
@@ -171,7 +172,7 @@ class LockClaim:
 async def until_deleted(client: CoreClient, key: KeyValue, revision: int) -> None:
     """Wait until this key is deleted. It existed at `revision`."""
     while True:
-        deletions = client.watch(key.key, start_revision=revision + 1, puts=False)
+        deletions = after_read(client.watch(key.key, start_revision=revision + 1, puts=False))
         try:
             await anext(deletions)
             return

@@ -10,7 +10,7 @@ from etcdpilot.etcd.calls import cancel_and_wait
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Compacted, EtcdError
 from etcdpilot.etcd.keys import queue_of
-from etcdpilot.etcd.watch import Watcher
+from etcdpilot.etcd.watch import Watcher, after_read
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import EventType, WatchEvent
 
@@ -24,6 +24,7 @@ class PrefixCopy:
         self._client, self._prefix = client, prefix
         self.keys: dict[bytes, KeyValue] = {}
         self.revision = 0
+        self.restores = 0  # how often the revision went back
         self._watch: Watcher[WatchEvent] | None = None
         self._trouble = ""
 
@@ -35,14 +36,16 @@ class PrefixCopy:
     async def load(self) -> None:
         kv = self._client.kv
         revision = (await kv.range(self._prefix, prefix=True, count_only=True)).header.revision
-        self.keys = {each.key: each async for each in kv.scan(self._prefix, revision=revision)}
-        self.revision = revision
+        keys = {each.key: each async for each in kv.scan(self._prefix, revision=revision)}
+        if revision < self.revision or (revision == self.revision and keys != self.keys):
+            self.restores += 1
+        self.keys, self.revision = keys, revision
 
     async def changes(self) -> AsyncGenerator[None, None]:
         """Follow the cluster after `load`. Yields after each revision that changed something."""
         while True:
             watch = self._client.watch(self._prefix, prefix=True, start_revision=self.revision + 1)
-            self._watch = watch
+            self._watch = after_read(watch)
             try:
                 async for events in watch.revisions():
                     self._apply(events)
@@ -86,7 +89,7 @@ class Mirror(Mapping[str, bytes]):
         self._client = client
         self._copy = PrefixCopy(client, prefix)
         self._changed = asyncio.Event()
-        self._returned = 0
+        self._returned = self._returned_restores = 0
         self._following: asyncio.Task[None] | None = None
 
     def __getitem__(self, key: str | bytes) -> bytes:
@@ -118,13 +121,14 @@ class Mirror(Mapping[str, bytes]):
 
     async def changed(self, after: int | None = None) -> int:
         """Wait for a change and return its revision. Returns at once if something has changed since
-        the last call, or after the revision `after`."""
+        the last call, or after the revision `after`. After a restore, the revision may be lower."""
         last = self._returned if after is None else after
-        while self.revision <= last:
+        restores = self._returned_restores
+        while self.revision <= last and self._copy.restores == restores:
             if self._following is None or self._following.done():
                 raise RuntimeError("This mirror is closed, and does not change any more.")
             await self._changed.wait()
-        self._returned = self.revision
+        self._returned, self._returned_restores = self.revision, self._copy.restores
         return self.revision
 
     async def _follow(self) -> None:

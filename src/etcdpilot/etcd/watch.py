@@ -27,7 +27,7 @@ from etcdpilot.etcd.connections import Connection
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Compacted, EtcdError, Failure, Unavailable
 from etcdpilot.etcd.failures import FailureMeaning, classify_failure, error_of
-from etcdpilot.etcd.methods import WATCH
+from etcdpilot.etcd.methods import RANGE, WATCH
 from etcdpilot.model.etcd.answers import WatchEvent, WatchProgress
 
 # If this many answers wait for the consumer, the watch stops reading. A fragment has at most one
@@ -83,8 +83,9 @@ class Watcher(Generic[Item]):
 
     Delivers every event once, even if members fail. Inside the `async with`, the watch has begun:
     all changes from then on are delivered. Without it, the watch begins when the first event is
-    requested. Raises Compacted if the next revision was compacted, and Denied if the user may not
-    read the keys. While no member is available, it keeps trying, and `trouble` says why."""
+    requested. Raises Compacted if the next revision was compacted or the cluster was restored, and
+    Denied if the user may not read the keys. While no member is available, it keeps trying, and
+    `trouble` says why."""
 
     def __init__(self, calls: Calls, interest: Interest, start_revision: int) -> None:
         self._calls = calls
@@ -92,6 +93,7 @@ class Watcher(Generic[Item]):
         # Events that were received but not returned yet.
         self.received: deque[Item] = deque()
         self._reading: asyncio.Task[None] | None = None
+        self._writing = asyncio.Lock()
 
     def __del__(self) -> None:
         """End the stream of a watch that nobody reads any more, for example after a `break`."""
@@ -185,12 +187,25 @@ class Watcher(Generic[Item]):
         etcd 3.4 before 3.4.25 and 3.5 before 3.5.8 may report a revision before they have sent all
         its events, so the watch does not use this answer to resume.
         """
-        if self._reader.stream is not None and self._reader.begun.is_set():
-            await self._reader.stream.write(pb.WatchRequest(progress=pb.WatchProgressRequest()))
+        async with self._writing:  # gRPC allows one write at a time
+            if self._reader.endpoint is not None:
+                with suppress(
+                    grpc.aio.AioRpcError, asyncio.InvalidStateError
+                ):  # the reader resumes
+                    await self._reader.stream.write(
+                        pb.WatchRequest(progress=pb.WatchProgressRequest())
+                    )
 
     def _start(self) -> None:
         if self._reading is None and self._reader.ended_by is None:
             self._reading = self._calls.spawn(self._reader.run())
+
+
+def after_read(watcher: Watcher[Item]) -> Watcher[Item]:
+    """Tell a new watch that the revision before its first one was read from the cluster. It then
+    also notices a restore before it has begun. Other watches may begin in the future."""
+    watcher._reader.highest_revision = watcher.next_revision - 1
+    return watcher
 
 
 class NeedsFragments(Exception):
@@ -210,6 +225,7 @@ class WatchReader:
         self.stream: Any = None
         self.endpoint: Endpoint | None = None
         self._watch_id = 0
+        self.highest_revision = 0  # that any member has reported
         # One key has one event in a revision, so its fragments cost nothing.
         self._always_fragments = interest.previous or not interest.range_end
         self._fragments = self._always_fragments
@@ -277,7 +293,10 @@ class WatchReader:
     async def _handle(self, connection: Connection, answer: pb.WatchResponse) -> None:
         if answer.canceled:
             raise self._cancellation_error(connection, answer)
+        self.highest_revision = max(self.highest_revision, answer.header.revision)
         if answer.created:
+            if answer.header.revision < self.highest_revision:
+                await self._require_same_history()
             self.point.anchor(answer.header.revision)
             if not self._fragments and answer.header.revision - self.point.revision > FAR_BEHIND:
                 raise NeedsFragments
@@ -295,6 +314,20 @@ class WatchReader:
             self.point.progress(answer, self._watch_id)
             if self._interest.progress:
                 await self.answers.put(Delivery((WatchProgress(answer.header.revision),)))
+
+    async def _require_same_history(self) -> None:
+        """Raise Compacted if the revision of the cluster went back, as after a restore by etcdutl.
+
+        etcd would silently wait until it reaches the old revision again. A member that only lags
+        looks the same, so a linearizable read decides."""
+        request = pb.RangeRequest(key=self._interest.key, count_only=True)
+        present = (await self._calls.unary(RANGE, request)).header.revision
+        if present < self.highest_revision:
+            raise Compacted(
+                WATCH.name,
+                f"The cluster was restored: its revision went back from {self.highest_revision} to {present}.",
+                remedy="Read the present state, and watch from the revision after it.",
+            )
 
     def _cancellation_error(self, connection: Connection, answer: pb.WatchResponse) -> Exception:
         failure = Failure(str(connection.endpoint), "OUT_OF_RANGE", answer.cancel_reason)

@@ -208,3 +208,11 @@ async def test_a_slow_reader_of_large_values_changes_to_fragments_and_loses_noth
         written = [(await client.put("large/a", b"v" * 100_000)).header.revision for _ in range(60)]
         assert [event.revision for event in await take(events, 60)] == written
     assert asked == [False, True]
+
+
+async def test_requests_for_progress_may_overlap(client) -> None:
+    for _ in range(10):
+        async with client.watch("overlap") as watch, asyncio.timeout(60):
+            await asyncio.gather(*(watch.request_progress() for _ in range(3)))
+            written = await client.kv.put("overlap", "1")
+            assert (await anext(watch)).revision == written.header.revision
