@@ -73,7 +73,6 @@ def test_a_directive_is_named_and_its_edit_cures_the_member(lab, tmp_path, mista
         member.follow(finding)
 
 
-@only_long
 def test_the_bare_messages_of_an_old_release_are_understood(lab, tmp_path):
     member = Member(lab, tmp_path)
     member.host.put(ETCD[OLDEST].directory / "etcd", DEBIAN.program, 0o755)
