@@ -103,6 +103,11 @@ class Manager:
         return False
 
     @property
+    def can_start(self) -> bool:
+        """Whether etcdpilot may run `stop` and `start`. Otherwise they are steps for a person."""
+        return True
+
+    @property
     def can_be_adopted(self) -> bool:
         return self.name == PLAIN.name
 

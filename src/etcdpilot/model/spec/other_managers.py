@@ -1,0 +1,82 @@
+"""The steps for a member that supervisord starts, or nobody that etcdpilot can ask."""
+
+from dataclasses import replace
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command, Placeholder, Remedy
+from etcdpilot.model.spec.managers import Manager
+
+
+@dataclass(frozen=True, slots=True)
+class Supervisord(Manager):
+    """`unit` is the name of the process, as in `etcd` or `GROUP:etcd`."""
+
+    config: str = "/etc/supervisor/supervisord.conf"
+    client: str = "supervisorctl"
+
+    def telling(self, verb: str) -> Command:
+        program = self.unit or Placeholder("PROGRAM")
+        return Command.shell("{} -c {} {} {}", self.client, self.config, verb, program)
+
+    @property
+    def name(self) -> str:
+        return "supervisord"
+
+    @property
+    def elsewhere(self) -> Manager:
+        return replace(self, unit="")
+
+    @property
+    def allows_repair(self) -> bool:
+        return True
+
+    @property
+    def start(self) -> Command:
+        return self.telling("start")
+
+    @property
+    def stop(self) -> Command:
+        return self.telling("stop")
+
+    @property
+    def restart(self) -> Remedy:
+        return Remedy(self.telling("restart"))
+
+    @property
+    def with_changes(self) -> Remedy:
+        """Only `update` reads supervisord's own files again. It takes the name of a group."""
+        group = replace(self, unit=self.unit.partition(":")[0])
+        return Remedy(group.telling("update"), self.restart)
+
+
+@dataclass(frozen=True, slots=True)
+class Unmanaged(Manager):
+    """It was started by hand, as with nohup, or runs inside another program. Its commands are for
+    a person, and may have placeholders."""
+
+    unit: str = ""
+    pid: int = 0  # while it runs
+
+    @property
+    def name(self) -> str:
+        return "no service"
+
+    @property
+    def elsewhere(self) -> Manager:
+        return Unmanaged()
+
+    @property
+    def can_start(self) -> bool:
+        return False
+
+    @property
+    def start(self) -> Command:
+        return Command.shell("START-COMMAND", remark="# your own, with its usual user and options")
+
+    @property
+    def stop(self) -> Command:
+        return Command.shell("kill {}", self.pid or Placeholder("PID"))
+
+    @property
+    def restart(self) -> Remedy:
+        return Remedy(self.stop, self.start)
