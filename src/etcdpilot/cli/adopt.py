@@ -35,7 +35,7 @@ def adopt(user: str | None, etcd_dir: str | None, **options: Any) -> None:
 
     Pass the hosts of all members, each as USER@HOST:PORT if needed, with the port of SSH. Nothing
     is changed on them. Each member keeps its unit and its etcd binary until a change restarts the
-    member. Its options stay the same.
+    member. Its options, its limits and the names in its certificates stay the same.
 
     The cluster may be broken, and hosts may be missing. Then it is read from its units,
     certificates and data, and `repair` can use the file.
@@ -52,6 +52,6 @@ def adopt(user: str | None, etcd_dir: str | None, **options: Any) -> None:
     asked = AdoptionOptions(user=login or "", password=password, etcd_dir=etcd_dir or "", **options)
     adoption = asyncio.run(describe(asked))
     click.echo(adoption.text, nl=False)
-    warn(*warnings_when_building(Version.parse(adoption.cluster.version)))
+    warn(*warnings_when_building(Version.parse(adoption.cluster.version)), *adoption.notices)
     if said := adoption_text(adoption):
         say(said, err=True)

@@ -146,11 +146,14 @@ async def wait_for_clients() -> None:
 
 def selected(file: str | None, state: str | None, asked: AdoptionOptions) -> SelectedCluster:
     """The cluster of the cluster file, which is written first if only the old hosts are known."""
+    from etcdpilot.console.advice import warn
     from etcdpilot.workflows.members.adopt import describe
 
     path = place_for_file(Path(file or "cluster.yaml"))
     if asked.hosts and not path.exists():
-        write_private(path, asyncio.run(describe(asked)).text.encode(), 0o644)
+        adoption = asyncio.run(describe(asked))
+        write_private(path, adoption.text.encode(), 0o644)
+        warn(*adoption.notices)
         click.echo(f"{path} describes the running cluster now.", err=True)
     try:
         return select_cluster(str(path) if asked.hosts else file, state)

@@ -6,6 +6,7 @@ from typing import Any
 
 import yaml
 
+from etcdpilot.clusterfile.adopted_units import OF_ONE_HOST
 from etcdpilot.clusterfile.managed_options import OWNED_OPTIONS
 from etcdpilot.clusterfile.write import SCHEMA_LINE
 from etcdpilot.model.addresses import MemberUrl, bracketed
@@ -48,7 +49,8 @@ def document(cluster: AdoptedCluster) -> dict[str, Any]:
     for key, value in only_for_these(hosts).items():
         del hosts[key]
         places = [{**place, key: value} for place in places]
-    for_all = {**shared_login(cluster), **nested(hosts)}
+    shared_settings, settings = split_unit_settings(cluster)
+    for_all = {**shared_login(cluster), **with_settings(nested(hosts), shared_settings)}
     written: dict[str, Any] = {
         "name": cluster.name,
         "token": members[0].options.get("initial-cluster-token", DEFAULT_TOKEN),
@@ -59,9 +61,15 @@ def document(cluster: AdoptedCluster) -> dict[str, Any]:
     if cluster.etcd_dir:
         written["etcd"]["source"] = {"directory": cluster.etcd_dir}
     files: list[dict[str, str]] = [{} for _ in members]
+    names: dict[str, list[str]] = {}
     if any(member.is_encrypted for member in members):
         if cluster.ca_key or cluster.ca_key_lost:
             written["tls"] = {"authorities": "single", "clients-may-be-peers": True}
+            shared_names, names = split_certificate_names(cluster)
+            if shared_names:
+                written["tls"]["extra-names"] = shared_names
+            if cluster.common_name:
+                written["tls"]["subject"] = {"CN": cluster.common_name}
         else:
             same, files = split([files_of(member) for member in members])
             written["tls"] = {"certificates": "installed", **({"files": same} if same else {})}
@@ -74,7 +82,8 @@ def document(cluster: AdoptedCluster) -> dict[str, Any]:
             **urls_of(member, encrypted="mode" not in written["tls"]),
             **({"options": options} if options else {}),
             **({"tls-files": paths} if paths else {}),
-            **with_capabilities(nested(place), member),
+            **({"extra-names": names[member.name]} if names.get(member.name) else {}),
+            **with_settings(nested(place), settings.get(member.name, {}) | capabilities_of(member)),
         }
         for member, options, paths, place in zip(members, own, files, places, strict=True)
     ]
@@ -143,14 +152,45 @@ def nested(settings: Mapping[str, str]) -> dict[str, dict[str, str]]:
     return found
 
 
-def with_capabilities(sections: dict[str, Any], member: FoundMember) -> dict[str, Any]:
+def split_certificate_names(cluster: AdoptedCluster) -> tuple[list[str], dict[str, list[str]]]:
+    """Return the SANs that all members have, such as that of a load balancer, and the rest of each.
+    New members get the first kind too. A member's own address needs no line."""
+    names = {}
+    addresses = {x.name: MemberUrl.parse(x.peer_urls[0]).host for x in cluster.members}
+    each = list(cluster.certificate_names.values())
+    shared = [name for name in each[0] if all(name in other for other in each)] if each else []
+    if len(each) == 1:
+        shared = [name for name in shared if name not in addresses.values()]
+    for member, own in cluster.certificate_names.items():
+        names[member] = [name for name in own if name not in (*shared, addresses.get(member))]
+    return shared, names
+
+
+def split_unit_settings(
+    cluster: AdoptedCluster,
+) -> tuple[dict[str, str], dict[str, dict[str, str]]]:
+    """Return the settings for all members, also for new ones, and the rest of each."""
+    same, _ = split(list(cluster.unit_settings.values()))
+    shared = {name: value for name, value in same.items() if not OF_ONE_HOST.fullmatch(name)}
+    return shared, {
+        member: {name: value for name, value in own.items() if name not in shared}
+        for member, own in cluster.unit_settings.items()
+    }
+
+
+def with_settings(sections: dict[str, Any], settings: Mapping[str, str]) -> dict[str, Any]:
+    if not settings:
+        return sections
+    return sections | {"service": sections.get("service", {}) | {"settings": settings}}
+
+
+def capabilities_of(member: FoundMember) -> dict[str, str]:
     """Let root go on using the files of other users. The rest of the sandbox stays."""
     if not member.uses_files_of_others:
-        return sections
+        return {}
     urls = (*member.urls("listen-client-urls"), *member.urls("listen-peer-urls"))
     binds = " CAP_NET_BIND_SERVICE" if any(MemberUrl.parse(x).port < 1024 for x in urls) else ""
-    settings = {"CapabilityBoundingSet": f"CAP_DAC_OVERRIDE{binds}"}
-    return sections | {"service": sections.get("service", {}) | {"settings": settings}}
+    return {"CapabilityBoundingSet": f"CAP_DAC_OVERRIDE{binds}"}
 
 
 def files_of(member: FoundMember) -> dict[str, str]:

@@ -46,6 +46,8 @@ OWNED_OPTIONS = dict.fromkeys(WHY_NOT, "") | {
 }
 
 
+# Variables for which etcd has no option.
+RUNTIME_VARIABLE = re.compile(rf"({CONSENT}|GO(MAXPROCS|GC|MEMLIMIT|DEBUG|TRACEBACK))=[\w.,=]+")
 OWNED_SETTINGS = {
     "Type": "",
     "NotifyAccess": "",
@@ -84,8 +86,8 @@ def why_option_is_owned(option: str) -> str:
 
 
 def why_setting_is_owned(setting: str, value: object) -> str:
-    if setting == "Environment" and re.fullmatch(rf"{CONSENT}=\w+", str(value)):
-        return ""  # etcd has no option for it
+    if setting == "Environment" and all(map(RUNTIME_VARIABLE.fullmatch, str(value).split(" "))):
+        return ""
     if setting.startswith("Exec"):
         return f"{setting} cannot be set: the commands of the unit are written by etcdpilot"
     if setting in OTHER_SECTIONS:

@@ -27,6 +27,18 @@ REPLACED_DROP_INS = r"""
 replaced='^\s*(ExecStart|EnvironmentFile|User|Group|Type)\s*=|^[^#;]*ETCD_\w+='
 """
 
+# $1 a unit. Prints its file and the drop-ins that will be replaced with it, each followed by NUL.
+REPLACED_UNIT_FILES = (
+    REPLACED_DROP_INS
+    + r"""
+file=$(systemctl show -p FragmentPath -- "$1") || exit
+[ ! -f "${file#*=}" ] || { cat -- "${file#*=}" && printf '\0'; }
+for file in "/etc/systemd/system/$1.d"/*.conf; do
+    if grep -qsE "$replaced" -- "$file"; then cat -- "$file" && printf '\0'; fi
+done
+"""
+)
+
 # $1 a file of somebody else. It may be there again although an earlier one was kept, for example
 # after Ansible has written it again. So the earlier ones get numbers.
 KEEP = r"""

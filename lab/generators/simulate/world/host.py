@@ -18,6 +18,7 @@ from etcdpilot.hosts.service_trial import TRY_SERVICE
 from etcdpilot.hosts.shell import lock_lost_on
 from etcdpilot.hosts.stand_in import IN_PLACE_OF_UNIT
 from etcdpilot.hosts.survey import FoundEtcd
+from etcdpilot.hosts.write import REPLACED_UNIT_FILES
 from etcdpilot.libs.identifiers import cluster_id
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.answers import MemberEntry
@@ -121,6 +122,7 @@ class MemoryHost:
         answers = {
             SIZE: b"0",
             OF_OTHERS: b"",
+            REPLACED_UNIT_FILES: b"",
             TRY_SERVICE: b"",
             GLANCE: b"",
             RECENT_JOURNAL: b"",

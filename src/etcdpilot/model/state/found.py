@@ -1,7 +1,8 @@
 """What `adopt` finds on the hosts, and writes a cluster file from."""
 
 import posixpath
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from dataclasses import field
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.etcd.versions import Version
@@ -91,3 +92,6 @@ class AdoptedCluster:
     user: str = ""  # of etcd, if etcdpilot must log in with a password
     etcd_dir: str = ""
     separate: tuple[str, ...] = ()  # the cluster IDs, if the members are separate clusters
+    certificate_names: Mapping[str, Sequence[str]] = field(default_factory=dict)  # SANs by member
+    common_name: str = ""  # of all members' certificates
+    unit_settings: Mapping[str, Mapping[str, str]] = field(default_factory=dict)  # by member

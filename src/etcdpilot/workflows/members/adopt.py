@@ -29,7 +29,7 @@ from etcdpilot.model.errors import ClusterFailed, HostFailed, Refused
 from etcdpilot.model.etcd.releases import fits_data, newest_of
 from etcdpilot.model.etcd.versions import PATTERN, Version
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.sentences import listed, quoted
+from etcdpilot.model.sentences import clean, listed, quoted
 from etcdpilot.model.spec.cluster import USUAL_NAME, HostKeys
 from etcdpilot.model.spec.consumers import DEFAULTS, Program
 from etcdpilot.model.spec.logins import HostArgument
@@ -60,6 +60,7 @@ from etcdpilot.planning.commands.adoption import (
 from etcdpilot.releases.shelf import release_in
 from etcdpilot.rendering.marker import read_marker
 from etcdpilot.workflows.context.adopted_state import first_access
+from etcdpilot.workflows.members import adoption_effects
 
 Hosts = Mapping[HostArgument, SshHost]
 
@@ -90,6 +91,7 @@ class Adoption:
     expired: tuple[UsedCertificate, ...] = ()
     doubt: str = ""
     advice: Remedy = field(default_factory=Remedy)
+    notices: tuple[str, ...] = ()  # what will differ once etcdpilot changes the cluster
 
 
 async def describe(asked: AdoptionOptions) -> Adoption:
@@ -121,6 +123,10 @@ async def describe_members(hosts: Hosts, asked: AdoptionOptions) -> Adoption:
     found = separate or after_adoption.at_new_addresses(identify(readings, missing, live))
     await require_all_that_work(found, hosts, trust, asked)
     expired = after_adoption.expired_files(readings, now)
+    settings = await gather_all(
+        *(adoption_effects.read_unit_settings(hosts[x.member.login], x) for x in readings)
+    )
+    units = {x.member.name: each for x, each in zip(readings, settings, strict=True)}
     cluster = AdoptedCluster(
         name=asked.name or await former_name(hosts[members[0].login]),
         cluster_id=found.cluster_id,
@@ -138,7 +144,9 @@ async def describe_members(hosts: Hosts, asked: AdoptionOptions) -> Adoption:
         user=asked.user or (ROOT if needs_password(readings, ca_key) else ""),
         etcd_dir=asked.etcd_dir,
         separate=found.separate,
+        unit_settings={name: each.kept for name, each in units.items()},
     )
+    cluster = adoption_effects.with_certificate_names(cluster, readings)
     stays_in_pods = not asked.to_leave and any(each.is_static_pod for each in members)
     text = pods_file(cluster) if stays_in_pods else adopted_file(cluster)
     advice = after_adoption.advice_after(found, expired)
@@ -150,7 +158,14 @@ async def describe_members(hosts: Hosts, asked: AdoptionOptions) -> Adoption:
             "The CA key was not found on the hosts. If you have it, clients can keep their certificates. Begin again:",
             Command("adopt {} --ca-key FILE > cluster.yaml", logins, again=True),
         )
-    return Adoption(text, cluster, found.members, expired, found.doubt, advice)
+    notices: list[str] = []
+    if not (stays_in_pods or asked.to_leave):
+        notices += adoption_effects.unit_notices(units)
+    if not stays_in_pods and (cluster.ca_key or cluster.ca_key_lost):
+        notices += adoption_effects.certificate_notices(cluster, readings)
+    return Adoption(
+        text, cluster, found.members, expired, found.doubt, advice, tuple(map(clean, notices))
+    )
 
 
 def logins_of(hosts: Sequence[str]) -> list[HostArgument]:
