@@ -15,6 +15,7 @@ from pathlib import Path
 from lab.hosts import readiness
 from lab.hosts.engine_image import why_no_engines
 from lab.hosts.etcd_binaries import etcd_folder, ways, ways_to_tools
+from lab.hosts.host_packages import why_no_packages
 from lab.hosts.kubernetes.node_image import why_no_nodes
 from lab.support.browser import browser
 from lab.support.paths import cache_folder
@@ -48,7 +49,7 @@ PARTS: Mapping[str, Callable[[], str | None]] = {
     "browser": _why_no_browser,
     "patroni": _why_no_patroni,
     "s3": _why_no_s3,
-    "hosts": readiness.why_not,
+    "hosts": lambda: readiness.why_not() or why_no_packages(),
     "containers": why_no_engines,
     "kubernetes": why_no_nodes,
 }

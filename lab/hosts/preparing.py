@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from etcdpilot.model.errors import SpecError
-from lab.hosts import engine_image, host_image
+from lab.hosts import engine_image, host_image, host_packages
 from lab.hosts.base import DEBIAN_12, System, base_folder
 from lab.hosts.host import Host
 from lab.hosts.kubernetes import node_image
@@ -44,6 +44,7 @@ def prepare() -> int:
     except (LabError, SpecError, OSError, subprocess.SubprocessError) as problem:
         print(f"lab/bin/prepare: {problem}", file=sys.stderr)
         return 1
+    _build_optional("packages for hosts", host_packages.archives_folder(), host_packages.download)
     _build_optional("nodes for Kubernetes", node_image.node_folder(), node_image.build)
     _build_optional("hosts with Docker", engine_image.engine_folder(), engine_image.build)
     return 0

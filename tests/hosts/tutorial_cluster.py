@@ -51,12 +51,13 @@ class Tutorial(Site):
     def stop(self, *hosts: Host) -> None:
         """At once: a leader would wait for another one to take over."""
         for host in hosts or self.hosts:
-            host.run("systemctl stop --no-block etcd; systemctl kill -s KILL etcd", check=False)
-            host.run("systemctl stop etcd")
+            if not self.layout.in_docker:  # its container would outlive the unit
+                host.run("systemctl stop --no-block etcd; systemctl kill -s KILL etcd", check=False)
+            host.run(self.layout.stop)
 
     def start(self, *hosts: Host) -> None:
         for host in hosts or self.hosts:
-            host.run("systemctl start --no-block etcd")
+            host.run(self.layout.start)
 
     def damage_database(self, host: Host) -> None:
         host.run(

@@ -19,6 +19,8 @@ from etcdpilot.model.spec.certificates import (
 from etcdpilot.pki.authority import Authority, issue, make_authority
 from etcdpilot.pki.keys import key_pem
 from lab.hosts.host import Host
+from lab.hosts.host_packages import install_packages
+from lab.hosts.installations.container_images import image_name, load_images
 from lab.support.etcd_versions import Etcd
 
 
@@ -33,7 +35,7 @@ class Layout:
 
     name: str
     unit: str = "/etc/systemd/system/etcd.service"
-    service: str = ""  # lines of the [Service] section; empty if etcd is started by hand
+    service: str = ""  # lines of the [Service] section; empty if the layout writes no unit
     files: dict[str, str] = field(default_factory=dict)
     program: str = "/usr/local/bin/etcd"
     flags: str = ""
@@ -43,7 +45,13 @@ class Layout:
     certificates: tuple[tuple[str, str], ...] = ()
     client: tuple[str, str] = ("", "")  # the certificate and key of a program that uses etcd
     members: str = "etcd-{number}"  # the names of members
-    starts: str = "etcd"  # the service that starts etcd
+    starts: str = "etcd"  # the service that starts etcd; empty if nothing does at a boot
+    start: str = "systemctl start --no-block etcd"  # how its operator starts a stopped member
+    stop: str = "systemctl stop etcd"
+    packages: tuple[str, ...] = ()  # see `host_packages`; etcd-server brings its own release
+    in_docker: bool = False  # needs hosts of `engine_image`; `{image}` is the image of etcd
+    disk: str = ""  # the mount point of an additional disk
+    setup: str = ""  # a script that runs before the data directory is created
 
     @property
     def scheme(self) -> str:
@@ -299,7 +307,9 @@ def build(
                 host, layout, filled, signer, tuple(each.address for each in (*hosts, *later)), now
             )
     for host in hosts:
-        if layout.service:
+        if not layout.starts:
+            host.run(layout.start)
+        elif layout.service or layout.packages:
             host.run(
                 f"systemctl daemon-reload; systemctl enable -q {layout.starts}; "
                 f"systemctl start --no-block {layout.starts}"
@@ -311,20 +321,32 @@ def build(
 
 
 def install(host: Host, layout: Layout, filled: Callable[[str], str], etcd: Etcd) -> None:
-    host.put(etcd.directory / "etcd", layout.program, 0o755)
+    if layout.disk:
+        host.disk(layout.disk, 1024)
+    if layout.packages:
+        install_packages(host, *layout.packages)
+    if layout.in_docker:
+        load_images(host, [etcd.version])
+    elif "etcd-server" not in layout.packages:
+        host.put(etcd.directory / "etcd", layout.program, 0o755)
     host.run("id -u etcd >/dev/null 2>&1 || systemd-sysusers --inline 'u etcd - \"etcd\" /'")
-    data = filled(layout.data)
+    if layout.setup:
+        host.run(f"set -e; {layout.setup}")
+    data, image = filled(layout.data), image_name(etcd.version)
     host.run(f"mkdir -p {data}; chmod 0700 {data}; chown {layout.user}: {data}")
     texts = {
-        path: filled(text.replace("{program}", layout.program))
+        path: filled(text.replace("{program}", layout.program).replace("{image}", image))
         for path, text in layout.files.items()
     }
     if layout.service:
         lines = layout.service.replace("{program}", layout.program).replace("{flags}", layout.flags)
-        unit = f"[Unit]\nAfter=network.target\n\n[Service]\n{lines}\n[Install]\nWantedBy=multi-user.target\n"
+        after = "docker.service" if layout.in_docker else "network.target"
+        unit = (
+            f"[Unit]\nAfter={after}\n\n[Service]\n{lines}\n[Install]\nWantedBy=multi-user.target\n"
+        )
         texts[layout.unit] = filled(unit)
     for path, text in texts.items():
-        write(host, path, text.encode(), 0o644)
+        write(host, path, text.encode(), 0o755 if text.startswith("#!") else 0o644)
 
 
 def certify(
