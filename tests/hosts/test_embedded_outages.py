@@ -93,9 +93,10 @@ def fill(user):
     for host in user.hosts:
         host.run("echo etcd-arg: quota-backend-bytes=2000000 >>/etc/rancher/k3s/config.yaml")
         systemctl(user, "restart", host)
-        wait_for_line(user, host, "OK")
+        wait_for_line(user, host, "up and running")
     host.run("for i in 1 2 3 4 5 6 7 8 9; do seq 70000 | k3s etcdctl put /app/big || break; done")
     assert "NOSPACE" in etcdctl(host, "k3s", "alarm list")
+    host.run("sed -i s/=2000000/=1000000/ /etc/rancher/k3s/config.yaml")  # or a defrag would do
     systemctl(user, "restart", host)
     wait_for_line(user, host, "alarm:NOSPACE")
 
@@ -106,9 +107,51 @@ def test_a_full_database_that_blocks_the_start_keeps_its_keys(build, size):
     user = build("k3s", size)
     fill(user)
 
-    user.follow(first_finding(user, "DATA-005")["remedy"])
+    user.follow(first_finding(user, "DATA-005")["remedy"].partition("stays closed")[2])
 
     assert_one_cluster_with(user, "big")
+
+
+@only_long
+@pytest.mark.parametrize("size", [1, 3])
+def test_a_larger_quota_lets_a_full_server_start_as_the_same_member(build, size):
+    user = build("k3s", size)
+    members = etcdctl(user.hosts[0], "k3s", "member list")
+    fill(user)
+
+    user.follow(first_finding(user, "DATA-005")["remedy"].partition("once its client port")[0])
+    wait_for_line(user, user.hosts[-1], "up and running")
+    print(user.site.run("repair", "--yes", "--delete-history", *selecting(user.hosts), code=None))
+
+    put(user, user.hosts[-1], "new")
+    assert etcdctl(user.hosts[-1], "k3s", "get /app/big --keys-only")
+    assert etcdctl(user.hosts[0], "k3s", "member list") == members
+
+
+@only_long
+def test_a_removed_server_rejoins_on_a_dedicated_disk(build, three_hosts):
+    three_hosts.hosts[2].disk(K3S_DATA, 1000)
+    user = build("k3s")
+    first, _, third = user.hosts
+    systemctl(user, "stop", third)
+    delete = f"k3s kubectl delete node {third.name}"
+    until(lambda: first.run(delete, check=False).returncode == 0, 60)
+
+    user.follow(first_finding(user, "CLU-031")["remedy"])
+
+    wait_for_voters(third, "k3s", 3)
+    assert etcdctl(third, "k3s", "get /app/first") and delete not in user.typed
+
+
+@only_long
+def test_the_damaged_database_of_a_young_server_is_repaired(build):
+    user = build("k3s", 1)
+    systemctl(user, "stop", *user.hosts)
+    user.hosts[0].run(f"truncate -s 8192 {K3S_DATA}/member/snap/db")
+
+    user.follow(first_finding(user, "DATA-016")["remedy"])
+
+    assert_one_cluster_with(user)
 
 
 @only_long

@@ -24,7 +24,7 @@ class Server:
             case ["systemctl", "start", _] if not self.runs:
                 self.history = self.history or (self.joins.history if self.joins else "empty")
                 self.runs = True
-            case ["mv", *_, "/k/server/db", _]:
+            case ["test", *_, "/k/server/db/etcd/member", _]:
                 assert not self.runs, "the data of a running member was renamed"
                 self.history = ""
             case [_, "server", "--cluster-reset", *flags]:

@@ -32,12 +32,21 @@ reset() {
     echo "$name" >"$db/etcd/name" && touch "$db/reset-flag"
 }
 
-# pkg/cluster/bootstrap.go: a start first opens a copy of the data, and NOSPACE keeps it there.
+# Test in pkg/etcd/etcd.go. The arguments run etcdctl.
+make_room() { [[ $("$@" alarm list) != *NOSPACE* ]] || { "$@" defrag && "$@" alarm disarm; } || true; }
+
+# pkg/cluster/bootstrap.go: a start first opens a copy of the data, with `etcd-arg`. NOSPACE keeps
+# it there, unless the quota has room. Recent releases open the database before etcd does.
 open_copy() {
-    rm -rf "$db/etcd-tmp" && cp -a "$db/etcd" "$db/etcd-tmp"
-    local url=http://127.0.0.1:2399
-    etcd --data-dir "$db/etcd-tmp" --force-new-cluster --listen-client-urls $url \
+    [ -f "$db/etcd/member/snap/db" ] || fatal "member/snap/db: no such file or directory"
+    rm -rf "$db/etcd-tmp" && cp -a "$db/etcd/." "$db/etcd-tmp"
+    local url=http://127.0.0.1:2399 argument=$(setting etcd-arg)
+    etcd --data-dir "$db/etcd-tmp" --force-new-cluster --listen-client-urls $url ${argument:+"--$argument"} \
         --advertise-client-urls $url --listen-peer-urls http://127.0.0.1:2400 --log-level panic &
+    if [[ $(etcdctl --endpoints $url alarm list) == *NOSPACE* ]]; then
+        make_room etcdctl --endpoints $url
+        etcdctl --endpoints $url put probe 1 >/dev/null || true
+    fi
     while etcdctl --endpoints $url alarm list | grep -q NOSPACE; do
         say info "Failed to test temporary data store connection: alarm:NOSPACE" && sleep 30
     done
@@ -108,7 +117,9 @@ serve() {
     until ctl member list | grep -qF ", $name, $peer,"; do
         say info "this server is a not a member of the etcd cluster" && sleep 5
     done
-    ctl put "$(bootstrap_key)" certificates
+    make_room ctl
+    [ -n "$(ctl get "$(bootstrap_key)")" ] || ctl put "$(bootstrap_key)" certificates
+    say info "k3s is up and running"
     [ "$program" != rke2 ] || exec sleep infinity
     wait $! && touch "$db/etcd/tombstone" # etcd exits with 0 when it is removed
 }

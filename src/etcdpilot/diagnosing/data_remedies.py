@@ -22,7 +22,7 @@ from etcdpilot.model.reports.copies import may_set_aside
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import DAMAGES, StartFault
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.embedded_etcd import Embedded, Rancher
+from etcdpilot.model.spec.embedded_etcd import Embedded, K3s, Rancher
 
 MOUNT_FIRST = "If its disk is not mounted, or `data-dir` has changed, correct that and start it. That loses nothing."
 APART = "It is not in the member list. If it is a separate cluster, look at its host alone."
@@ -114,7 +114,10 @@ def start(member: FailedMember, evidence: ClusterEvidence) -> Command:
         return Command("apply")
     if member.seen.unit.properties and (member.seen.runs or not member.is_supported):
         return Command.shell("systemctl restart --no-block {}", member.asked.log.unit)
-    return evidence.manager_of(member.asked.name).start
+    manager = evidence.manager_of(member.asked.name)
+    if isinstance(manager, K3s | Rancher) and not member.is_supported:
+        return manager.start_without_waiting
+    return manager.start
 
 
 def suffix(evidence: ClusterEvidence) -> str:
@@ -227,7 +230,12 @@ def reloading(member: FailedMember) -> Command | None:
 
 
 def can_be_rebuilt(member: FailedMember, evidence: ClusterEvidence) -> bool:
-    """By hand. With a cluster file or in a container, a command does that."""
+    """By hand. With a cluster file or in a container, a command does that.
+
+    k3s and RKE2 may open the database before etcd does, and fail if it is missing.
+    """
+    if isinstance(evidence.manager, K3s | Rancher):
+        return False
     is_database = member.is_spoiled and member.faults[-1].fault is StartFault.DATABASE
     has_command = evidence.managed or member.asked.log.container
     return is_database and bool(member.data.in_the_way) and not has_command

@@ -8,6 +8,7 @@ from etcdpilot.diagnosing.start_faults import FailedMember, entries_of, failed_m
 from etcdpilot.diagnosing.thresholds import MANY_RESTARTS
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.etcd.space import quota_in
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -21,6 +22,11 @@ OF_CLUSTER = ("CLU-003", "CLU-022")
 OF_MEMBER = ("CLU-004", "CLU-037", "CLU-038")
 FIRST_SNAPSHOT = 10_000  # their `snapshot-count`; until then, the raft log has every write
 RESTARTING = ("activating", "failed")
+STILL_CLOSED = Remedy(
+    "From here, once its client port is open, free the space:",
+    Command("repair"),
+    "Only if its client port stays closed, do the following.",
+)
 BETWEEN_CRASHES = Remedy(
     "From here, free the space while k0s runs etcd between two crashes. It may take several tries:",
     Command("repair"),
@@ -121,12 +127,12 @@ def blocked_starts(
             manager.rejoining(names),
         )
         steps = manager.with_caveat(steps)
-    stopped = (each for each in blocked if each.seen.runs is False)
-    starts = Remedy(*(Remedy(f"{on_host(x)}, start it:", manager.start) for x in stopped))
     if isinstance(manager, K0s):
-        steps = Remedy(starts, BETWEEN_CRASHES, steps)
-    elif starts:
-        steps = Remedy(starts, "Only if its client port stays closed, do the following.", steps)
+        stopped = (each for each in blocked if each.seen.runs is False)
+        starts = (Remedy(f"{on_host(x)}, start it:", manager.start) for x in stopped)
+        steps = Remedy(*starts, BETWEEN_CRASHES, steps)
+    else:
+        steps = manager.with_caveat(Remedy(*larger_quota(blocked, evidence), STILL_CLOSED, steps))
     yield Finding.critical(
         "DATA-005",
         listed(names),
@@ -134,6 +140,26 @@ def blocked_starts(
         "With this alarm, k3s and RKE2 can hang before they start etcd, and k0s crash-loops.",
         steps,
     )
+
+
+def larger_quota(blocked: list[FailedMember], evidence: ClusterEvidence) -> Iterator[Remedy]:
+    """A server defragments and disarms at its start, and its temporary etcd gets `etcd-arg` too."""
+    sizes = [x.size for each in blocked for x in each.seen.files if x.path == each.asked.database]
+    quota = 2 * max([*sizes, *(quota_in(each.asked.options) for each in blocked)])
+    for member in blocked:
+        manager = evidence.manager_of(member.asked.name)
+        yield Remedy(
+            f"{raising_quota(member, quota, evidence)} Restart it, which clears the alarm and loses nothing:",
+            manager.stop,
+            manager.start_without_waiting if isinstance(manager, Embedded) else manager.start,
+        )
+
+
+def raising_quota(member: FailedMember, quota: int, evidence: ClusterEvidence) -> str:
+    manager, option = evidence.manager_of(member.asked.name), f"quota-backend-bytes={quota}"
+    if isinstance(manager, K3s):
+        return f"{on_host(member)}, set `{option}` in {manager.etcd_arg_place}."
+    return f"{member.name} needs `{option}`. {manager.options_place}"
 
 
 def stops_before_removal(idle: list[FailedMember], evidence: ClusterEvidence) -> Iterator[Remedy]:
@@ -152,6 +178,6 @@ def room_for_replay(joining: list[FailedMember], evidence: ClusterEvidence) -> I
         quota = 2 * max(each.db_size for each in statuses)
         for member in joining:
             yield (
-                f"{on_host(member)}, set `quota-backend-bytes={quota}` in `etcd-arg` of {manager.config_file}. "
+                f"{raising_quota(member, quota, evidence)} "
                 "When it joins, it replays all writes of this young cluster, and needs room for them."
             )

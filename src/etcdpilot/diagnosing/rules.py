@@ -27,6 +27,7 @@ from etcdpilot.diagnosing.histories import with_histories, without_choosing_star
 from etcdpilot.diagnosing.pod_rules import with_pod_findings
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.generations import Outdatedness
 
 Rule = Callable[[ClusterEvidence], Iterator[Finding]]
@@ -104,6 +105,10 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
         from etcdpilot.diagnosing.views.findings import with_mistakes
 
         found = with_mistakes(found, evidence)
+    if evidence.hosts or isinstance(evidence.manager, Kubeadm):
+        from etcdpilot.diagnosing.kubeadm_nodes import with_node_faults
+
+        found = with_node_faults(found, evidence)
     found = list(without_choosing_starts(found, evidence))
     found = peer_urls.with_moved_members(found, evidence)
     if not (evidence.desired and (evidence.desired.restoring or evidence.desired.being_destroyed)):

@@ -36,6 +36,7 @@ class KubeadmDriver(SystemdDriver):
             api_expires=shown.not_after if shown else None,
             has_ca_key=host.file(key) is not None,
             release=image_release(manifest),
+            copies=tuple(pods["copy"]),
         )
         return replace(
             host,

@@ -5,6 +5,9 @@ not enough: a kubelet that has not reached an API server since its start ends no
 waits for a hanging API server may start a container late. So the kubelet is restarted, after which
 it does not know the pod, and the process gets its signal from here. The restart also ends the
 back-off of a crash loop, which lasts up to five minutes. It does not disturb other pods.
+
+The kubelet also reads copies such as etcd.yaml.backup. Beside one, each stop is refused: the pod
+would come back, and moving the copy too could change its options or its data at the next start.
 """
 
 import base64
@@ -19,6 +22,8 @@ STOP_SECONDS = 150.0
 RENEW_SECONDS = 300.0
 
 # manifest_of NAME: prints where its manifest is, also if a person has moved it.
+# copies_of NAME…: prints the other files of the kubelet with these pods. Under another name of the
+# pod, a copy has the same program, or in the case of etcd the same peer port.
 # processes_of NAME: the kernel keeps 15 characters of a name. Clusters that run inside this one
 # have the same programs, but not the network of the node.
 FUNCTIONS = (
@@ -32,6 +37,27 @@ manifest_of() {
         "$manifests"?*/"$1.yaml" "$manifests/.$1.yaml"; do
         [ ! -f "$place" ] || { printf %s "$place"; return; }
     done
+}
+copies_of() {
+    for pod; do
+        sign="^ *- +[\"']?(/\S*/)?$pod[\"']?\s*\$|\"?command\"?: *\[ *\"?(/\S*/)?$pod[]\",]|^\s*\"$pod\","
+        if [ "$pod" = etcd ]; then
+            port=$(sed -nE 's/^[^#]*listen-peer-urls=[^" ]*:([0-9]+).*/\1/p' "$(manifest_of etcd)" 2>/dev/null | tail -n 1)
+            sign="^[^#]*listen-peer-urls=[^\" ]*:${port:-2380}\b"
+        fi
+        for copy in "$manifests"/*; do
+            [ "$copy" = "$manifests/$pod.yaml" ] || [ ! -f "$copy" ] ||
+                grep -lE -- "$sign|^  name: *[\"']?$pod[\"']?\s*\$" "$copy"
+        done
+    done
+    return 0
+}
+refuse_copies() {
+    copies=$(copies_of "$@" | tr '\n' ' ')
+    [ -n "$copies" ] || return 0
+    echo "the kubelet would start the pod again from ${copies% }." \
+        'Keep one manifest of each pod there, under its usual name, and run this again' >&2
+    exit 1
 }
 park() {
     [ ! -f "$manifests/$1.yaml" ] || mv -T --backup=numbered -- "$manifests/$1.yaml" "/etc/kubernetes/$1.yaml"
@@ -68,10 +94,14 @@ end() {
 """
 )
 
+# Changes nothing, and fails if a stop would be refused.
+CAN_STOP = FUNCTIONS + "refuse_copies etcd $control_plane\n"
+
 # Like the kubelet, it gives etcd 30 seconds.
 STOP_ETCD = (
     FUNCTIONS
     + r"""
+refuse_copies etcd
 [ -f "$manifests/etcd.yaml" ] || [ -n "$(pod_process)" ] || exit 0
 park etcd && sync -- /etc/kubernetes "$manifests" && systemctl try-restart kubelet && end 300 $(pod_process)
 """
@@ -96,7 +126,7 @@ unpark etcd && systemctl start kubelet && end 300 $(pod_process) && touch -a -c 
 
 # An API server has nothing to save, and one without etcd does not end by itself.
 STOP_CONTROL_PLANE = (
-    FUNCTIONS
+    CAN_STOP
     + r"""
 for each in $control_plane; do park "$each" || exit; done
 sync -- /etc/kubernetes && systemctl try-restart kubelet && end 30 $(processes_of $control_plane)
@@ -162,6 +192,7 @@ for each in $control_plane; do
     *) say parked "$each" ;;
     esac
 done
+copies_of etcd $control_plane | while IFS= read -r each; do say copy "$each"; done
 say api "$(processes_of kube-apiserver)" kubelet "$(systemctl is-active kubelet)"
 [ -f "/etc/systemd/system/$1" ] && systemctl -q is-failed -- "$1" && say backup "$1"
 log=$(ls -t /var/log/pods/kube-system_etcd-*/etcd/*.log 2>/dev/null | head -n 1)

@@ -2,22 +2,47 @@
 
 import re
 from collections.abc import Mapping
+from typing import Any
 
 from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.kubeadm import PodManifest
 from etcdpilot.rendering.process_options import flag_options
 
 IMAGE = re.compile(r"""\bimage"?:\s*["']?\S*etcd\S*?:v?(3\.\d+\.\d+)""")
 
 
+def parse_manifest(path: str, text: str) -> PodManifest:
+    """Raise ValueError unless it is a pod that starts etcd."""
+    document = parse_yaml(text)
+    options = options_in(document, with_host_paths=True)
+    if not options.keys() & {"advertise-client-urls", "listen-client-urls"}:
+        raise ValueError("it does not start etcd")
+    metadata = document.get("metadata")
+    name = metadata.get("name", "") if isinstance(metadata, dict) else ""
+    image = document["spec"]["containers"][0].get("image", "")
+    return PodManifest(path, str(name), str(image), tuple(options.items()))
+
+
 def manifest_options(text: str, *, with_host_paths: bool = False) -> dict[str, str]:
     """ValueError if it describes no pod. After a restore, the data directory is often mounted from
     another path of the host."""
+    return options_in(parse_yaml(text), with_host_paths=with_host_paths)
+
+
+def parse_yaml(text: str) -> Any:
     import yaml  # few machines have such a file
 
     from etcdpilot.libs.yaml_text import read_document
 
     try:
-        pod = read_document(text)["spec"]
+        return read_document(text)
+    except yaml.YAMLError as error:
+        raise ValueError("it is not the manifest of a pod") from error
+
+
+def options_in(document: Any, *, with_host_paths: bool) -> dict[str, str]:
+    try:
+        pod = document["spec"]
         container = pod["containers"][0]
         words = (*container["command"], *container.get("args", ()))
         volumes = {
@@ -28,7 +53,7 @@ def manifest_options(text: str, *, with_host_paths: bool = False) -> dict[str, s
             for each in container.get("volumeMounts", ())
             if with_host_paths and each["name"] in volumes
         }
-    except (yaml.YAMLError, LookupError, TypeError) as error:
+    except (LookupError, TypeError) as error:
         raise ValueError("it is not the manifest of a pod") from error
     options = flag_options(tuple(map(str, words[1:])))
     return {name: on_host(value, mounts) for name, value in options.items()}

@@ -149,6 +149,40 @@ def test_the_copy_follows_links_and_outlasts_a_file_that_is_gone(tmp_path):
     assert subprocess.call(["sh", "-c", line]) != 0
 
 
+def test_a_rejoin_changes_only_what_is_inside_the_directory_of_etcd(rancher):
+    words = (str(word) for each in rancher.rejoining(("n1",)).commands for word in each.words)
+    assert {x.rpartition("/")[0] for x in words if "/db" in x} == {"/k/server/db/etcd"}
+
+
+def test_a_server_that_is_no_member_keeps_its_node(rancher):
+    assert "delete node" not in str(rancher.rejoining(("n1",))).partition("Only if it stays")[0]
+
+
+def test_a_renewal_does_not_wait_for_servers_whose_certificates_have_expired(rancher):
+    assert "--no-block" in rancher.renewal.commands[-1].words
+
+
+def test_the_place_of_etcd_arg_is_the_one_that_overrides_the_others(rancher, tmp_path):
+    folder = tmp_path / f"etc/rancher/{rancher.program}/config.yaml.d"
+    folder.mkdir(parents=True)
+    for name, key in (("a", "etcd-arg"), ("b", "etcd-arg+"), ("c", "# etcd-arg")):
+        (folder / f"{name}.yaml").write_text(f"{key}: [snapshot-count=5]")
+    assert "/b.yaml" in find_etcds(LocalMachine(str(tmp_path)))[0].manager.options_place
+
+    unit = tmp_path / f"etc/systemd/system/{rancher.program}.service"
+    unit.write_text(unit.read_text().replace("--future", "--etcd-arg"))
+    assert "of the unit" in find_etcds(LocalMachine(str(tmp_path)))[0].manager.options_place
+
+
+def test_programs_outside_the_path_are_called_as_the_unit_does(rancher, tmp_path):
+    unit = tmp_path / f"etc/systemd/system/{rancher.program}.service"
+    unit.write_text(unit.read_text().replace("/bin/", "/opt/r/bin/"))
+    manager = find_etcds(LocalMachine(str(tmp_path)))[0].manager
+    steps = str(Remedy(manager.restoring, manager.leaving("n1")))
+    assert f"/opt/r/bin/{rancher.program} server" in steps
+    assert " rke2-killall" not in steps and " k3s kubectl" not in steps
+
+
 def test_the_steps_name_their_preconditions():
     assert "before you install" in str(K3s().joining)
     assert "peerAddress" in str(K0s().joining) and "k0s restore" in str(K0s().restoring)

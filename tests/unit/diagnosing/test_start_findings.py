@@ -405,6 +405,20 @@ def test_a_crash_loop_of_rke2_is_reported_although_its_etcd_serves(state, count)
     assert len(remedies) == count and all("etcd-arg" in str(each) for each in remedies)
 
 
+@pytest.mark.parametrize("manager", [K3s(), Rke2()], ids=lambda each: each.name)
+def test_a_full_server_first_gets_a_larger_quota(manager) -> None:
+    findings = diagnose(all_down(seen(1, data={"is_full": True}), shown_manager=manager))
+    steps = next(str(each.remedy) for each in findings if each.rule == "DATA-005")
+    order = [f"quota-backend-bytes={4 << 30}", "start --no-block", "--rebuild"]
+    assert sorted(order, key=steps.index) == order
+
+
+def test_k3s_is_not_started_without_a_database() -> None:
+    start = seen(1, data={"damage": BAD_DATABASE, "in_the_way": ("/var/lib/etcd/member/snap",)})
+    first, *_ = diagnose(all_down(start, shown_manager=K3s()))
+    assert not [each for each in commands(first) if each.startswith("mv ")]
+
+
 def outsider(*lines: str, **data):
     """The first host of a cluster names only itself, and has left the member list."""
     start = seen(4, SERVES, STOPS, *lines, data=data)

@@ -25,6 +25,14 @@ START_CODES: dict[str, Explanation] = {
         "A fault that has passed by itself can return. If it hit several members at once, suspect what they share.",
         "Follow the advice of the finding, and read the member's log at those times.",
     ),
+    "CLU-073": Explanation(
+        "The kubelet reads a second manifest",
+        "A copy, such as etcd.yaml.backup, was left in /etc/kubernetes/manifests. The kubelet ignores only names that "
+        "begin with a dot.",
+        "Edits and upgrades may have no effect, and moving etcd.yaml away does not stop etcd. Commands refuse to stop "
+        "the pod.",
+        "Compare the files. Keep the right one under its usual name, and move the other out of the directory.",
+    ),
     "CLU-031": Explanation(
         "A removed member starts with its old data",
         "The ID in its WAL is not in the member list any more. Adding the member again gives it a new ID.",

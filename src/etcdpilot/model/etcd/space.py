@@ -1,6 +1,8 @@
 """When a database counts as nearly full, and when its free space is worth a defragmentation.
 `status`, `doctor`, `defrag` and `recover nospace` all ask here."""
 
+from collections.abc import Mapping
+
 MIB = 2**20
 DEFAULT_QUOTA = 2 << 30  # bytes; etcd's own, when no option names another
 QUOTA_OPTION = "quota-backend-bytes"
@@ -24,3 +26,8 @@ def is_worth_defragmenting(size: int, in_use: int, quota: int | None) -> bool:
     if quota and is_nearly_full(size, quota) and free >= RELIEF * quota:
         return True
     return free >= least_free_bytes(quota) and free >= FREE_SHARE * size
+
+
+def quota_in(options: Mapping[str, str]) -> int:
+    given = options.get(QUOTA_OPTION, "")
+    return (given.isdecimal() and int(given)) or DEFAULT_QUOTA

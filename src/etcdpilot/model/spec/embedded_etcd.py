@@ -18,6 +18,10 @@ from etcdpilot.model.spec.managers import (
 
 SNAPSHOT = Placeholder("SNAPSHOT")
 RELOAD = Command.shell("systemctl daemon-reload")
+IN_TURN = (
+    "If the cluster still has a quorum, wait until each is healthy before the next. Otherwise go on at once: "
+    "none becomes ready before a majority has new certificates."
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,6 +29,11 @@ class Embedded(Manager):
     """Stands for a distribution of Kubernetes that writes etcd's options, and adds its members."""
 
     owns_members = True
+
+    @property
+    def start_without_waiting(self) -> Command:
+        """The units of k3s and RKE2 wait for a quorum, without a timeout."""
+        return Command.shell("systemctl start --no-block {}", self.unit)
 
     @property
     def folders(self) -> tuple[str, ...]:
@@ -80,6 +89,8 @@ class K3s(Embedded):
     other_flags: tuple[str, ...] = ()  # only their names, because a value may be a secret
     port: str = ""  # on which servers join, unless that is the usual one
     snapshots: str = ""  # its etcd-snapshot-dir, if it has one
+    binaries: str = ""  # the folder of its programs, unless that is on the usual PATH
+    etcd_arg_file: str = ""  # the last file that sets `etcd-arg`, and so overrides the others
 
     page = "https://docs.k3s.io/datastore/backup-restore"
     name = "k3s"
@@ -103,9 +114,18 @@ class K3s(Embedded):
     @property
     def options_place(self) -> str:
         return (
-            f"{self.name} writes etcd's configuration at every start. Change `etcd-arg` in "
-            f"{self.config_file}, and restart {self.name}."
+            f"{self.name} writes etcd's configuration at every start. Change {self.etcd_arg_place}, "
+            f"and restart {self.name}."
         )
+
+    @property
+    def etcd_arg_place(self) -> str:
+        if "--etcd-arg" in self.other_flags:
+            return f"`--etcd-arg` of the unit {self.unit}, then reload systemd"
+        return f"`etcd-arg` of {self.etcd_arg_file or self.config_file}"
+
+    def _binary(self, name: str) -> str:
+        return posixpath.join(self.binaries, name)
 
     @property
     @copy_first
@@ -118,7 +138,8 @@ class K3s(Embedded):
         return Remedy(
             f"{self.name} renews certificates when it starts, if they have expired or will soon. On one server "
             "after the other:",
-            self.restart,
+            Command.shell("systemctl restart --no-block {}", self.unit),
+            IN_TURN,
         )
 
     @property
@@ -147,17 +168,35 @@ class K3s(Embedded):
         )
 
     def _rejoin_steps(self, server: str) -> Remedy:
+        """Rename inside etcd's directory, which may be a mount point or a link, like any above it.
+
+        Without its name, the server cannot take the place of its old member with empty data.
+        Without the old options, the pod of RKE2 cannot start before the server has joined.
+        """
+        member = f"{self.database}/etcd/member"
+        notes = [f"{self.database}/etcd/{each}" for each in ("name", "config", "tombstone")]
         return Remedy(
             self.pointing_at(server),
             "Without that, it can start a second, empty cluster. Then rename its data, and start it:",
-            Command.shell("mv -T --backup=numbered {} {}.old", self.database, self.database),
+            Command.shell("test ! -e {} || mv -T --backup=numbered {} {}.old", *[member] * 3),
+            Command.shell("rm --force {}", notes),
             RELOAD,
             self.start,
         )
 
     @copy_first
     def rejoining(self, nodes: tuple[str, ...]) -> Remedy:
-        return Remedy(*map(self._stop_and_rejoin, nodes))
+        return Remedy(*(self._rejoin_with_node(node_of(each)) for each in nodes))
+
+    def _rejoin_with_node(self, node: Word) -> Remedy:
+        """Keep the Node object, with its labels: the server has no member left to remove."""
+        return Remedy(
+            self._stop_of(node),
+            self._if_it_returns(node),
+            "Only if it stays away, or logs `duplicate node name`, run "
+            + self.kubectl.plus("delete node {}", node)
+            + " on a server that works.",
+        )
 
     @copy_first
     def leaving(self, member: Word) -> Remedy:
@@ -198,18 +237,28 @@ class K3s(Embedded):
         """Return the steps for a server that is no longer in the member list."""
         node = node_of(member)
         return Remedy(
+            self._stop_of(node),
+            f"On a server that works, delete the node. {self.name} then removes its member, if that is left:",
+            self.kubectl.plus("delete node {}", node),
+            self._if_it_returns(node),
+        )
+
+    def _stop_of(self, node: Word) -> Remedy:
+        return Remedy(
             f"On {name_of(node)}, unless the machine is off:",
             self.stop,
             Command.shell("rm -f {}", self._no_restart_file),
-            f"On a server that works, delete the node. {self.name} then removes its member, if that is left:",
-            self.kubectl.plus("delete node {}", node),
+        )
+
+    def _if_it_returns(self, node: Word) -> Remedy:
+        return Remedy(
             f"If {name_of(node)} stays away, disable its service. Only if it joins again, on that machine:",
             self._rejoin_steps("a server that works"),
         )
 
     @property
     def kubectl(self) -> Command:
-        return Command.shell("k3s kubectl")
+        return Command.shell("{} kubectl", self._binary("k3s"))
 
     @property
     def directory(self) -> str:
@@ -222,7 +271,9 @@ class K3s(Embedded):
     def restore_of(self, snapshot: Word, host: str, *, has_others: bool = True) -> Remedy:
         """The reset records the peer URL by its own flags, and the next start demands the same.
         With `etcd-s3` in its configuration, it would look for the file in the bucket."""
-        reset = Command.shell("{} server --cluster-reset --etcd-s3=false", self.program)
+        reset = Command.shell(
+            "{} server --cluster-reset --etcd-s3=false", self._binary(self.program)
+        )
         reset = reset.plus("--cluster-reset-restore-path {}", snapshot)
         elsewhere = (
             f"SNAPSHOT must be an absolute path. A new host needs the old `token` in {self.config_file}. "
@@ -262,7 +313,10 @@ class Rke2(K3s):
         """The script reads no configuration, and finds containers below this variable."""
         variable = ("env", f"RKE2_DATA_DIR={self.data}") if self.data else ()
         return Command.shell(
-            "{} rke2-killall.sh", variable, remark="# also stops all pods of the node"
+            "{} {}",
+            variable,
+            self._binary("rke2-killall.sh"),
+            remark="# also stops all pods of the node",
         )
 
     @property
@@ -275,15 +329,6 @@ class Rke2(K3s):
     @copy_first
     def restart(self) -> Remedy:
         return Remedy(self.stop, self.start)
-
-    @property
-    @copy_first
-    def renewal(self) -> Remedy:
-        return Remedy(
-            "RKE2 renews certificates when it starts, if they have expired or will soon. On one server after "
-            "the other:",
-            Command.shell("systemctl restart {}", self.unit),
-        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -351,13 +396,14 @@ class K0s(Embedded):
 
     unit: str = "k0scontroller"
     data: str = ""  # its --data-dir, unless that is the usual one
+    config: str = ""  # its --config
+    binaries: str = ""  # the folder of its program, unless that is on the usual PATH
 
     page = "https://docs.k0sproject.io/stable/remove_controller/ and https://docs.k0sproject.io/stable/backup/"
     name = "k0s"
     serves_only_its_node = True
     by_design = frozenset({"CLU-024"})  # it advertises the loopback address
     client_certificate = "../apiserver-etcd-client.crt"
-    options_place = "Change `spec.storage.etcd.extraArgs` in k0s.yaml, and restart k0s."
     notice = (
         "Rejoining and quorum recovery were tried with k0s 1.36.3, without workers; other steps were never run. "
         f"Compare them with {page}"
@@ -368,8 +414,14 @@ class K0s(Embedded):
         directory = self.data or "/var/lib/k0s"
         return (f"{directory}/etcd", f"{directory}/pki")
 
+    @property
+    def options_place(self) -> str:
+        file = self.config or "k0s.yaml"
+        return f"Change `spec.storage.etcd.extraArgs` in {file}, and restart k0s."
+
     def command(self, template: str) -> Command:
-        return Command.shell("k0s").plus(template).option("--data-dir", self.data)
+        program = Command.shell("{}", posixpath.join(self.binaries, "k0s"))
+        return program.plus(template).option("--data-dir", self.data)
 
     @property
     @copy_first
@@ -382,6 +434,7 @@ class K0s(Embedded):
         return Remedy(
             "k0s issues its certificates again when it starts. On one controller after the other:",
             self.restart,
+            IN_TURN,
         )
 
     @property

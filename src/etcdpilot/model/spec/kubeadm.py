@@ -1,10 +1,11 @@
-"""The certificates that kubeadm issues for etcd, and the commands that renew them."""
+"""The certificates and manifests that kubeadm writes for etcd, and the commands for them."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
+from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 
 if TYPE_CHECKING:
@@ -25,6 +26,50 @@ NAMES = {
 # What kube-apiserver shows its clients. It expires with those of etcd, and with all others.
 SERVING = "apiserver.crt"
 ALL = "all other certificates of the control plane"
+
+UNUSED_MANIFESTS = "/etc/kubernetes/unused-manifests"
+READS_ALL = (
+    "The kubelet reads every file in that directory whose name does not begin with a dot. "
+    "So editing the original may have no effect, and moving it away does not stop the pod."
+)
+
+
+@dataclass(frozen=True, slots=True)
+class PodManifest:
+    """Describes a file from which the kubelet starts an etcd."""
+
+    path: str
+    pod: str
+    image: str
+    options: tuple[tuple[str, str], ...]  # with the paths of the host
+
+    @property
+    def settings(self) -> tuple[tuple[str, str], ...]:
+        return (("image", self.image), *self.options)
+
+    def value(self, name: str) -> str:
+        return dict(self.settings).get(name, "")
+
+    @property
+    def peer_port(self) -> str:
+        return self.value("listen-peer-urls").rpartition(":")[2] or "2380"
+
+    def competes_with(self, other: PodManifest) -> bool:
+        return self.pod == other.pod or self.peer_port == other.peer_port
+
+
+def moving_out(paths: Iterable[str]) -> Command:
+    folder = UNUSED_MANIFESTS
+    return Command.shell("mkdir -p {} && mv --backup=numbered {} {}/", folder, [*paths], folder)
+
+
+def choosing_manifest(node: str, copies: Iterable[str]) -> Remedy:
+    """Advise on copies whose contents were not compared."""
+    return Remedy(
+        f"On {node}, the copy may be what runs. Make sure that the original is there, with the right "
+        "options and volumes. Then move the copy out, which may restart the pod:",
+        moving_out(copies),
+    )
 
 
 def directory_of(server_certificate: str) -> str:

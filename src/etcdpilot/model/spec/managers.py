@@ -15,8 +15,10 @@ from typing import ClassVar, Concatenate, ParamSpec, TypeVar
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Placeholder, Remedy, Word
+from etcdpilot.model.spec.kubeadm import PodManifest
 
 MANIFESTS = "/etc/kubernetes/manifests"
+MANIFEST = f"{MANIFESTS}/etcd.yaml"
 BEFORE_REBOOT = Remedy(
     "Before you reboot its host, check that a failure is tolerated: " + Command("status"),
     "If the member is the leader, hand over: " + Command("member move-leader"),
@@ -282,6 +284,7 @@ class Kubeadm(Manager):
     unit: str = "kubelet"
     is_stacked: bool = True
     parked: str = ""
+    manifests: tuple[PodManifest, ...] = ()  # all that start it, unless that is only etcd.yaml
     stopped_by = OF_KUBELET
 
     @property
@@ -314,10 +317,14 @@ class Kubeadm(Manager):
 
     @property
     def stop(self) -> Command:
-        return Command.shell("mv {}/etcd.yaml /etc/kubernetes/", MANIFESTS)
+        if paths := [each.path for each in self.manifests]:
+            return Command.shell("mv --backup=numbered {} /etc/kubernetes/", paths)
+        return Command.shell("mv {} /etc/kubernetes/", MANIFEST)
 
     @property
     def resume(self) -> Command:
+        if paths := [each.path.replace(MANIFESTS, "/etc/kubernetes") for each in self.manifests]:
+            return Command.shell("mv {} {}/", paths, MANIFESTS)
         return Kubeadm(self.unit, parked=self.parked or "/etc/kubernetes/etcd.yaml").start
 
     @property

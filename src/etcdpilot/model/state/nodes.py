@@ -23,6 +23,7 @@ class NodeObservation:
     api_expires: datetime | None = None  # the certificate that the API server shows its clients
     has_ca_key: bool = True  # of etcd's CA
     release: Version | None = None  # of etcd, if the tag of its image says it
+    copies: tuple[str, ...] = ()  # further manifests of these pods, which the kubelet reads too
 
     @property
     def has_control_plane(self) -> bool:

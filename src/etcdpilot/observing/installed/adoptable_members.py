@@ -21,11 +21,11 @@ from etcdpilot.model.etcd.versions import PATTERN as RELEASE
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.starts import StartEvidence, StartQuestion
 from etcdpilot.model.spec.logins import HostArgument
-from etcdpilot.model.spec.managers import Kubeadm
+from etcdpilot.model.spec.managers import MANIFEST, Kubeadm
 from etcdpilot.model.state.found import FoundMember
 from etcdpilot.model.state.installed import POD_LOG, InstalledMember, LogSource
 from etcdpilot.model.state.used_certificates import UsedCertificate, certificates_in, named_files
-from etcdpilot.observing.installed.installations import MANIFEST, MENTIONS, find_etcds
+from etcdpilot.observing.installed.installations import MENTIONS, find_etcds
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.rendering.manifests import image_release
 from etcdpilot.rendering.process_options import running_options

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS, urls_in
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rancher, Rke2
-from etcdpilot.model.spec.managers import MANIFESTS, Kubeadm, Manager
+from etcdpilot.model.spec.managers import MANIFEST, MANIFESTS, Kubeadm, Manager
 from etcdpilot.model.state.installed import (
     POD_LOG,
     FileRole,
@@ -26,6 +26,8 @@ from etcdpilot.model.state.installed import (
     MachineAccess,
     StartFile,
 )
+from etcdpilot.model.state.nodes import CONTROL_PLANE
+from etcdpilot.observing.installed.kubelet_manifests import manifests_by_member
 
 if TYPE_CHECKING:
     from etcdpilot.libs.systemd_files import ServiceUnit
@@ -35,21 +37,23 @@ STARTS_ETCD = re.compile(r'/etcd([-.]?v?\d[^/" ]*)?(["\s]|$)')
 IN_CONTAINER = re.compile(r"(\S*/)?(docker|podman|nerdctl|ctr|rkt)\s")
 PROGRAMS = ("etcd", "k3s", "rke2", "k0s")
 MENTIONS = re.compile("/(" + "|".join(PROGRAMS) + ")")
+USUAL_PATH = ("/usr/local/bin", "/usr/bin", "/bin")
 HOSTNAME = "/proc/sys/kernel/hostname"
 
-MANIFEST = f"{MANIFESTS}/etcd.yaml"
 # Where guides tell people to move it. Not /tmp: every user can write a manifest there.
 PARKED = ("/etc/kubernetes/etcd.yaml", "/etc/kubernetes/etcd.yaml.bak", "/root/etcd.yaml")
 RETIRED = "/etc/kubernetes/etcd.yaml.before-etcdpilot"  # by `migrate`
 ONLY_ETCD = "/etc/systemd/system/kubelet.service.d/20-etcd-service-manager.conf"
 KUBEADM_PKI = "/etc/kubernetes/pki/etcd"
 RANCHER_CONFIG = "server/db/etcd/config"
+SETS_ETCD_ARG = re.compile(r"""^ *["']?etcd-arg\+?["']? *:""", re.MULTILINE)
 OF_RANCHER = "50-rancher.yaml"  # indented JSON, on the hosts that Rancher has provisioned
 K0S_DATA, K0S_CONFIG = "/var/lib/k0s", "/etc/k0s/k0s.yaml"
 # All that is read on a machine with the usual paths, before the certificates.
 USUAL_FILES = (
     *(HOSTNAME, MANIFEST, *PARKED, RETIRED, ONLY_ETCD, f"{KUBEADM_PKI}/peer.crt"),
     *(f"{MANIFESTS}/", "/etc/kubernetes/", K0S_CONFIG, f"{K0S_DATA}/pki/etcd/peer.crt"),
+    *(f"{MANIFESTS}/{each}.yaml" for each in (*CONTROL_PLANE, "kube-vip")),
     *(f"/var/lib/rancher/{each}/{RANCHER_CONFIG}" for each in ("k3s", "rke2")),
     *(f"/etc/rancher/{each}/config.yaml{end}" for each in ("k3s", "rke2") for end in ("", ".d/")),
     *("/etc/default/etcd", "/etc/etcd/etcd.conf", "/etc/etcd/etcd.env", "/etc/etcd.env"),
@@ -200,32 +204,37 @@ def service_of(
     return "", {}
 
 
+def unusual_folder(units: Mapping[str, ServiceUnit], unit: str) -> str:
+    """Return the folder of the unit's program, unless a shell finds it by its name."""
+    folder = posixpath.dirname(units[f"{unit}.service"].command({})[0]) if unit else ""
+    return "" if folder in USUAL_PATH else folder
+
+
 # kubeadm
 
 
 def static_pods(machine: MachineAccess) -> Iterator[InstalledMember]:
-    """The kubelet starts every file in its folder that is not hidden."""
-    others = sorted(x for x in machine.names(MANIFESTS) if x.startswith("etcd"))
-    for path in dict.fromkeys((MANIFEST, *(f"{MANIFESTS}/{name}" for name in others))):
-        try:
-            options = pod_options(text_of(machine, path))
-        except PermissionError:
-            if others or machine.names(KUBEADM_PKI):  # a worker has the folder too
-                yield hidden(machine, path, Kubeadm(), POD_LOG)
-        except (OSError, ValueError):
-            continue
-        else:
-            files = (start_file(machine, path, FileRole.POD),)
-            yield InstalledMember(path, options, kubeadm_of(machine), POD_LOG, machine, files=files)
+    """Describe each member by the manifest that the kubelet runs."""
+    try:
+        groups = list(manifests_by_member(machine))
+    except PermissionError:
+        has_file = any(each.startswith("etcd") for each in machine.names(MANIFESTS))
+        if has_file or machine.names(KUBEADM_PKI):  # a worker has the folder too
+            yield hidden(machine, MANIFEST, Kubeadm(), POD_LOG)
+        return
+    for manifests in groups:
+        path, options = manifests[-1].path, dict(manifests[-1].options)
+        manager = kubeadm_of(machine)
+        if len(manifests) > 1 or path != MANIFEST:
+            manager = replace(manager, manifests=manifests)
+        files = (start_file(machine, path, FileRole.POD),)
+        yield InstalledMember(path, options, manager, POD_LOG, machine, files=files)
 
 
 def pod_options(text: str) -> dict[str, str]:
-    from etcdpilot.rendering.manifests import manifest_options
+    from etcdpilot.rendering.manifests import parse_manifest
 
-    options = manifest_options(text, with_host_paths=True)
-    if not options.keys() & {"advertise-client-urls", "listen-client-urls"}:
-        raise ValueError("it does not start etcd")
-    return options
+    return dict(parse_manifest("", text).options)
 
 
 def kubeadm_of(machine: MachineAccess, parked: str = "") -> Kubeadm:
@@ -302,10 +311,13 @@ def of_rancher(
     """Both write a configuration file for etcd at every start. With SQLite, there is none."""
     usual = f"/var/lib/rancher/{kind().program}"
     unit, flags = service_of(units, kind().program, "server")
-    configured = partial(configured_folder, machine, kind().program, flags)
+    configs = rancher_configs(machine, kind().program, flags)
+    configured = partial(configured_folder, configs)
     data = flags.get("data-dir") or flags.get("d") or configured("data-dir")
     snapshots = flags.get("etcd-snapshot-dir") or configured("etcd-snapshot-dir")
     manager = kind(unit or kind().unit, "" if data == usual else data, snapshots=snapshots)
+    etcd_arg_file = next((x for x in reversed(configs) if SETS_ETCD_ARG.search(configs[x])), "")
+    manager = replace(manager, binaries=unusual_folder(units, unit), etcd_arg_file=etcd_arg_file)
     manager = with_flags(manager, flags)
     path = f"{data or usual}/{RANCHER_CONFIG}"
     log = POD_LOG if manager.has_pod else LogSource(unit=f"{manager.unit}.service")
@@ -335,15 +347,19 @@ def may_have_etcd(machine: MachineAccess, manager: K3s, flags: Mapping[str, str]
     return manager.has_pod or bool(is_configured or flags.keys() & {"cluster-init", "server"})
 
 
-def configured_folder(
-    machine: MachineAccess, program: str, flags: Mapping[str, str], key: str
-) -> str:
-    """Return the value of this key. The files in config.yaml.d come after config.yaml."""
+def rancher_configs(
+    machine: MachineAccess, program: str, flags: Mapping[str, str]
+) -> dict[str, str]:
+    """Return the texts by their paths. The files in config.yaml.d come after config.yaml."""
     file = flags.get("config") or flags.get("c") or f"/etc/rancher/{program}/config.yaml"
     more = sorted(x for x in machine.names(f"{file}.d") if x.endswith((".yaml", ".yml")))
     paths = (file, *(f"{file}.d/{name}" for name in more))
     machine.expect(paths)
-    text = "\n".join(text_or_nothing(machine, path) for path in paths)
+    return {path: text_or_nothing(machine, path) for path in paths}
+
+
+def configured_folder(configs: Mapping[str, str], key: str) -> str:
+    text = "\n".join(configs.values())
     found = re.findall(rf"""^ *["']?{key}["']?:[ \t]*["']?(/[^"'\s]*)""", text, re.MULTILINE)
     return "".join(found[-1:]).rstrip("/")
 
@@ -357,6 +373,8 @@ def of_k0s(machine: MachineAccess, units: Mapping[str, ServiceUnit]) -> Iterator
     unit, flags = service_of(units, "k0s", "controller")
     data = flags.get("data-dir", K0S_DATA).rstrip("/")
     manager = K0s(unit or K0s().unit, "" if data == K0S_DATA else data)
+    config_file = flags.get("config") or flags.get("c", "")
+    manager = replace(manager, config=config_file, binaries=unusual_folder(units, unit))
     log = LogSource(unit=f"{manager.unit}.service")
     peer = certificate_at(machine, f"{data}/pki/etcd/peer.crt")
     if peer is None:
@@ -366,7 +384,7 @@ def of_k0s(machine: MachineAccess, units: Mapping[str, ServiceUnit]) -> Iterator
     from etcdpilot.observing.installed.consumers import document_of, mappings
     from etcdpilot.rendering.process_options import written
 
-    config = text_or_nothing(machine, flags.get("config") or flags.get("c") or K0S_CONFIG)
+    config = text_or_nothing(machine, config_file or K0S_CONFIG)
     sections = [document_of(config)]
     for key in ("spec", "storage", "etcd", "extraArgs"):
         sections = [each for section in sections for each in mappings(section, key)]

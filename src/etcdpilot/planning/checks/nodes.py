@@ -12,7 +12,13 @@ from etcdpilot.model.state.nodes import NodeObservation
 from etcdpilot.model.steps.node_steps import RenewOnNodes, StartControlPlane, StopControlPlane
 from etcdpilot.model.steps.restore_steps import ProveRestored, SwitchToRestoredCluster
 from etcdpilot.model.steps.step_facts import Trait
-from etcdpilot.model.steps.steps import DisableService, StartMembers, Step
+from etcdpilot.model.steps.steps import (
+    DisableService,
+    StartMembers,
+    Step,
+    StopAndDisable,
+    StopMembers,
+)
 
 Steps = tuple[Step, ...]
 Due = dict[str, tuple[str, ...]]  # by member, files below kubeadm's directory of certificates
@@ -98,12 +104,29 @@ def renewal_steps(due: Due, because: str) -> Iterator[RenewOnNodes]:
         yield RenewOnNodes(tuple(due.items()), because)
 
 
+def is_stopped_by(steps: Steps, node: str) -> bool:
+    stops = (
+        x
+        for x in steps
+        if isinstance(x, StopControlPlane | StopMembers | StopAndDisable | DisableService)
+    )
+    return any(node in step.hosts for step in stops)
+
+
 def node_refusals(inputs: PlanningInput, steps: Steps) -> Iterator[Refusal]:
     """Steps that would fail on a node, perhaps after the cluster was stopped."""
     hosts = inputs.observed.reachable
     started = {name for step in steps if Trait.STARTS in step.traits for name in step.hosts}
     renewed = {name for step in steps if isinstance(step, RenewOnNodes) for name in step.hosts}
     nodes = {name: host.node for name, host in hosts.items() if host.node}
+    for name in (each for each in nodes if nodes[each].copies and is_stopped_by(steps, each)):
+        yield Refusal(
+            f"The kubelet of {name} also reads {listed(nodes[name].copies)}.",
+            kubeadm.READS_ALL,
+            kubeadm.choosing_manifest(name, nodes[name].copies),
+            "CLU-073",
+            members=(name,),
+        )
     if lacking := tuple(x for x in nodes if x in started and not nodes[x].options):
         yield Refusal(
             f"The manifest of etcd is missing on {listed(lacking)}, or cannot be read.",

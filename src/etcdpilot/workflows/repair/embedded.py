@@ -15,13 +15,12 @@ from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.libs.salvage.new_member import write_raised_snapshot
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import LeftUnhealthy, Refused
-from etcdpilot.model.etcd.space import DEFAULT_QUOTA
+from etcdpilot.model.etcd.space import quota_in
 from etcdpilot.model.next_step import REBUILD, REPAIR, NextStep, Repair
 from etcdpilot.model.repair_picture import Cure, Move, Picture
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.embedded_etcd import Embedded, K3s
-from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.workflows.change.failed_starts import question_about
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
@@ -102,7 +101,7 @@ class EmbeddedMembers(ForeignMembers):
         if isinstance(manager, K3s):  # its restore keeps the alarms and the revision
             with writing(file := new.database):
                 write_raised_snapshot(new.snapshot, file, (), new.revision)
-            is_too_large = file.stat().st_size > quota_of(member)
+            is_too_large = file.stat().st_size > quota_in(member.options)
         # A restore renames the data directory first, so the file lies beside it.
         folder, name = posixpath.dirname(member.data), f"etcdpilot-{run.id}.db"
         beside = MemberData(member.machine.run, replace(question_about(member), data=folder))
@@ -120,8 +119,3 @@ class EmbeddedMembers(ForeignMembers):
         )
         what = "The snapshot is ready, but not restored. If a member starts before that, build it again."
         return LeftUnhealthy(what, remedy=manager.with_caveat(steps))
-
-
-def quota_of(member: InstalledMember) -> int:
-    given = member.options.get("quota-backend-bytes", "")
-    return (given.isdecimal() and int(given)) or DEFAULT_QUOTA
