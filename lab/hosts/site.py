@@ -88,7 +88,9 @@ class Site:
 
     def has_nothing_to_do(self) -> bool:
         """Whether another `apply` has nothing to do. It may print warnings before it says so."""
-        return self.apply().endswith(f"Nothing to do: {self.name} matches its cluster file.\n")
+        return self.run("apply", "--yes").stdout.endswith(
+            f"Nothing to do: {self.name} matches its cluster file.\n"
+        )
 
     def json_output(self, *words: str, **more: Any) -> Any:
         """The JSON output of a command such as `status`, with any exit code."""

@@ -161,5 +161,5 @@ class StepContext:
     async def reconnect(self) -> None:
         await self.connection.close()
         before_change = self.connection.before_change
-        self.connection = open_connection(self.wanted, self.state, self.hosts.tunnels)
+        self.connection = open_connection(self.wanted, self.state, self.hosts.routes)
         self.connection.before_change = before_change

@@ -6,6 +6,7 @@ from __future__ import annotations
 import os
 import sys
 import warnings
+from functools import cache
 from importlib import import_module
 from itertools import takewhile
 from typing import TYPE_CHECKING, NoReturn
@@ -19,7 +20,7 @@ from etcdpilot.console.groups import SuggestingGroup
 from etcdpilot.console.secret_arguments import require_no_secrets
 from etcdpilot.etcd.probe_deadlines import probe_scale
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.reports.progress import DownloadProgress, listener, report
+from etcdpilot.model.reports.progress import DownloadProgress, listener, report, route_listener
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
@@ -206,6 +207,7 @@ def main(ctx: click.Context, file: str | None, state: str | None, output: str | 
         ctx.color = False
     ctx.ensure_object(dict).update(file=file, state=state, output=output, unhealthy=None)
     listener.set(show_progress)
+    route_listener.set(cache(show_route))  # each line once
     probe_scale()  # a bad value must not end a command halfway
 
 
@@ -223,6 +225,12 @@ def conclude(ctx: click.Context, result: object, /, **options: object) -> object
     if ctx.obj["unhealthy"] is not None:
         raise ctx.obj["unhealthy"]
     return result
+
+
+def show_route(line: str) -> None:
+    from etcdpilot.console.advice import warn
+
+    warn(line)
 
 
 def show_progress(progress: DownloadProgress | None) -> None:

@@ -23,6 +23,9 @@ if TYPE_CHECKING:
 
 CONNECT_SECONDS = 0.8
 BeforeChange = Callable[[], Awaitable[None]]
+Attempt = asyncio.Future[float | None]  # of `time_to_connect`
+# Watches attempts to connect to members, and returns the local ports of tunnels, by member.
+Reroute = Callable[[Mapping[str, Attempt]], Awaitable[Mapping[str, int]]]
 WAIT = 0.1
 
 
@@ -90,6 +93,7 @@ class ClusterConnection:
         self.without_quorum = False  # whether no member answered a read the last time
         self.distance = 0.0  # seconds to connect to the most distant member
         self.before_change: BeforeChange | None = None  # awaited before every changing call
+        self.reroute: Reroute | None = None
         self._client: CoreClient | None = None
         self._replaced: list[CoreClient] = []  # other tasks may still wait for their answers
 
@@ -109,6 +113,16 @@ class ClusterConnection:
         self.endpoints = dict(endpoints)
         self.maybe_plain = {name for name, each in endpoints.items() if not each.secure}
         if self._client is not None:
+            self._client._calls.use(self.usable)
+
+    def use_tunnels(self, ports: Mapping[str, int]) -> None:
+        """Reach members at these local ports from now on."""
+        direct = {x: way for x, way in self.endpoints.items() if x in ports and not way.behind}
+        for name, way in direct.items():
+            self.endpoints[name] = Endpoint(
+                "127.0.0.1", ports[name], way.secure, way.host, str(way)
+            )
+        if direct and self._client is not None:
             self._client._calls.use(self.usable)
 
     @property
@@ -135,9 +149,18 @@ class ClusterConnection:
     ) -> frozenset[str]:
         """The members that accept TCP connections. `only`: check these members only."""
         names = [name for name in self.endpoints if not only or name in only]
-        times = await asyncio.gather(
-            *(time_to_connect(self.endpoints[name], scaled(seconds)) for name in names)
-        )
+
+        def attempt(name: str) -> Attempt:
+            return asyncio.ensure_future(time_to_connect(self.endpoints[name], scaled(seconds)))
+
+        attempts = {name: attempt(name) for name in names}
+        if self.reroute is not None:
+            before = dict(self.endpoints)
+            self.use_tunnels(await self.reroute(attempts))
+            attempts |= {
+                name: attempt(name) for name in names if self.endpoints[name] != before[name]
+            }
+        times = await asyncio.gather(*attempts.values())
         reached = {name: took for name, took in zip(names, times, strict=True) if took is not None}
         self.distance = max(reached.values(), default=0.0)
         return frozenset(reached)
@@ -197,7 +220,9 @@ async def time_to_connect(endpoint: Endpoint, seconds: float) -> float | None:
         took = await connect_once(endpoint, seconds)
     except OSError:
         return None
-    return took if not endpoint.behind or await listens_behind(endpoint, seconds) else None
+    return (
+        took if not dialer.is_opaque(endpoint) or await listens_behind(endpoint, seconds) else None
+    )
 
 
 async def connect_once(endpoint: Endpoint, seconds: float) -> float:

@@ -10,12 +10,12 @@ from __future__ import annotations
 import asyncio
 import socket
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from concurrent.futures import Future
 from contextlib import contextmanager
 from contextvars import ContextVar
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.endpoints import Endpoint
@@ -36,8 +36,17 @@ class Detour(Protocol):
         """Return where gRPC connects, which opens its own sockets. None: connect directly."""
 
 
+class Forward(NamedTuple):
+    """Leads one address of a cluster file through SSH, in the event loop of that connection."""
+
+    address: tuple[str, int]
+    loop: asyncio.AbstractEventLoop
+    open: Callable[[], Awaitable[socket.socket]]  # fails as a connection from the host would
+
+
 NOWHERE = ("127.0.0.1", 0)  # refuses every connection
 DETOURS: list[Detour] = []
+FORWARDS: list[Forward] = []
 # By the address in a URL, where this machine reaches one of its containers.
 CONTAINERS: dict[tuple[str, int], tuple[str, int]] = {}
 # By address, when a host has shown that the process which listens there is suspended.
@@ -61,6 +70,16 @@ def only_accepts(host: str, port: int) -> bool:
     return is_suspended(host, port) or MUTE.get({}).get((host, port), False)
 
 
+def forward_to(host: str, port: int) -> Forward | None:
+    same = (each for each in FORWARDS[::-1] if each.address == (host, port))
+    return next((each for each in same if each.loop is asyncio.get_running_loop()), None)
+
+
+def is_opaque(endpoint: Endpoint) -> bool:
+    """Tell whether it is a bare tunnel, which accepts each connection, and leads to one port."""
+    return bool(endpoint.behind) and forward_to(endpoint.host, endpoint.port) is None
+
+
 @contextmanager
 def by_way_of(detour: Detour) -> Iterator[None]:
     DETOURS.append(detour)
@@ -77,6 +96,8 @@ async def connect(
     each."""
     if is_mute(host, port):
         raise TimeoutError
+    if forward := forward_to(host, port):
+        return await asyncio.open_connection(sock=await forward.open(), **options)
     if not DETOURS:
         return await asyncio.open_connection(*CONTAINERS.get((host, port), (host, port)), **options)
     there = DETOURS[-1].leads_to(host, port, for_http=for_http)

@@ -3,17 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-import re
-import socket
 from collections.abc import Awaitable, Callable
-from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.etcd.dialer import NOWHERE
 from etcdpilot.etcd.probe_deadlines import IF_SLOW
-from etcdpilot.model.addresses import MemberUrl, is_address, is_own_machine
+from etcdpilot.hosts.member_routes import MemberRoutes
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.member_refs import earlier
 from etcdpilot.model.spec.cluster import ClusterSpec, HostKind, MemberSpec
 
 if TYPE_CHECKING:
@@ -34,7 +29,7 @@ class ClusterHosts:
         self.failed_logins: dict[tuple[str, int], str] = {}  # why, by host and port
         self.given_up: dict[tuple[str, int], str] = {}  # those that are not waited for again
         self.login_seconds: float | None = None  # for a first answer, if less than SSH allows
-        self.tunnels: dict[str, int] = {}  # local ports by member, for those that need a tunnel
+        self.routes = MemberRoutes(self)
         # Confirms the lock, on platforms whose members cannot do that themselves.
         self.before_change: Callable[[], Awaitable[None]] | None = None
 
@@ -95,107 +90,18 @@ class ClusterHosts:
             if task.done() and (task.cancelled() or task.exception() is not None)
         )
 
+    def login_to(self, name: str) -> asyncio.Task[Host] | None:
+        """Return the login to this host, if one was begun."""
+        return self._hosts.get(name)
+
     async def close(self) -> None:
+        await self.routes.close()
         for task in self._hosts.values():
             if task.done() and not task.cancelled() and task.exception() is None:
                 await task.result().close()
             else:
                 task.cancel()
         self._hosts.clear()
-
-
-async def open_tunnels(hosts: ClusterHosts) -> None:
-    """Open SSH tunnels to members behind a jump host, or with a name that only the hosts resolve.
-
-    A member whose address changes has its earlier one until it restarts. Failures are ignored:
-    observing the host reports them.
-    """
-    if not hosts.wanted.abilities.uses_ssh:
-        return
-    ways = {member.name: member for member in hosts.wanted.members}
-    ways |= {earlier(member.name): member for member in hosts.wanted.before}
-    await asyncio.gather(*(open_tunnel(name, member, hosts) for name, member in ways.items()))
-
-
-async def open_tunnel(name: str, member: MemberSpec, hosts: ClusterHosts) -> None:
-    url = MemberUrl.parse(member.advertise_client_urls[0])
-    addresses = [url.host] if is_address(url.host) else await asyncio.to_thread(resolve, url.host)
-    leads_here = wrongly_leads_here(member, addresses)
-    if addresses and not leads_here and not await is_behind_jump_host(member):
-        return
-    from etcdpilot.hosts.ssh import SshHost
-
-    try:
-        host = await hosts.host(member.name)
-        if isinstance(host, SshHost):
-            hosts.tunnels[name] = await host.tunnel(url.host, url.port)
-    except HostFailed:
-        if leads_here:  # without a tunnel, the etcd of this machine would answer
-            hosts.tunnels[name] = NOWHERE[1]
-
-
-def wrongly_leads_here(member: MemberSpec, addresses: list[str]) -> bool:
-    """Tell whether these addresses mean this machine, although the member runs on another.
-    Debian resolves a machine's own name to 127.0.1.1."""
-    own_name = socket.gethostname().partition(".")[0]
-    runs_here = own_name != "localhost" and member.host.partition(".")[0] == own_name
-    is_named = MemberUrl.parse(member.advertise_client_urls[0]).host == member.host
-    return any(map(is_own_machine, addresses)) and not (runs_here and is_named)
-
-
-async def is_behind_jump_host(member: MemberSpec) -> bool:
-    if not has_jump(member):
-        return False
-    from etcdpilot.hosts.login import SshLogin, jumps_of
-
-    login = SshLogin.of(member.host, member.ssh)
-    try:
-        settings = await login.settings()
-    except ValueError:
-        return False  # the login reports it
-    # That of FreeIPA is set for all hosts, and connects directly.
-    proxy = settings.get("proxycommand")
-    return bool(jumps_of(login, settings) or (proxy and "sss_ssh_knownhostsproxy" not in proxy))
-
-
-def resolve(host: str) -> list[str]:
-    try:
-        return [str(answer[4][0]) for answer in socket.getaddrinfo(host, None)]
-    except (OSError, UnicodeError):
-        return []
-
-
-def needs_tunnels(wanted: ClusterSpec) -> bool:
-    """Whether some member may need a tunnel."""
-    if any(has_jump(member) for member in wanted.members):
-        return True
-    for member in wanted.members:
-        host = MemberUrl.parse(member.advertise_client_urls[0]).host
-        addresses = [host] if is_address(host) else resolve(host)
-        if not addresses or wrongly_leads_here(member, addresses):
-            return True
-    return False
-
-
-def has_jump(member: MemberSpec) -> bool:
-    """Whether it may be behind a jump host. Evaluating ~/.ssh/config would be slow."""
-    return bool(member.ssh.jump) or mentions_proxy(Path("~/.ssh/config").expanduser())
-
-
-def mentions_proxy(path: Path, depth: int = 4) -> bool:
-    """Also in the files that this one includes."""
-    try:
-        text = path.read_text(errors="replace")
-    except OSError:
-        return False
-    if re.search(r"(?im)^\s*proxy(jump|command)", text):
-        return True
-    lines = re.findall(r"(?im)^\s*include[\s=]+(.*)", text) if depth else []
-    words = (word.strip('"') for line in lines for word in line.split())
-    home = Path.home()
-    patterns = (home / x[2:] if x.startswith("~/") else home / ".ssh" / x for x in words)
-    included = (each for x in patterns if x.name for each in Path("/").glob(str(x).lstrip("/")))
-    return any(mentions_proxy(each, depth - 1) for each in included)
 
 
 def hosts_of(wanted: ClusterSpec) -> ClusterHosts:

@@ -73,6 +73,16 @@ timeout 60 cat >/dev/null
 exit 0
 """
 
+# $1 a host, $2 a port. A shell also works where sshd forwards nothing. Prints nothing if it
+# cannot tell, such as for a name that only containers resolve.
+KNOCK = r"""
+said=$(LC_ALL=C timeout 2 bash -c 'exec 3<>"/dev/tcp/$0/$1"' "$1" "$2" 2>&1)
+case $?:$said in
+0:*) echo open ;;
+124:* | 143:* | *refused* | *'No route'* | *unreachable*) echo closed ;;
+esac
+"""
+
 TOOK = re.compile(r"copied, ([0-9.e-]+) s")
 LOSS = re.compile(r"([0-9.]+)% packet loss")
 AVERAGE = re.compile(r"(?:rtt|round-trip) [a-z/]+ = [0-9.]+/([0-9.]+)/")

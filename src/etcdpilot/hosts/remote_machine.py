@@ -9,22 +9,16 @@ from __future__ import annotations
 import asyncio
 import errno
 import os
-import socket
 import threading
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from concurrent.futures import Future
-from contextlib import suppress
 from typing import Any, TypeVar
 
-import asyncssh
-
-from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.hosts.login import SSH_PORT, SshLogin
-from etcdpilot.hosts.ssh import LOOK_SECONDS, SshHost, pump
+from etcdpilot.hosts.ssh import LOOK_SECONDS, SshHost
 from etcdpilot.hosts.this_machine import LARGEST, UNITS
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.logins import HostArgument
-from etcdpilot.model.state.locks import printable
 
 Value = TypeVar("Value")
 MOST_ROUNDS = 100
@@ -167,7 +161,6 @@ class RemoteMachine(SentFiles):
         super().__init__(SshHost(login.host, login), units, name or login.host)
         port = 0 if login.port == SSH_PORT else login.port
         self._thread, self.login = thread, HostArgument("", login.user, login.host, port)
-        self._carrying: set[asyncio.Task[None]] = set()
 
     def _require(self, paths: list[str]) -> None:
         self._thread.begin(self.fetch(paths)).result()
@@ -176,41 +169,5 @@ class RemoteMachine(SentFiles):
         running = super().run(doing, script, *arguments, **options)
         return await asyncio.wrap_future(self._thread.begin(running))
 
-    async def socket_to(self, host: str, port: int) -> socket.socket:
-        """Connected to this address, as the host sees it. Runs in `thread`. Unlike a tunnel's
-        port, it fails as the connection there has failed."""
-        try:
-            there, to = await (await self.host.shell.open()).open_connection(host, port)
-        except asyncssh.ChannelOpenError as error:
-            raise as_of_socket(error.reason) from error
-        except (HostFailed, asyncssh.Error) as error:
-            raise OSError(f"the SSH connection to {self.name} was lost") from error
-        ours, theirs = socket.socketpair()
-
-        async def carry() -> None:
-            reader, writer = await asyncio.open_connection(sock=ours)
-            try:
-                with suppress(OSError, asyncssh.Error):
-                    await asyncio.gather(pump(reader, to), pump(there, writer))
-            finally:
-                writer.close()
-                to.close()
-
-        task = asyncio.create_task(carry())
-        self._carrying.add(task)
-        task.add_done_callback(self._carrying.discard)
-        return theirs
-
     async def close(self) -> None:
         await self.host.close()
-        await cancel_all(*self._carrying)
-
-
-def as_of_socket(reason: str) -> OSError:
-    """sshd passes on only the words of its operating system."""
-    for number in (errno.ECONNREFUSED, errno.EHOSTUNREACH, errno.ENETUNREACH, errno.ETIMEDOUT):
-        if reason == os.strerror(number):
-            return OSError(number, reason)
-    if "name" in reason.lower():
-        return socket.gaierror(socket.EAI_NONAME, printable(reason))
-    return OSError(printable(reason))

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import socket
 from collections.abc import Callable, Sequence
-from contextlib import closing, suppress
+from contextlib import closing
 from pathlib import Path
-
-import asyncssh
 
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.hosts import (
@@ -21,6 +20,7 @@ from etcdpilot.hosts import (
     write,
 )
 from etcdpilot.hosts.concurrency import gather_all
+from etcdpilot.hosts.forwarding import Forwarding
 from etcdpilot.hosts.interface import Binaries, HostFacts, HostQuery, Restoration
 from etcdpilot.hosts.inventory import IS_ETCD, KILL_SUSPENDED, POD_PROCESS
 from etcdpilot.hosts.lock import ACQUIRE, RELEASE, RENEW, STALE_SECONDS, HostLock, lock_state
@@ -152,44 +152,21 @@ class SshHost:
         self.name = name
         self.shell = Shell(name, login)
         self._architecture = ""
-        self._tunnels: list[asyncio.Server] = []
+        self._forwarding = Forwarding(self.shell)
 
     async def tunnel(self, host: str, port: int) -> int:
-        """Forward a local port to `host:port`, as seen from this host, until it is closed.
+        """Forward a local port to `host:port`, as seen from this host, until it is closed. Clients
+        still need a certificate for etcd."""
+        return await self._forwarding.listen(host, port)
 
-        Needed behind a jump host, from where etcd's ports can rarely be reached directly. Clients
-        still need a certificate for etcd.
-        """
-
-        async def carry(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            """Ignore a cancellation, for which asyncio would print a traceback at the end."""
-            try:
-                connection = await self.shell.open()
-                there, to = await connection.open_connection(host, port)
-                await asyncio.gather(pump(reader, to), pump(there, writer))
-            except (HostFailed, OSError, asyncssh.Error, asyncio.CancelledError):
-                pass  # the client sees a closed connection
-            finally:
-                writer.close()
-                with suppress(OSError, asyncio.CancelledError):
-                    await writer.wait_closed()
-
-        server = await asyncio.start_server(carry, "127.0.0.1", 0)
-        self._tunnels.append(server)
-        return int(server.sockets[0].getsockname()[1])
+    async def socket_to(self, host: str, port: int) -> socket.socket:
+        """Connect to this address from the host. Unlike a tunnel's port, this raises the OSError
+        with which the connection there has failed."""
+        return await self._forwarding.socket_to(host, port)
 
     async def why_it_does_not_reach(self, host: str, port: int, seconds: float) -> str | None:
         """Empty if this host can connect; None if its sshd does not allow forwarding."""
-        connection = await self.shell.open()
-        try:
-            async with asyncio.timeout(seconds):
-                _, to = await connection.open_connection(host, port)
-        except TimeoutError:
-            return f"no answer within {seconds:g} s"
-        except asyncssh.ChannelOpenError as error:
-            return None if error.code == asyncssh.OPEN_ADMINISTRATIVELY_PROHIBITED else error.reason
-        to.close()
-        return ""
+        return await self._forwarding.probe(host, port, seconds)
 
     async def look(self, question: HostQuery) -> HostFacts:
         printed = await self._ask("reading its state", look.LOOK, *look.arguments(question))
@@ -368,8 +345,7 @@ class SshHost:
         )
 
     async def close(self) -> None:
-        for tunnel in self._tunnels:
-            tunnel.close()
+        await self._forwarding.close()
         await self.shell.close()
 
     async def _end(self, doing: str, script: str, *arguments: str) -> None:
@@ -395,17 +371,3 @@ class SshHost:
 
     def _failed(self, what: str, why: str) -> HostFailed:
         return HostFailed(self.name, f"{self.name} ({self.shell.login.host}): {what}.", why=why)
-
-
-PIECE = 1 << 16
-
-
-async def pump(
-    reader: asyncio.StreamReader | asyncssh.SSHReader[bytes],
-    writer: asyncio.StreamWriter | asyncssh.SSHWriter[bytes],
-) -> None:
-    while piece := await reader.read(PIECE):
-        writer.write(piece)
-        await writer.drain()
-    if writer.can_write_eof():
-        writer.write_eof()

@@ -23,9 +23,9 @@ from pathlib import Path
 
 from etcdpilot.files.environment import child_environment
 from etcdpilot.files.permissions import require_trusted
+from etcdpilot.hosts.route_hints import SYSTEM_FILE, USERS_FILE
 from etcdpilot.libs.values import dataclass
 
-USERS_FILE, SYSTEM_FILE = Path("~/.ssh/config"), Path("/etc/ssh/ssh_config")
 EVALUATE_SECONDS = 30  # `Match exec` runs commands, and `CanonicalizeHostname` asks DNS
 # What is used besides the host, the user and the port, as asyncssh spells it.
 SETTINGS = """AddressFamily BindAddress CertificateFile Ciphers Compression ConnectTimeout

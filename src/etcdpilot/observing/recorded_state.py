@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import hashlib
 import ssl
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from types import MappingProxyType
 from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.tls_context import quick_context
+from etcdpilot.hosts.member_routes import MemberRoutes
 from etcdpilot.libs import pem
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
@@ -134,10 +134,10 @@ def without_chain(certificates: str) -> str:
 
 
 def open_connection(
-    wanted: ClusterSpec, state: StateFolder, tunnels: Mapping[str, int] = MappingProxyType({})
+    wanted: ClusterSpec, state: StateFolder, routes: MemberRoutes | None = None
 ) -> ClusterConnection:
     """Connections to the members of this cluster file and the previous one, by their first client
-    URL or through a tunnel, with the operator's certificate. `tunnels`: local ports by member."""
+    URL or through a tunnel, with the operator's certificate."""
     urls = {
         member.name: member.advertise_client_urls[0] for member in (*wanted.members, *wanted.former)
     }
@@ -147,21 +147,19 @@ def open_connection(
         if bare(member.advertise_client_urls[0]) != bare(urls[member.name])
     }
     own = {name: Endpoint.parse(url) for name, url in urls.items()}
-    near = {
-        name: Endpoint("127.0.0.1", port, own[name].secure, own[name].host, str(own[name]))
-        for name, port in tunnels.items()
-        if name in own
-    }
     plain_before = [
         each.name for each in wanted.before if each.advertise_client_urls[0].startswith("http:")
     ]
     connection = ClusterConnection(
-        {**own, **near},
+        own,
         credentials(state),
         maybe_plain=plain_before if wanted.encrypted else [*plain_before, *wanted.former_names],
         former_ids=former_ids(state),
         avoided=may_have_missed_a_restore(state, own),
     )
+    if routes is not None and wanted.abilities.uses_ssh:
+        connection.use_tunnels(routes.tunnels)
+        connection.reroute = routes.reconsider
     if wanted.adopted is not None and (user := wanted.adopted.user):
         from etcdpilot.state.adopted_login import how_to_give_password, passwords_of
 

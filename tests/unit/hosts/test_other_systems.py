@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from etcdpilot.hosts.cluster_hosts import mentions_proxy
 from etcdpilot.hosts.processes import is_of, words_of
+from etcdpilot.hosts.route_hints import mentions_proxy
 from etcdpilot.hosts.shell import why_not_begun
 from etcdpilot.model.state.observation import Process
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -90,12 +91,9 @@ async def test_stopped_nodes_stay_members_unless_they_were_removed(monkeypatch, 
     async def view_in_data(name, *_):
         return replace(alone, entries=ALL, is_agreed=False, index=index, member=name)
 
-    async def open_tunnels(_):
-        pass
-
-    for each in (answers_of, view_in_data, open_tunnels):
+    for each in (answers_of, view_in_data):
         monkeypatch.setattr(kubeadm_members, each.__name__, each)
     monkeypatch.setattr(kubeadm_members, "begun", lambda _: None)
     identity = SimpleNamespace(cluster_id="c1", member_ids=[(x.name, str(x.id)) for x in ALL])
-    views = await kubeadm_members.views_of(load(FILE).spec, identity, None, SimpleNamespace())
+    views = await kubeadm_members.views_of(load(FILE).spec, identity, None, AsyncMock())
     assert sorted(each.name for each in listed_by(views)) == names

@@ -9,7 +9,8 @@ from etcdpilot.clusterfile.load import load
 from etcdpilot.etcd import dialer
 from etcdpilot.etcd.dialer import NOWHERE
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.hosts import cluster_hosts
+from etcdpilot.hosts import cluster_hosts, route_hints
+from etcdpilot.hosts.member_routes import needs_tunnels
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.containers import Engine
@@ -34,7 +35,7 @@ MACHINE = LocalMachine()
 
 @pytest.fixture(autouse=True)
 def network(monkeypatch):
-    for module in (host_addresses, cluster_hosts):
+    for module in (host_addresses, route_hints):
         monkeypatch.setattr(module, "resolve", lambda host: [NAMES.get(host, host)])
     monkeypatch.setattr(host_addresses, "is_here", lambda host: host in (CONTROLLER, BRIDGE))
 
@@ -133,18 +134,18 @@ async def test_a_member_of_a_cluster_file_is_not_looked_for_here_while_its_host_
     wanted = replace(wanted, members=(replace(wanted.members[0], advertise_client_urls=(url,)),))
     hosts = cluster_hosts.ClusterHosts(wanted, connect)
 
-    await cluster_hosts.open_tunnels(hosts)
+    await hosts.routes.open(may_run=False)
 
-    assert cluster_hosts.needs_tunnels(wanted)
-    assert dialled(tunnelled_url(url, hosts.tunnels.get("a"))) == NOWHERE
+    assert await needs_tunnels(wanted, probes=False)
+    assert dialled(tunnelled_url(url, hosts.routes.tunnels.get("a"))) == NOWHERE
 
 
 async def test_a_member_on_this_machine_needs_no_login_to_be_reached_by_its_name(monkeypatch):
-    monkeypatch.setattr(cluster_hosts.socket, "gethostname", lambda: "alias.example")
-    monkeypatch.setattr(cluster_hosts, "has_jump", lambda member: False)
+    monkeypatch.setattr(route_hints.socket, "gethostname", lambda: "alias.example")
+    monkeypatch.setattr(route_hints, "has_jump", lambda member: False)
     wanted = load("name: prod\netcd: {version: 3.6.16}\nmembers: [{name: a, host: alias}]").spec
     hosts = cluster_hosts.ClusterHosts(wanted, AsyncMock(side_effect=HostFailed("a", "No key.")))
 
-    await cluster_hosts.open_tunnels(hosts)
+    await hosts.routes.open(may_run=False)
 
-    assert not hosts.tunnels and not cluster_hosts.needs_tunnels(wanted)
+    assert not hosts.routes.tunnels and not await needs_tunnels(wanted, probes=False)

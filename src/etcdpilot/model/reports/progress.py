@@ -24,6 +24,8 @@ def ignore(progress: DownloadProgress | None) -> None:
 
 
 listener: ContextVar[Listener] = ContextVar("listener", default=ignore)
+# Gets a line about the route to members.
+route_listener: ContextVar[Callable[[str], None]] = ContextVar("routes", default=lambda _: None)
 
 
 def report(progress: DownloadProgress | None) -> None:

@@ -10,6 +10,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection, answer_to, client_hello
+from etcdpilot.etcd.dialer import is_opaque
 from etcdpilot.etcd.endpoints import HTTP2_GREETING, Endpoint
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.libs.identifiers import as_hex
@@ -109,7 +110,7 @@ class Inquirer:
             return member.signs.client_port
         if member.no_answer not in (NoAnswer.SILENT, NoAnswer.HANGING):
             return Port.RESPONDS
-        if member.no_answer is NoAnswer.SILENT and way.behind:
+        if member.no_answer is NoAnswer.SILENT and is_opaque(way):
             return Port.NO_CONNECTION
         port = await knock(way, self.within)
         if not port.accepts:
@@ -119,13 +120,13 @@ class Inquirer:
         return Port.RESPONDS if await answer_to(greeting, way, self.within) else Port.HANGS
 
     async def peer_port(self, member: MemberEvidence) -> PeerAnswer:
-        """Ask it once. Behind a tunnel, the peer URL means nothing to this machine."""
+        """Ask it once. Behind a bare tunnel, the peer URL means nothing to this machine."""
         from etcdpilot.observing.probes.ports import PeerAnswer, ask_peer
 
         way = self.client_endpoint(member)
         entry = member.entry or (self.roster.entry(member.name) if self.roster else None)
         was_asked = member.signs.peer_port is not Port.NOT_ASKED
-        if was_asked or entry is None or not entry.peer_urls or (way and way.behind):
+        if was_asked or entry is None or not entry.peer_urls or (way and is_opaque(way)):
             return PeerAnswer(port=member.signs.peer_port)
         return await ask_peer(entry.peer_urls[0], self.connection.credentials, self.within)
 

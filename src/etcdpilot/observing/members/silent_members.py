@@ -8,7 +8,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.etcd.dialer import DETOURS, MUTE
+from etcdpilot.etcd.dialer import DETOURS, MUTE, is_opaque
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import SpecError
@@ -108,7 +108,7 @@ async def with_peer_listeners(
 
     async def of(member: MemberEvidence) -> MemberEvidence:
         way, urls = ways.get(member.url), member.entry.peer_urls if member.entry else ()
-        if member not in running or not urls or member.is_indirect or (way and way.behind):
+        if member not in running or not urls or member.is_indirect or (way and is_opaque(way)):
             return member
         return replace(member, peer=await peer_listener(urls[0], connection.credentials))
 

@@ -5,19 +5,10 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 
 from etcdpilot.hosts.failed_start_scripts import RunScript
+from etcdpilot.hosts.measurements import KNOCK
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.reports.sightings import Sightings
-
-# $1 a host, $2 a port. A shell also works where sshd forwards nothing. Prints nothing if it
-# cannot tell, such as for a name that only containers resolve.
-KNOCK = r"""
-said=$(LC_ALL=C timeout 2 bash -c 'exec 3<>"/dev/tcp/$0/$1"' "$1" "$2" 2>&1)
-case $?:$said in
-0:*) echo open ;;
-124:* | 143:* | *refused* | *'No route'* | *unreachable*) echo closed ;;
-esac
-"""
 
 
 async def look_from(

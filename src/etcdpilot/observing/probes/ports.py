@@ -10,6 +10,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from etcdpilot.etcd.cluster_connection import TlsCredentials, connect_once, listens_behind
+from etcdpilot.etcd.dialer import is_opaque
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.http_session import HttpResponse, context_for, get
 from etcdpilot.etcd.probe_deadlines import scaled
@@ -59,7 +60,7 @@ async def accepts_connections(endpoint: Endpoint) -> bool | None:
     port = await knock(endpoint, scaled(ACCEPT_SECONDS))
     if not port.accepts:
         return False if port.is_closed else None
-    return not endpoint.behind or await listens_behind(endpoint, scaled(ACCEPT_SECONDS))
+    return not is_opaque(endpoint) or await listens_behind(endpoint, scaled(ACCEPT_SECONDS))
 
 
 async def ask_peer(url: str, own: TlsCredentials | None, within: float) -> PeerAnswer:

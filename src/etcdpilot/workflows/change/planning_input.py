@@ -92,7 +92,7 @@ async def expect_http(context: ClusterContext, observed: Observation) -> bool:
     context.wanted = context.hosts.wanted = replace(context.wanted, before=tuple(before.values()))
     old = context.connection
     await old.close()
-    context.connection = open_connection(context.wanted, context.state, context.hosts.tunnels)
+    context.connection = open_connection(context.wanted, context.state, context.hosts.routes)
     context.connection.before_change = old.before_change
     return True
 

@@ -111,17 +111,19 @@ def client_environment(
     return {name: value for name, value in found.items() if name != "ETCDCTL_API"}
 
 
-def is_out_of_reach(chosen: SelectedCluster) -> bool:
-    """Whether etcdctl needs a tunnel or a forwarded port to some member."""
+def is_out_of_reach(chosen: SelectedCluster, *, probes: bool = False) -> bool:
+    """Whether etcdctl needs a tunnel or a forwarded port. `probes`: also try the ports."""
     if chosen.wanted.pods is not None:
         from etcdpilot.hosts.cluster_hosts import kube_of
 
         return not kube_of(chosen.wanted.pods).inside
     if not chosen.wanted.abilities.uses_ssh:
         return False
-    from etcdpilot.hosts.cluster_hosts import needs_tunnels
+    import asyncio
 
-    return needs_tunnels(chosen.wanted)
+    from etcdpilot.hosts.member_routes import needs_tunnels
+
+    return asyncio.run(needs_tunnels(chosen.wanted, probes=probes))
 
 
 async def run_through_hosts(
@@ -141,11 +143,11 @@ async def run_through_hosts(
         if takes_one_endpoint(argv[1:]):
             members = (context.wanted.member(await choose_source(context.connection)),)
         urls = [
-            tunnelled_url(url, context.hosts.tunnels.get(member.name, forwarded_port(url)))
+            tunnelled_url(url, context.hosts.routes.tunnels.get(member.name, forwarded_port(url)))
             for member in members
             for url in first_client_url(member)
         ]
-        if context.hosts.tunnels or context.wanted.pods:
+        if context.hosts.routes.tunnels or context.wanted.pods:
             require_loopback_named(chosen)
         state = chosen.state.absolute() if chosen.wanted.encrypted else None
         settings = leave_to_user(
@@ -209,7 +211,7 @@ def run_etcdctl(chosen: SelectedCluster, arguments: Sequence[str]) -> NoReturn:
         require_v2(chosen.wanted, asyncio.run(v2_store(chosen)))
     variables = own_environment()
     sys.stdout.flush()
-    if is_out_of_reach(chosen):
+    if is_out_of_reach(chosen, probes=True):
         import asyncio
 
         sys.exit(

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
 from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
-from etcdpilot.hosts.cluster_hosts import ClusterHosts, hosts_of, open_tunnels
+from etcdpilot.hosts.cluster_hosts import ClusterHosts, hosts_of
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import EtcdpilotError, Problem, SpecError
@@ -159,8 +159,8 @@ async def open_through(
         from etcdpilot.workflows.context.named_secrets import copy_certificates
 
         await copy_certificates(wanted, state)
-    await open_tunnels(hosts)
-    connection = open_connection(wanted, state, hosts.tunnels)
+    await hosts.routes.open(may_run=may_run(wanted, state))
+    connection = open_connection(wanted, state, hosts.routes)
     context = ClusterContext(wanted, state, hosts, connection, warnings=warnings, written=written)
     try:
         yield context
@@ -170,6 +170,14 @@ async def open_through(
         raise
     finally:
         await context.connection.close()
+
+
+def may_run(wanted: ClusterSpec, state: StateFolder) -> bool:
+    """Tell whether it is worth trying the ports of members on hosts."""
+    try:
+        return wanted.abilities.uses_ssh and state.identity() is not None
+    except SpecError:  # a damaged record: the commands that depend on it report that
+        return True
 
 
 def with_peers_of_chart(wanted: ClusterSpec, state: StateFolder) -> ClusterSpec:

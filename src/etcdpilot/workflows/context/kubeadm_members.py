@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection
-from etcdpilot.hosts.cluster_hosts import ClusterHosts, open_tunnels
+from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl
@@ -89,7 +89,7 @@ async def views_of(
     recorded = tuple(each for each in known.members if each.name in voters)
     if recorded and not is_change:  # a node that is gone would cost time
         known = hosts.wanted = replace(known, members=recorded)
-    await open_tunnels(hosts)
+    await hosts.routes.open()
     views = await answers_of(known, cluster_id, state, hosts)
     if not views and await borrow_certificate(known, state, hosts):
         views = await answers_of(known, cluster_id, state, hosts)
@@ -143,7 +143,7 @@ async def borrow_certificate(known: ClusterSpec, state: StateFolder, hosts: Clus
 async def answers_of(
     known: ClusterSpec, cluster_id: str, state: StateFolder, hosts: ClusterHosts
 ) -> list[KnownPeers]:
-    connection = open_connection(known, state, hosts.tunnels)
+    connection = open_connection(known, state, hosts.routes)
     try:
         asked = (view_of(name, cluster_id, connection) for name in await connection.listening())
         return [each for each in await asyncio.gather(*asked) if each]

@@ -60,7 +60,7 @@ class SshRoutes:
         machine = self._hosts[route.machine]
         if not isinstance(machine, HostAddresses):
             there = route.inner or self.leads_to(host, port, for_http=for_http)
-            return self._thread.begin(machine.socket_to(*there))
+            return self._thread.begin(machine.host.socket_to(*there))
         if address := self._direct_address(route, machine):
             return self._thread.begin(connected_socket(address))
         return no_connection(f"the sshd of {route.machine} does not forward connections")

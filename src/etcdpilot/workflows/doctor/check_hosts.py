@@ -87,7 +87,9 @@ async def all_links(
             for target in context.wanted.members
             if target is not source
         )
-        direct = (member for member, _ in measured if member.name not in context.hosts.tunnels)
+        direct = (
+            member for member, _ in measured if member.name not in context.hosts.routes.tunnels
+        )
         return tuple(await gather_all(*between, *(link_from_here(x, accepting) for x in direct)))
 
 

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.etcd import dialer
 from etcdpilot.hosts import measurements
+from etcdpilot.hosts.member_routes import is_refusal
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl
 
@@ -81,10 +82,6 @@ async def probed(probe: Probe, member: MemberSpec, accepting: frozenset[Place]) 
         if why and (place in accepting or not is_refusal(why))
     )
     return ProbedPorts(tuple(blocked), is_checked=None not in answers)
-
-
-def is_refusal(why: str) -> bool:
-    return "refused" in why.lower()  # sshd passes on only the words of its operating system
 
 
 async def from_here(host: str, port: int, seconds: float) -> str:

@@ -6,7 +6,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER
-from etcdpilot.hosts.cluster_hosts import hosts_of, open_tunnels
+from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.findings import Finding
@@ -36,8 +36,8 @@ async def diagnose_unopened(wanted: ClusterSpec, root: Path, error: EtcdpilotErr
         if wanted.encrypted and wanted.abilities.uses_ssh and state.operator() is None:
             with suppress(EtcdpilotError):
                 await copy_certificate(wanted, state, hosts)
-        await open_tunnels(hosts)
-        connection = open_connection(wanted, state, hosts.tunnels)
+        await hosts.routes.open()
+        connection = open_connection(wanted, state, hosts.routes)
         stack.push_async_callback(connection.close)
         evidence = await ask_members(connection, wanted.roster)
         seen = await look_at_hosts(wanted, dict.fromkeys(wanted.names, ()), hosts, HOST_SECONDS)

@@ -198,7 +198,7 @@ async def keep_accepted_passwords(
     if wanted.auth is None:
         return
     rejected = []
-    connection = open_connection(wanted, state, context.hosts.tunnels)
+    connection = open_connection(wanted, state, context.hosts.routes)
     try:
         for user in (operator_user(wanted.encrypted), *wanted.auth.users):
             if (password := password_of(state, user)) is None or user.password_file:
