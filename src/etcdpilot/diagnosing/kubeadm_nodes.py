@@ -19,6 +19,10 @@ OF_CLUSTER = ("CLU-003", "CLU-022")
 
 def with_node_faults(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
     """Put a second manifest first: beside it, no edit and no stop works as other findings say."""
+    for node in evidence.moved_nodes:
+        from etcdpilot.diagnosing.moved_nodes import new_address
+
+        found = with_cause(new_address(node, evidence), found)
     for cause in second_manifests(evidence):
         found = with_cause(cause, found)
     return found
@@ -29,7 +33,7 @@ def with_cause(cause: Finding, found: list[Finding]) -> list[Finding]:
 
     Findings about data keep their advice, which may be to save it before any restart.
     """
-    own = [x for x in found if x.where == cause.where or x.rule in OF_CLUSTER]
+    own = [x for x in found if cause.where in x.where.split() or x.rule in OF_CLUSTER]
     errors = [each for each in own if each.severity.is_bad]
     worst = min((each.severity for each in (cause, *errors)), key=lambda each: each.rank)
     urgent = [each for each in errors if each.rule == "DATA-021"]

@@ -46,6 +46,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import Crash, StartFault
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.managers import Kubeadm
 
 OF_HOST = "Find what kills it, such as a watchdog. This finding clears after an hour of uptime."
 SAVE = "First save the keys that it has now: " + Command("backup save before-repair.db")
@@ -62,6 +63,10 @@ def start_commands(
         is_edited or is_on(member.asked.options, "force-new-cluster")
     ):
         return evidence.manager_of(member.asked.name).with_changes
+    manager = evidence.manager_of(member.asked.name)
+    if isinstance(manager, Kubeadm) and not (manager.parked or evidence.managed):
+        # It probably runs, and waits for its back-off or for an API server.
+        return Remedy(Command.shell("systemctl restart {}", manager.unit))
     command = start(member, evidence)
     reload = Command.shell("systemctl daemon-reload") if unit.properties else reloading(member)
     return Remedy(

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable
 from etcdpilot.hosts.moved_files import MOVED_FILE
 from etcdpilot.model.reports.starts import BadFile, FileState, ListedFile, StartQuestion
 from etcdpilot.model.spec.containers import OWN_ENGINE
+from etcdpilot.model.spec.managers import MANIFESTS
 
 # Takes what it is doing, a script and its arguments. Returns the output, or raises HostFailed.
 RunScript = Callable[..., Awaitable[bytes]]
@@ -126,7 +127,13 @@ check() { # a role, a path, and the access that it needs
     fi
     [ -z "$state" ] || say role "$1" bad "$2" state "$state" barrier "$barrier"
 }
-for each; do check "${each%%=*}" "${each#*=}" -r; done
+for each; do
+    case $each in
+    # A move changes its ctime, and cures nothing.
+    manifest=*) stat -L --printf 'used\0%s %u %f %.6Y %U %n\0' -- "${each#*=}" 2>/dev/null ;;
+    *) check "${each%%=*}" "${each#*=}" -r ;;
+    esac
+done
 [ ! -e "$data" ] || check data-dir "$data" -e
 
 of_file() {
@@ -202,7 +209,9 @@ READ_BLOCKS = (
 def arguments(asked: StartQuestion) -> tuple[str, ...]:
     log = asked.log
     names = (name for name in (*TLS_FILES, "config-file") if name in asked.options)
-    files = (f"{name}={asked.options[name]}" for name in names)
+    files = [f"{name}={asked.options[name]}" for name in names]
+    if asked.where.startswith(MANIFESTS):
+        files.append(f"manifest={asked.where}")
     logs = (log.unit, log.file, log.pods, *(log.container or ("", "")))
     return (asked.data, asked.wal, asked.user, *logs, *files)
 

@@ -987,6 +987,7 @@ def test_every_rule_is_tested_with_a_fault() -> None:
     rules -= {"TLS-003", "TLS-004"}  # found by the checks of certificates, and only looked up here
     rules -= {"CONS-012", "CONS-013", "CONS-014"}  # test_metrics.py, and with real members
     rules -= {"CLU-070", "CLU-072"}  # test_views.py, test_log_events.py
+    rules -= {"CLU-073", "CLU-074"}  # test_kubeadm_nodes.py
     rules -= {"REF-060"}  # a refusal of the planner, which is only looked up here
     rules -= {"TOOL-005"}  # needs two machines: tests/simulation/test_outdated_machines.py
     found = {each.rule for evidence, _, _ in FAULTS.values() for each in diagnose(evidence)}

@@ -84,6 +84,7 @@ def test_a_restore_renews_expired_certificates_before_anything_stops():
         (node(options=()), "manifest of etcd is missing"),
         (node(options=(("data-dir", "/var/lib/restored"),)), "does not match the cluster file"),
         (node(kubeadm.SERVER, has_ca_key=False), "cannot renew"),
+        (node(copies=("etcd.yaml.backup",)), "also reads etcd.yaml.backup"),
     ],
 )
 def test_a_restore_that_a_node_could_not_finish_is_refused(broken, words):

@@ -33,6 +33,13 @@ START_CODES: dict[str, Explanation] = {
         "the pod.",
         "Compare the files. Keep the right one under its usual name, and move the other out of the directory.",
     ),
+    "CLU-074": Explanation(
+        "A node of kubeadm has a new address",
+        "It got another one from DHCP, or was moved or cloned. Its manifests, certificates and kubeconfig files "
+        "have the old one.",
+        "etcd cannot listen, or its peers and clients refuse its certificates.",
+        "Give the node its old address. Or run the commands of the finding, which replace it in all these files.",
+    ),
     "CLU-031": Explanation(
         "A removed member starts with its old data",
         "The ID in its WAL is not in the member list any more. Adding the member again gives it a new ID.",

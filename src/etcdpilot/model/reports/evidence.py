@@ -12,6 +12,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.client_paths import Addresses, ClientAdmission, ClientApi
+from etcdpilot.model.reports.moved_node import MovedNode
 from etcdpilot.model.state.generations import Outdatedness
 from etcdpilot.model.state.installed import InstalledMember, manager_of
 from etcdpilot.model.state.member_state import Signs, Standing, standings
@@ -42,6 +43,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.state.auth_differences import AuthDifferences
     from etcdpilot.model.state.entrances import Entrance
     from etcdpilot.model.state.observation import HostObservation
+    from etcdpilot.model.state.rebuild_record import RebuildRecord
     from etcdpilot.model.state.returned import ReturnedMember
     from etcdpilot.model.unreachable import NoAnswer
 
@@ -299,6 +301,8 @@ class ClusterEvidence:
     certificates_at: datetime | None = None  # when certificates were last checked
     unseen_certificates: tuple[str, ...] = ()  # which ones, and why
     returned: tuple[ReturnedMember, ...] = ()  # with a former ID of this cluster
+    rebuilt: RebuildRecord | None = None  # only read if old or left-out members may matter
+    own_learners: frozenset[int] = frozenset()  # that a repair in place has added
     entrances: tuple[Entrance, ...] = ()
     admission: ClientAdmission = UNKNOWN_ADMISSION
     contents: Known[Contents] | Unknown = NOT_ASKED  # only `doctor --deep` reads all keys
@@ -308,6 +312,7 @@ class ClusterEvidence:
     ] = ()  # members on machines that were read, without a file
     starts: tuple[StartEvidence, ...] = ()  # of members that do not work, or have just started
     servers: tuple[StartEvidence, ...] = ()  # units of RKE2, which fail apart from etcd's pod
+    moved_nodes: tuple[MovedNode, ...] = ()
     shown_manager: Manager | None = None  # what the command lines of members point to
     pods: PodsEvidence | None = None  # if the members run in pods
     copies: tuple[DataCopy, ...] = ()  # only if their histories were compared

@@ -110,7 +110,9 @@ def is_stopped_by(steps: Steps, node: str) -> bool:
         for x in steps
         if isinstance(x, StopControlPlane | StopMembers | StopAndDisable | DisableService)
     )
-    return any(node in step.hosts for step in stops)
+    return any(node in x.hosts for x in stops) or any(
+        node in losing_their_etcd(x, [node]) for x in steps
+    )
 
 
 def node_refusals(inputs: PlanningInput, steps: Steps) -> Iterator[Refusal]:

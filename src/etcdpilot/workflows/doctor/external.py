@@ -18,7 +18,7 @@ from etcdpilot.model.reports.evidence import (
 )
 from etcdpilot.model.reports.sightings import Sightings
 from etcdpilot.model.spec.embedded_etcd import manager_shown_by
-from etcdpilot.model.spec.managers import Manager
+from etcdpilot.model.spec.managers import Kubeadm, Manager
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.certificates.certificates_here import THIS_MACHINE
 from etcdpilot.observing.installed.consumers import (
@@ -45,6 +45,7 @@ from etcdpilot.workflows.doctor.diagnose import (
     with_names_and_elections,
     with_recent_certificates,
 )
+from etcdpilot.workflows.doctor.earlier_repairs import with_earlier_repairs
 
 BLOCKED = "CLU-011"  # looked for each time, unlike the findings about certificates
 
@@ -114,6 +115,10 @@ async def diagnose_external_cluster(
     evidence = await with_names_and_elections(evidence, known_before, connection)
     evidence = await with_logs(evidence, with_installed_starts(evidence, earlier), None, deep=deep)
     evidence = replace(evidence, sightings=await sightings)
+    if isinstance(evidence.manager, Kubeadm):
+        from etcdpilot.observing.installed.moved_nodes import moved_nodes
+
+        evidence = replace(evidence, moved_nodes=await moved_nodes(installed))
     if crashed := {x.asked.host for x in failed_members(evidence) if x.log.crash and not x.works}:
         paired = (with_key_pairs(x) if x.files and x.host in crashed else x for x in installed)
         evidence = replace(evidence, installed=tuple(paired))
@@ -131,7 +136,7 @@ async def diagnose_external_cluster(
     if is_in_doubt(evidence):
         async with open_endpoints(config) as connection:
             evidence = await with_copies(evidence, connection)
-    found = diagnosis_of(evidence)
+    found = diagnosis_of(await with_earlier_repairs(evidence))
     unread = (f"the host {host}: {why}" for host, why in config.unread_hosts)
     return replace(found, unchecked=(*unread, *found.unchecked))
 
