@@ -8,6 +8,8 @@ import click
 
 from etcdpilot.console.endpoints import ExternalCluster, external_environment
 from etcdpilot.console.invocation import FILE, Invocation, shared
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import SpecError
 from etcdpilot.releases.etcdctl import find_etcdctl, leave_to_user
 from etcdpilot.workflows.clients.etcdctl import own_environment, run_etcdctl, takes_one_endpoint
 
@@ -17,10 +19,27 @@ from etcdpilot.workflows.clients.etcdctl import own_environment, run_etcdctl, ta
 @click.argument("arguments", nargs=-1, type=click.UNPROCESSED)
 def ctl(call: Invocation, arguments: tuple[str, ...]) -> None:
     """Run etcdctl with endpoints and certificates set: etcdpilot ctl -- get --prefix /"""
+    refuse_other_selections(arguments)
     chosen = call.choose_cluster()
     if isinstance(chosen, ExternalCluster):
         run_on_external(chosen, arguments)
     run_etcdctl(chosen, arguments)
+
+
+def refuse_other_selections(arguments: tuple[str, ...]) -> None:
+    """etcdctl would get these options, and knows neither."""
+    option, _, value = next(iter(arguments), "").partition("=")
+    if option in ("--host", "--pods"):
+        value = value or next(iter(arguments[1:]), option[2:].upper())
+        raise SpecError(
+            f"`ctl` does not take {option}.",
+            why="etcdctl needs the client key as a file, and etcdpilot stores none that it reads there.",
+            remedy=Remedy(
+                "Run etcdctl beside the member, or use etcdpilot's own commands, such as:",
+                Command("status").option(option, value),
+                Command("kv ls").option(option, value),
+            ),
+        )
 
 
 def run_on_external(chosen: ExternalCluster, arguments: tuple[str, ...]) -> NoReturn:

@@ -349,14 +349,23 @@ def on_this_machine(missing: cluster_selection.NoClusterFile) -> ExternalCluster
         from etcdpilot.observing.installed.stray_data import stray_data_advice
 
         missing.advice = Remedy(stray_data_advice(LocalMachine(), str(Path.cwd())), missing.advice)
-        options = f"--endpoints, {ssh_option()} for SSH, or --pods"
-        missing.advice += f"\nOr pass {options}, to use a cluster that something else built."
+        missing.advice += f"\nOr {other_selections()}, to use a cluster that something else built."
         missing.advice += "\nAfter `docker compose down`, bring its containers up first."
     else:
         ways = (f"    --endpoints {choosing_url(x)}    # {x.where}" for x in found[:MOST_SHOWN])
         choice = "Choose one of the clusters that have members on this machine:"
         missing.advice = Remedy(choice, *ways, missing.advice)
     raise missing
+
+
+def other_selections() -> str:
+    """Name only those that the running command takes."""
+    ctx = click.get_current_context(silent=True)
+    options = {name for each in ctx.command.params for name in each.opts} if ctx else set()
+    if "--endpoints" not in options:
+        return "set ETCDCTL_ENDPOINTS"
+    over_ssh = f"{ssh_option()} for SSH, " if ssh_option() in options else ""
+    return f"pass --endpoints, {over_ssh}or --pods" if "--pods" in options else "pass --endpoints"
 
 
 def from_anywhere(chosen: AnyCluster) -> Selection:
