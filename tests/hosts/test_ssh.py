@@ -292,6 +292,8 @@ async def test_where_sshd_allows_one_session_scripts_go_one_after_the_other(
             await host.write([FileToWrite("/etc/etcd/x", 0o644, "root", b"x")], user="etcd")
             await asyncio.gather(*(host.look(question()) for _ in range(4)))
             assert host.shell.connections == 1
+            async with host.shell.hold("copying slowly", "cat"):
+                await host.look(question())
     finally:
         h1.run("rm /etc/ssh/sshd_config.d/one.conf; systemctl restart ssh")
     assert h1.output_of("cat /etc/etcd/x") == "x"

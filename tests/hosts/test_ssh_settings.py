@@ -44,6 +44,8 @@ LOG_IN = {
     "a key file beside a full agent": AGENT + "IdentitiesOnly yes\n" + GOOD,
     "a certificate beside its key": "IdentityFile {d}/signed",
     "a certificate elsewhere": "IdentityFile {d}/copy\nCertificateFile {d}/signed-cert.pub",
+    "a certificate as a second key": "IdentityFile {d}/copy\nIdentityFile {d}/signed-cert.pub",
+    "a certificate beside a key of the agent": AGENT + "IdentitiesOnly yes\nIdentityFile {d}/held",
     "tokens and variables in the path of a key": "IdentityFile ${{KEYS}}/for-%r-%n",
     "times with units": GOOD + "ServerAliveInterval 1m\nConnectTimeout 10s",
     "damaged lines in known_hosts": GOOD + "UserKnownHostsFile {d}/damaged",
@@ -110,6 +112,7 @@ def folder(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]
     for name in ("ca", "signed", "unknown", "locked", *fillers):
         run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", made / name)
     run("ssh-keygen", "-s", made / "ca", "-I", "me", "-n", "root", made / "signed.pub")
+    run("ssh-keygen", "-q", "-t", "rsa", "-b", "2048", "-N", "", "-f", made / "held")
     shutil.copy(made / "signed", made / "copy")
     for name in ("good", "for-root-db"):
         shutil.copy(lab.home / ".ssh/id_ed25519", made / name)
@@ -131,8 +134,10 @@ def folder(lab: Lab, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]
     with subprocess.Popen(start, stdout=subprocess.DEVNULL) as agent:
         try:
             until((made / "agent").exists, 30)
-            keys = (made / name for name in (*fillers, "locked"))
+            keys = (made / name for name in (*fillers, "locked", "held"))
             run("env", f"SSH_AUTH_SOCK={made / 'agent'}", "ssh-add", *keys)
+            run("ssh-keygen", "-s", made / "ca", "-I", "me", "-n", "root", made / "held.pub")
+            run("ssh-keygen", "-p", "-a", "1", "-N", "a passphrase", "-f", made / "held")
             run("ssh-keygen", "-p", "-N", "open sesame", "-f", made / "locked")
             yield made
         finally:

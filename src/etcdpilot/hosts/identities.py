@@ -5,6 +5,7 @@ import asyncio
 import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
+from copy import copy
 from pathlib import Path
 
 import asyncssh
@@ -27,13 +28,40 @@ async def offered_keys(
         files = [Path(identity).expanduser()]
         files[0].stat()
     named = {data for path in files for data in public_data(path)}
+    beside = (Path(f"{str(path).removesuffix('.pub')}-cert.pub") for path in files)
+    certificates = certificates_in([*settings.paths("certificatefile"), *files, *beside])
+    named |= {data for each in certificates for data in (each.public_data, each.key.public_data)}
     async with keys_of_agent(agent_path(settings)) as held:
         first = [key for key in held if key.key_public_data in named]
         others = [] if settings.is_on("identitiesonly") else [x for x in held if x not in first]
         opened = await asyncio.to_thread(private_keys, files, strict=bool(identity and not first))
         tried = {key.public_data for key in first}
         own = [key for key in opened if key.public_data not in tried]
-        yield [*first, *own, *others] if identity else [*first, *others, *own]
+        keys = [*first, *own, *others] if identity else [*first, *others, *own]
+        yield with_certificates(keys, certificates)
+
+
+def certificates_in(files: list[Path]) -> list[asyncssh.SSHCertificate]:
+    certificates = []
+    for path in files:
+        with suppress(*UNUSABLE):
+            certificates.append(asyncssh.read_certificate(path))
+    return [each for each in certificates if not each.is_x509]
+
+
+def with_certificates(
+    keys: list[asyncssh.SSHKeyPair], certificates: list[asyncssh.SSHCertificate]
+) -> list[asyncssh.SSHKeyPair]:
+    """Offer each key with its certificates, and then alone. Nothing twice: sshd counts tries."""
+    offers: dict[bytes, asyncssh.SSHKeyPair] = {}
+    for key in keys:
+        for certificate in certificates:
+            if certificate.key.public_data == key.public_data:
+                certified = copy(key)
+                certified.set_certificate(certificate)
+                offers.setdefault(certified.public_data, certified)
+        offers.setdefault(key.public_data, key)
+    return list(offers.values())
 
 
 def agent_path(settings: SshSettings) -> str:

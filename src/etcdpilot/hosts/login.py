@@ -23,7 +23,7 @@ from asyncssh.public_key import get_certificate_algs, get_public_key_algs
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.files.environment import child_environment
 from etcdpilot.hosts.host_keys import KeyChanged, OnlyKnownKeys, Trust
-from etcdpilot.hosts.identities import offered_keys
+from etcdpilot.hosts.identities import certificates_in, offered_keys
 from etcdpilot.hosts.ssh_config import (
     SshSettings,
     UnreadableSshConfig,
@@ -169,7 +169,7 @@ async def connected(
                 known_hosts=trust.known_keys,
                 client_factory=lambda: trust,
                 client_keys=keys or ([] if provider else None),
-                client_certs=[each for each in settings.paths("certificatefile") if each.is_file()],
+                client_certs=certificates_in(settings.paths("certificatefile")) if provider else [],
                 pkcs11_provider=provider,
                 connect_timeout=seconds,
                 login_timeout=seconds + CONNECT_SECONDS,

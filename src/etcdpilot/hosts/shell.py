@@ -26,7 +26,8 @@ from etcdpilot.model.errors import HostFailed, LockLost
 from etcdpilot.model.state.locks import STOPPED, printable
 
 CHANNELS = 7  # and one waiting shell; sshd's MaxSessions is 10 by default
-CHANNEL_SECONDS = 5.0
+CHANNEL_SECONDS = 5.0  # sshd may still count a channel that has just been closed
+QUEUE_SECONDS = 2.0
 PATIENCE = 60.0
 STALLED_SECONDS = 120.0  # for one piece of a script's input
 PIECE = 1 << 20
@@ -48,6 +49,8 @@ class Shell:
         self._opening = asyncio.Lock()
         self._channels = asyncio.Semaphore(CHANNELS)
         self._waiting = PreopenedShell()
+        self._sessions: list[Process] = []
+        self._spare: Shell | None = None
         self._done: list[str] = []
         self.lock: HostLock | None = None  # if set, scripts that change something check it
 
@@ -68,6 +71,8 @@ class Shell:
             connection.close()
             await connection.wait_closed()
         await self._waiting.close()
+        if self._spare is not None:
+            await self._spare.close()
 
     async def run(
         self,
@@ -149,26 +154,41 @@ class Shell:
                 yield
 
     async def _begin(self, script: str, *arguments: str) -> Process:
-        connection = await self.open()
+        process = await self._session()
         self.scripts += 1
-        process = await self._waiting.take(connection) or await self._channel(connection)
         with suppress(BrokenPipeError, ConnectionResetError):  # the caller reads why it has ended
             process.stdin.write(script_line(script, *arguments))
         return process
 
-    async def _channel(self, connection: asyncssh.SSHClientConnection) -> Process:
-        """Open a channel, or use the waiting shell if sshd allows no more. Tries for a few seconds,
-        because sshd may still count a channel that has just been closed."""
-        deadline = time.monotonic() + CHANNEL_SECONDS
-        while True:
+    async def _session(self) -> Process:
+        """Return a shell that waits for its script.
+
+        If sshd's MaxSessions are in use, queue. Behind a slow script, such as a copy, take another
+        connection if sshd allows one: the lock must be renewed meanwhile.
+        """
+        connection = await self.open()
+        process = await self._waiting.take(connection)
+        began = busy_at = time.monotonic()
+        may_log_in = True
+        while process is None:
             try:
-                return await waiting_shell(connection)
+                process = await waiting_shell(connection)
             except asyncssh.ChannelOpenError:
                 if process := await self._waiting.take(connection, another=False):
-                    return process
-                if connection.is_closed() or time.monotonic() > deadline:
+                    break
+                now = time.monotonic()
+                is_busy = not all(each.is_closing() for each in self._sessions)
+                busy_at = now if is_busy else busy_at
+                if connection.is_closed() or now - busy_at > CHANNEL_SECONDS:
                     raise
-            await asyncio.sleep(0.02)
+                if is_busy and may_log_in and (self._spare or now - began > QUEUE_SECONDS):
+                    self._spare = self._spare or Shell(self.name, self.login)
+                    with suppress(HostFailed):
+                        return await self._spare._session()
+                    may_log_in = False
+                await asyncio.sleep(0.02 if may_log_in else 0.5)
+        self._sessions = [process, *(each for each in self._sessions if not each.is_closing())]
+        return process
 
     @asynccontextmanager
     async def _blamed(self, doing: str, patience: float) -> AsyncIterator[None]:
@@ -188,6 +208,10 @@ class Shell:
             ) from error
         except (OSError, asyncssh.Error) as error:
             reason = printable(getattr(error, "reason", "") or str(error))
+            is_connected = self._connection is not None and not self._connection.is_closed()
+            if isinstance(error, asyncssh.ChannelOpenError) and is_connected:
+                why = f"Its sshd refuses a session ({reason})."
+                raise self._failed(doing, why, "Check `MaxSessions` in its sshd_config.") from error
             raise self._lost(doing, reason) from error
 
     def _judge(self, doing: str, printed: Printed) -> None:
