@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.spec.containers import OWN_ENGINE
+from etcdpilot.model.spec.containers import ENGINE_LOG, OWN_ENGINE
 from etcdpilot.model.state.installed import LogSource
 
 if TYPE_CHECKING:
@@ -32,11 +32,11 @@ journalctl -q --no-pager -a -o cat --show-cursor -u "$2" "$1"
 
 # With --since, older releases of systemd count --lines from the beginning, unless it is reversed.
 RECENT_JOURNAL = 'journalctl -q --no-pager -a -o short-unix -r -S -1h -n "$1" -u "$2" | tac'
-RECENT_ENGINE = '"$2" logs -t --since 1h --tail "$1" "$3" 2>&1'
+RECENT_ENGINE = 'engine_log "$2" --since 1h --tail "$1" "$3"'
 # $1 how many lines, $2 the time of the last line that was read, $3 the engine, $4 the container.
 READ_ENGINE = r"""
 [ -n "$2" ] && part=--since=$2 || part=--tail=$1
-lines=$("$3" logs -t "$part" "$4" 2>&1) || { echo "$lines" >&2; exit 1; }
+lines=$(engine_log "$3" "$part" "$4") || exit
 printf '%s\0\0' "$(printf '%s\n' "$lines" | cut -d ' ' -f 1 | sort | tail -n 1)"
 printf '%s\n' "$lines" | sed -n "/^$2 /!s/^[^ ]* //p"
 """
@@ -104,7 +104,7 @@ class HostLog:
         log = self.log
         if log.file or log.pods or not (log.container or log.unit):
             return await self.tail(lines)
-        script = RECENT_JOURNAL if log.unit else OWN_ENGINE + RECENT_ENGINE
+        script = RECENT_JOURNAL if log.unit else OWN_ENGINE + ENGINE_LOG + RECENT_ENGINE
         source = (log.unit,) if log.unit else log.container
         return (await self.run(DOING, script, str(lines), *source)).decode(errors="replace")
 
@@ -123,7 +123,7 @@ class HostLog:
             pods = "" if log.file else log.pods
             words = [READ_FILES, str(lines), last.place, last.offset, log.file, pods]
         elif log.container and not log.unit:
-            words = [OWN_ENGINE + READ_ENGINE, str(lines), last.place, *log.container]
+            words = [OWN_ENGINE + ENGINE_LOG + READ_ENGINE, str(lines), last.place, *log.container]
         elif log.unit:
             words = [READ_JOURNAL, str(lines), last.place, log.unit]
         else:

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 
 from etcdpilot.hosts.moved_files import MOVED_FILE
 from etcdpilot.model.reports.starts import BadFile, FileState, ListedFile, StartQuestion
-from etcdpilot.model.spec.containers import OWN_ENGINE
+from etcdpilot.model.spec.containers import ENGINE_LOG, OWN_ENGINE
 from etcdpilot.model.spec.managers import MANIFESTS
 
 # Takes what it is doing, a script and its arguments. Returns the output, or raises HostFailed.
@@ -93,6 +93,7 @@ done 2>/dev/null
 # The same, and the log and the files. A stack can have thousands of lines.
 EXAMINE = (
     GLANCE
+    + ENGINE_LOG
     + r"""
 listing='%s %u %f %.6Z %U %n'
 if [ -n "$engine" ]; then say uid "$user"; else uid=$(id -u -- "${user:-root}" 2>/dev/null) && say uid "$uid"; fi
@@ -143,7 +144,7 @@ of_file() {
 if [ -n "$pods" ]; then
     # The previous container has its own file, and the previous pod its own directory.
     (IFS='' && ls -1dtr -- $pods/*.log) 2>/dev/null | tail -n 3 | while IFS= read -r each; do of_file "$each"; done
-elif [ -n "$engine" ] && [ -z "$unit" ] && lines=$("$engine" logs -t --tail 4000 "$container" 2>&1); then
+elif [ -n "$engine" ] && [ -z "$unit" ] && lines=$(engine_log "$engine" --tail 4000 "$container" 2>/dev/null); then
     fields='{{.State.ExitCode}} {{.RestartCount}} {{.State.OOMKilled}} {{.State.Error}}'
     say exit "$("$engine" inspect -f "$fields" "$container")"
     say written "$(date +%s.%N -d "$(printf %s "$lines" | tail -n 1 | cut -d ' ' -f 1)")"

@@ -51,6 +51,25 @@ async def test_the_log_of_a_static_pod_includes_its_earlier_containers(tmp_path)
     assert await texts(reader(pods=f"{tmp_path}/kube-system_etcd-*/etcd")) == ["first", "second"]
 
 
+NOISY_ENGINE = """#!/bin/sh
+exec >&2
+echo 'Emulate Docker CLI using podman.'
+echo '2026-01-01T00:00:01.5+01:00 one'
+case $3 in
+--since=2026-01-01T00:00:01.5+01:00) echo '2026-01-01T00:00:02.5+01:00 two' ;;
+--since=*) exit 125 ;;
+esac
+"""
+
+
+async def test_a_notice_of_the_engine_is_neither_a_line_nor_a_time(tmp_path):
+    (engine := tmp_path / "docker").write_text(NOISY_ENGINE)
+    engine.chmod(0o755)
+    log = reader(container=(str(engine), "etcd"))
+    assert await next_texts(follow(log, 9), 2) == ["one", "two"]
+    assert "podman" not in await log.recent(9)
+
+
 async def test_following_shows_each_line_once_and_whole_also_after_a_rotation(tmp_path):
     (file := tmp_path / "etcd.log").write_text("old\none\ntw")
     lines = follow(reader(file=str(file)), 2)

@@ -13,6 +13,14 @@ OWN_ENGINE = """
 unset DOCKER_CONTEXT DOCKER_TLS_VERIFY CONTAINER_HOST CONTAINER_CONNECTION
 export DOCKER_HOST=unix:///var/run/docker.sock
 """
+# engine_log ENGINE ARGUMENT…: prints the lines of a container, each after its time. etcd writes to
+# stderr, where the engine's own notices arrive too. Those have no time.
+ENGINE_LOG = r"""
+engine_log() {
+    mixed=$(program=$1 && shift && "$program" logs -t "$@" 2>&1) || { printf '%s\n' "$mixed" >&2; return 1; }
+    printf '%s\n' "$mixed" | grep -aE '^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9:.Z+-]+ ' || :
+}
+"""
 NO_VOLUME, UNUSED_DATA, OF_CONTAINER = "DATA-022", "DATA-030", "CLU-080"
 
 
