@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import quorum_of, standings_of_voters
 from etcdpilot.diagnosing.peers import APART
-from etcdpilot.model.advice import Remedy
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.certificate_rows import is_blocking, is_of_expiry
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -85,3 +85,20 @@ def without_leader(consequence: Finding, evidence: ClusterEvidence) -> set[str]:
     if consequence.rule == NO_LEADER:
         return names & {consequence.where}
     return names if len(names) >= quorum_of(evidence).needed else set()
+
+
+def with_cause(cause: Finding, found: list[Finding]) -> list[Finding]:
+    """Make the errors of its member wait for it, and give it the severity of the worst.
+
+    Findings about data keep their advice, which may be to save it before any restart.
+    """
+    own = [x for x in found if cause.where in x.where.split() or x.rule in ("CLU-003", "CLU-022")]
+    errors = [each for each in own if each.severity.is_bad]
+    worst = min((each.severity for each in (cause, *errors)), key=lambda each: each.rank)
+    urgent = [each for each in errors if each.rule == "DATA-021"]
+    wait = f"First correct {cause.rule}. Then run: " + Command("doctor")
+    rest = []
+    for each in (x for x in found if x not in urgent):
+        is_waiting = each in errors and not each.rule.startswith("DATA-")
+        rest.append(each.because_of(cause, wait) if is_waiting else each)
+    return [*urgent, replace(cause, severity=worst), *rest]

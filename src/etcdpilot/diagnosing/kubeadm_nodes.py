@@ -2,8 +2,8 @@
 
 import posixpath
 from collections.abc import Iterator
-from dataclasses import replace
 
+from etcdpilot.diagnosing.causes import with_cause
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
@@ -14,7 +14,6 @@ from etcdpilot.model.spec.managers import MANIFEST, Kubeadm
 from etcdpilot.model.state.installed import InstalledMember
 
 SECOND_MANIFEST = "CLU-073"
-OF_CLUSTER = ("CLU-003", "CLU-022")
 
 
 def with_node_faults(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
@@ -26,23 +25,6 @@ def with_node_faults(found: list[Finding], evidence: ClusterEvidence) -> list[Fi
     for cause in second_manifests(evidence):
         found = with_cause(cause, found)
     return found
-
-
-def with_cause(cause: Finding, found: list[Finding]) -> list[Finding]:
-    """Make the errors of its member wait for it, and give it the severity of the worst.
-
-    Findings about data keep their advice, which may be to save it before any restart.
-    """
-    own = [x for x in found if cause.where in x.where.split() or x.rule in OF_CLUSTER]
-    errors = [each for each in own if each.severity.is_bad]
-    worst = min((each.severity for each in (cause, *errors)), key=lambda each: each.rank)
-    urgent = [each for each in errors if each.rule == "DATA-021"]
-    wait = f"First correct {cause.rule}. Then run: " + Command("doctor")
-    rest = []
-    for each in (x for x in found if x not in urgent):
-        is_waiting = each in errors and not each.rule.startswith("DATA-")
-        rest.append(each.because_of(cause, wait) if is_waiting else each)
-    return [*urgent, replace(cause, severity=worst), *rest]
 
 
 def second_manifests(evidence: ClusterEvidence) -> Iterator[Finding]:

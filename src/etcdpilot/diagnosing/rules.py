@@ -77,6 +77,23 @@ def on_outdated_machine(evidence: ClusterEvidence, outdated: Outdatedness) -> tu
     return (first, *sorted(found, key=lambda finding: finding.severity.rank))
 
 
+def with_causes_on_hosts(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
+    """Each kind goes before the earlier ones."""
+    if any(each.files for each in evidence.installed):
+        from etcdpilot.diagnosing.views.findings import with_mistakes
+
+        found = with_mistakes(found, evidence)
+    if evidence.memory_kills:
+        from etcdpilot.diagnosing.memory_kills import with_memory_kills
+
+        found = with_memory_kills(found, evidence)
+    if evidence.hosts or isinstance(evidence.manager, Kubeadm):
+        from etcdpilot.diagnosing.kubeadm_nodes import with_node_faults
+
+        found = with_node_faults(found, evidence)
+    return found
+
+
 def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
     """Everything that is wrong, the worst first."""
     if evidence.desired and evidence.desired.outdated:
@@ -101,14 +118,7 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
         found = with_histories(found, evidence)
     found.sort(key=lambda each: each.rule != "CLU-050")  # it keeps started members apart
     found.sort(key=lambda each: each.rule != "CLU-014")  # `force-new-cluster` separates histories
-    if any(each.files for each in evidence.installed):
-        from etcdpilot.diagnosing.views.findings import with_mistakes
-
-        found = with_mistakes(found, evidence)
-    if evidence.hosts or isinstance(evidence.manager, Kubeadm):
-        from etcdpilot.diagnosing.kubeadm_nodes import with_node_faults
-
-        found = with_node_faults(found, evidence)
+    found = with_causes_on_hosts(found, evidence)
     found = list(without_choosing_starts(found, evidence))
     found = peer_urls.with_moved_members(found, evidence)
     if not (evidence.desired and (evidence.desired.restoring or evidence.desired.being_destroyed)):

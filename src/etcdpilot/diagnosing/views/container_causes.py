@@ -41,7 +41,6 @@ class ContainerCauses:
         yield from self.read_only_mount()
         yield from self.unused_data()
         yield from self.wrong_image()
-        yield from self.memory_limit()
         yield from self.bitnami_script()
         yield from self.unreadable_files()
         yield from self.foreign_peer_url()
@@ -184,18 +183,6 @@ class ContainerCauses:
         yield Mistake(
             "DATA-019", what, f"Its log says: {self.crash.line}", todo=self.editing(task, files)
         )
-
-    def memory_limit(self) -> Iterator[Mistake]:
-        limit = self.key("mem_limit")
-        if self.crash and self.crash.fault is StartFault.KILLED and "memory" in self.crash.values:
-            task = "Raise or remove its memory limit. Without one, free memory on the host."
-            todo = self.editing(task, limit.removed(), is_guess=True)
-            yield Mistake(
-                "CLU-037",
-                f"The member is killed: {self.crash.sentence}.",
-                limit.text.strip(),
-                todo=todo,
-            )
 
     def bitnami_script(self) -> Iterator[Mistake]:
         if self.crash is None or not self.engine.is_bitnami:

@@ -12,6 +12,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.client_paths import Addresses, ClientAdmission, ClientApi
+from etcdpilot.model.reports.memory_kills import MemoryKills
 from etcdpilot.model.reports.moved_node import MovedNode
 from etcdpilot.model.state.generations import Outdatedness
 from etcdpilot.model.state.installed import InstalledMember, manager_of
@@ -312,6 +313,7 @@ class ClusterEvidence:
     ] = ()  # members on machines that were read, without a file
     starts: tuple[StartEvidence, ...] = ()  # of members that do not work, or have just started
     servers: tuple[StartEvidence, ...] = ()  # units of RKE2, which fail apart from etcd's pod
+    memory_kills: tuple[MemoryKills, ...] = ()  # of containers
     moved_nodes: tuple[MovedNode, ...] = ()
     shown_manager: Manager | None = None  # what the command lines of members point to
     pods: PodsEvidence | None = None  # if the members run in pods

@@ -6,7 +6,7 @@ from itertools import takewhile
 from etcdpilot.model.edits import shown_line
 from etcdpilot.model.reports.starts import Crash, StartFault
 from etcdpilot.model.sentences import clean
-from etcdpilot.observing.starts.log_endings import SHOWN
+from etcdpilot.observing.starts.log_endings import MORE_MEMORY, SHOWN
 
 # A stop, a kill, or a reboot of the host.
 OF_STOPS = ("0", "130", "137", "143", "255")
@@ -27,7 +27,7 @@ def container_crash(state: str, log: str, logged: Crash | None) -> Crash | None:
         return Crash("", StartFault.OTHER, f"its engine cannot run it: {clean(error[-SHOWN:])}")
     if is_out_of_memory == "true" and code != "0":
         sentence = f"it runs out of memory, and exits with code {code}"
-        return Crash("", StartFault.KILLED, sentence, values=("memory",))
+        return Crash("", StartFault.KILLED, sentence, general_todo=MORE_MEMORY)
     is_between_crashes = code == "0" and int(restarts) > 1
     if logged or (code in OF_STOPS and not is_between_crashes):
         return logged

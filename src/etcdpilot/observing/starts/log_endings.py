@@ -54,6 +54,8 @@ TIME = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d")
 SHORT_RUN = timedelta(hours=1)
 STOPPED = Crash("", StartFault.KILLED, "something outside of etcd stops it with a signal")
 VANISHED = Crash("", StartFault.KILLED, "it dies without a line in its log, as after SIGKILL")
+KILLED_CHILD = re.compile(r"\bstatus=137\b")  # how a shell or an engine passes on SIGKILL
+MORE_MEMORY = "Check the memory limit of its container or unit, and the free memory of its host."
 FRAMES = 30  # lines after a panic that belong to the goroutine that has raised it
 
 
@@ -95,6 +97,9 @@ class EtcdRun:
         crash = supervisor_crash(self.account)
         if crash is None or (crash.failure == "timeout" and self.awaits_quorum):
             return None
+        if not self.has_served and any(map(KILLED_CHILD.search, self.account)):
+            sentence = "it is killed while it starts (exit code 137), probably for lack of memory"
+            return Crash(crash.line, StartFault.KILLED, sentence, general_todo=MORE_MEMORY)
         if crash.failure == "exit-code" and self.last_words and not self.has_served:
             return crash_of(self.last_words)
         return self.waiting if self.waiting and crash.failure == "timeout" else crash

@@ -5,8 +5,9 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from etcdpilot.diagnosing.cluster_state import standing
+from etcdpilot.diagnosing.cluster_state import metrics_of, standing
 from etcdpilot.diagnosing.start_faults import failed_members
+from etcdpilot.diagnosing.thresholds import LAST_HOUR
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.model.etcd.comparison import Effort
@@ -16,6 +17,7 @@ from etcdpilot.model.reports.evidence import (
     ClusterEvidence,
     MemberEvidence,
 )
+from etcdpilot.model.reports.memory_kills import MemoryKills
 from etcdpilot.model.reports.sightings import Sightings
 from etcdpilot.model.spec.embedded_etcd import manager_shown_by
 from etcdpilot.model.spec.managers import Kubeadm, Manager
@@ -112,9 +114,10 @@ async def diagnose_external_cluster(
         consumers=tuple(x for place, each in files.items() for x in consumers_in(place, each)),
         probes=tuple(x for at, each in files.items() if here or hosts for x in probes_in(at, each)),
     )
+    kills = asyncio.ensure_future(look_for_kills(evidence))
     evidence = await with_names_and_elections(evidence, known_before, connection)
     evidence = await with_logs(evidence, with_installed_starts(evidence, earlier), None, deep=deep)
-    evidence = replace(evidence, sightings=await sightings)
+    evidence = replace(evidence, sightings=await sightings, memory_kills=await kills)
     if isinstance(evidence.manager, Kubeadm):
         from etcdpilot.observing.installed.moved_nodes import moved_nodes
 
@@ -148,6 +151,20 @@ def with_known_names(evidence: ClusterEvidence, config: ClientConfig) -> Cluster
     names = dict(zip(config.endpoints, config.names, strict=False))
     members = (replace(each, name=names.get(each.url, each.name)) for each in evidence.members)
     return replace(evidence, members=tuple(members))
+
+
+async def look_for_kills(evidence: ClusterEvidence) -> tuple[MemoryKills, ...]:
+    """Ask the engines of the containers that are not known to have run for an hour."""
+    since = evidence.now.timestamp() - LAST_HOUR
+    stable = {name for name, metrics in metrics_of(evidence).items() if metrics.started < since}
+    looks = []
+    for member in evidence.installed:
+        engine = member.engine or member.seen.container
+        if engine and engine.unit and member.name not in stable:
+            from etcdpilot.observing.starts.memory_kills import memory_kills
+
+            looks.append(memory_kills(member, engine))
+    return tuple(filter(None, await asyncio.gather(*looks)))
 
 
 async def look_for_unread(config: ClientConfig) -> tuple[tuple[str, Sightings], ...]:
