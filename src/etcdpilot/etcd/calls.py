@@ -312,7 +312,10 @@ class Calls:
         if state is None:
             raise TryFailed(hanging(connection.endpoint, within))
         if state is not grpc.ChannelConnectivity.READY:
-            raise TryFailed(await connection.find_problem(max(0.1, until - loop.time())))
+            problem = await connection.find_problem(max(0.1, until - loop.time()))
+            if problem is not None:
+                raise TryFailed(problem)
+            self._note_lost_connections()
         if self.members is not None:
             self.members.connected()
         if self._login is not None and self._login.is_doubted and method is not AUTHENTICATE:

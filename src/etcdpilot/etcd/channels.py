@@ -107,9 +107,11 @@ def settings() -> tuple[tuple[str, int], ...]:
     return (*SETTINGS, ("grpc.min_reconnect_backoff_ms", round(1000 * max(3, scaled(1)))))
 
 
-def open_channel(endpoint: Endpoint, tls: Tls | None) -> grpc.aio.Channel:
+def open_channel(endpoint: Endpoint, tls: Tls | None, relay: str = "") -> grpc.aio.Channel:
     """A channel that connects when it is first used. Call this in the event loop that uses the
-    channel."""
+    channel. `relay`: the socket of a `TlsRelay` to this endpoint."""
+    if relay:
+        return grpc.aio.insecure_channel(f"unix:{relay}", options=_relay_settings(endpoint, tls))
     endpoint = dialer.near(endpoint)
     if not endpoint.secure:
         return grpc.aio.insecure_channel(endpoint.address, options=settings())
@@ -117,13 +119,21 @@ def open_channel(endpoint: Endpoint, tls: Tls | None) -> grpc.aio.Channel:
     return grpc.aio.secure_channel(endpoint.address, credentials, options=(*settings(), *name))
 
 
-def open_plain_channel(endpoint: Endpoint, tls: Tls | None) -> grpc.Channel:
+def open_plain_channel(endpoint: Endpoint, tls: Tls | None, relay: str = "") -> grpc.Channel:
     """A channel without asyncio, for a thread that waits for its answers."""
+    if relay:
+        return grpc.insecure_channel(f"unix:{relay}", options=_relay_settings(endpoint, tls))
     endpoint = dialer.near(endpoint)
     if not endpoint.secure:
         return grpc.insecure_channel(endpoint.address, options=settings())
     credentials, name = _credentials(endpoint, tls or Tls())
     return grpc.secure_channel(endpoint.address, credentials, options=(*settings(), *name))
+
+
+def _relay_settings(endpoint: Endpoint, tls: Tls | None) -> tuple[tuple[str, int | str], ...]:
+    """A proxy may route by the authority, which would be the path of the socket."""
+    name = endpoint.name or (tls.server_name if tls else None)
+    return (*settings(), ("grpc.default_authority", name or endpoint.address))
 
 
 def _credentials(

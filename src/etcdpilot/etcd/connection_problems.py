@@ -22,8 +22,10 @@ NOT_YET_VALID, EXPIRED, NAME_MISMATCH, ADDRESS_MISMATCH = 9, 10, 62, 64
 NO_TLS = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "HTTP_REQUEST", "PACKET_LENGTH_TOO_LONG")
 
 
-async def find_connection_problem(endpoint: Endpoint, tls: Tls | None, within: float) -> Failure:
-    """Why no request can be sent to this endpoint."""
+async def find_connection_problem(
+    endpoint: Endpoint, tls: Tls | None, within: float
+) -> Failure | None:
+    """Why no request can be sent to this endpoint. None if Python can connect to it."""
     tls = tls or Tls()
     name = endpoint.name or tls.server_name or endpoint.host
     try:
@@ -50,7 +52,7 @@ async def find_connection_problem(endpoint: Endpoint, tls: Tls | None, within: f
     except OSError as error:
         cause = os.strerror(error.errno) if error.errno else str(error)
         return not_sent(endpoint, cause) if cause else no_answer(endpoint, NoAnswer.CLOSED)
-    return not_sent(endpoint, "the connection failed a moment ago, but works now")
+    return None
 
 
 def not_sent(endpoint: Endpoint, text: str, tls: TlsProblem | None = None) -> Failure:

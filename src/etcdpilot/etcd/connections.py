@@ -6,7 +6,7 @@ import asyncio
 import functools
 import os
 from collections.abc import Callable, Coroutine
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary, WeakSet
 
@@ -14,18 +14,22 @@ import grpc
 import grpc.aio
 
 from etcdpilot.etcd.channels import Tls, open_channel, open_plain_channel
-from etcdpilot.etcd.connection_problems import find_connection_problem
+from etcdpilot.etcd.connection_problems import find_connection_problem, hanging, not_sent
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Failure
 from etcdpilot.etcd.methods import Answer, CallKind, Request, RpcMethod
+from etcdpilot.etcd.tls_context import shared_context
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.http2_stream import Http2Stream, RawStream
+    from etcdpilot.etcd.tls_relay import TlsRelay
 
 Metadata = tuple[tuple[str, str], ...]
 REPORT_SECONDS = 0.5  # usually, a report comes within a millisecond
 READY = grpc.ChannelConnectivity.READY
 FINAL_STATES = (READY, grpc.ChannelConnectivity.TRANSIENT_FAILURE)
+TRIAL_SECONDS = 10.0
+WORKS_NOW = "the connection failed a moment ago, but works now"
 
 
 class Connection:
@@ -35,6 +39,9 @@ class Connection:
         self.endpoint = endpoint
         self._tls = tls
         self._channel = open_channel(endpoint, tls)
+        self._relays: list[TlsRelay] = []
+        self._relay = ""  # the socket of the one that is in use
+        self._relay_trial: asyncio.Task[Failure | None] | None = None
         self._thread_channels: list[grpc.Channel] = []
         self._closing: list[asyncio.Task[None]] = []
         self._problem: Failure | None = None
@@ -86,16 +93,58 @@ class Connection:
             return None
         return state
 
-    async def find_problem(self, within: float) -> Failure:
-        """Why the connection failed. Checks once a second at most, because calls are repeated in
-        short intervals."""
+    async def find_problem(self, within: float) -> Failure | None:
+        """Why the connection failed, or None if it is ready now through a relay. Checks once a
+        second at most, because calls are repeated in short intervals."""
         now = asyncio.get_running_loop().time()
         if self._problem is None or now - self._checked_at > 1.0:
-            self._problem = await find_connection_problem(self.endpoint, self._tls, within)
+            problem = await find_connection_problem(self.endpoint, self._tls, within)
+            self._problem = problem or await self._relay_if_needed(now, within)
             self._checked_at = now
-            if self._problem.tls is not None:
+            if problem and problem.tls is not None:
                 self._use_renewed_certificates()
         return self._problem
+
+    async def _relay_if_needed(self, began: float, within: float) -> Failure | None:
+        """Python can connect, and gRPC could not. Calls share one trial, which outlasts them."""
+        if self._relay and self.is_ready:
+            return None
+        if self._relay or not self.endpoint.secure:
+            return not_sent(self.endpoint, WORKS_NOW)
+        if self._relay_trial is None or self._relay_trial.done():
+            self._relay_trial = asyncio.create_task(self._try_relay())
+        trial, left = self._relay_trial, began + within - asyncio.get_running_loop().time()
+        await asyncio.wait((trial,), timeout=left)
+        has_result = trial.done() and not trial.cancelled()
+        return trial.result() if has_result else hanging(self.endpoint, within)
+
+    async def _try_relay(self) -> Failure | None:
+        """Switch to a relay only if gRPC fails once more: the member may just have started."""
+        async with open_channel(self.endpoint, self._tls) as direct:
+            if await final_state(direct) is not grpc.ChannelConnectivity.TRANSIENT_FAILURE:
+                return not_sent(self.endpoint, WORKS_NOW)
+        from etcdpilot.etcd.tls_relay import TlsRelay
+
+        tls = self._tls or Tls()
+        name = self.endpoint.name or tls.server_name or self.endpoint.host
+        try:
+            relay = TlsRelay(self.endpoint, shared_context(tls.ca, tls.cert, tls.key, "h2"), name)
+        except OSError as error:
+            why = "its certificates need a relay, for which TMPDIR must be writable"
+            return not_sent(self.endpoint, f"{why} ({error.strerror})")
+        async with AsyncExitStack() as unused:
+            unused.callback(relay.close)
+            channel = await unused.enter_async_context(open_channel(self.endpoint, tls, relay.path))
+            if await final_state(channel) is not READY or self.is_ready:
+                return not_sent(self.endpoint, WORKS_NOW)
+            unused.pop_all()
+        self._relays.append(relay)
+        self._use(channel, relay.path)
+        return None
+
+    def _use(self, channel: grpc.aio.Channel, relay: str = "") -> None:
+        self._closing.append(asyncio.create_task(self._channel.close()))
+        self._channel, self._relay, self._stubs = channel, relay, {}
 
     def _use_renewed_certificates(self) -> None:
         """Open another channel if the certificates were renewed. A channel keeps those that it was
@@ -103,9 +152,8 @@ class Connection:
         renewed = self._tls and self._tls.read_again()
         if renewed == self._tls:
             return
-        self._closing.append(asyncio.create_task(self._channel.close()))
-        self._tls, self._stubs = renewed, {}
-        self._channel = open_channel(self.endpoint, renewed)
+        self._tls = renewed
+        self._use(open_channel(self.endpoint, renewed))
 
     def raw_stream(
         self, method: RpcMethod[Request, Answer], request: bytes, metadata: Metadata
@@ -114,7 +162,7 @@ class Connection:
         from etcdpilot.etcd.http2_stream import Http2Stream, RawStream
 
         def through_grpc() -> Any:
-            channel = open_plain_channel(self.endpoint, self._tls)
+            channel = open_plain_channel(self.endpoint, self._tls, self._relay)
             self._thread_channels.append(channel)
             stub: Any = channel.unary_stream(method.path, None, None)  # None: send and return bytes
             return stub(request, metadata=metadata)
@@ -125,10 +173,15 @@ class Connection:
         return RawStream(directly, through_grpc)
 
     async def close(self) -> None:
+        if self._relay_trial is not None:
+            self._relay_trial.cancel()
+            await asyncio.wait((self._relay_trial,))
         for channel in self._thread_channels:
             channel.close()
         await self._wait_for_reports()
         await asyncio.gather(self._channel.close(), *self._closing)
+        for relay in self._relays:
+            relay.close()
 
     async def _wait_for_reports(self) -> None:
         """Wait until gRPC has reported the end of all cancelled calls. A report that comes after
@@ -136,6 +189,15 @@ class Connection:
         test. gRPC reports in order, so this waits for one more report. It comes at once, because an
         open channel is never in the state SHUTDOWN. Streams may take longer: see `Streams`."""
         await self._channel.wait_for_state_change(grpc.ChannelConnectivity.SHUTDOWN)
+
+
+async def final_state(channel: grpc.aio.Channel) -> grpc.ChannelConnectivity:
+    """Connect, and return the state of the channel once it is ready, has failed, or takes long."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(TRIAL_SECONDS):
+            while (state := channel.get_state(try_to_connect=True)) not in FINAL_STATES:
+                await channel.wait_for_state_change(state)
+    return state
 
 
 class Streams:

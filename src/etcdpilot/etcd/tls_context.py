@@ -44,6 +44,7 @@ def _cached_context(
     ca: bytes | None, certificate: bytes | None, key: bytes | None, protocols: tuple[str, ...]
 ) -> ssl.SSLContext:
     context = client_context(ca, certificate, key)
+    context.hostname_checks_common_name = False  # as in Go, only SANs name a host
     if protocols:
         context.set_alpn_protocols(protocols)
     return context

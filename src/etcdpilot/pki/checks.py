@@ -43,6 +43,7 @@ class CertificateContext:
     chain: tuple[CertificateFacts, ...] | None = None
     key: str | None = None  # `public_key` of the key in the file next to it
     key_mode: int | None = None  # permission bits of the key's file
+    key_is_installed: bool = False  # by somebody else, who also chooses its mode
 
     def finding(
         self, rule: str, severity: Severity, what: str, why: str, remedy: Advice
@@ -187,8 +188,9 @@ def usages(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> It
                 lack = use.blocker(rule, f"lacks the usage “{usage}”", why, remedy)
                 yield replace(lack, stops=stops)
     if leaf.usages and KeyUsage.DIGITAL_SIGNATURE not in leaf.usages:
-        why = "In TLS 1.3 the key signs the handshake, which this certificate does not allow."
-        yield use.blocker(rule, "lacks the usage “digital signature”", why, issue_again(use.issuer))
+        why = "etcd and other programs in Go ignore that. gRPC for Python or C++ may refuse it."
+        what = "lacks the usage “digital signature”"
+        yield use.finding(rule, Severity.WARNING, what, why, issue_again(use.issuer))
 
 
 _USAGE_RULES = {Purpose.SERVER: "TLS-004", Purpose.PEER: "TLS-005", Purpose.CLIENT: "TLS-016"}
@@ -278,7 +280,8 @@ def key_pair(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> 
         remedy = issue_again(use.issuer, "Issue it again, with a new key", APPLY)
         what = "does not belong to its key"
         yield use.blocker("TLS-009", what, why, remedy)
-    if use.key_mode is not None and use.key_mode & 0o077:
+    # Installers often let etcd read its key through a group. Their cluster needs no repair.
+    if use.key_mode is not None and use.key_mode & (0o007 if use.key_is_installed else 0o077):
         why = (
             "Every user of the host can read the key, and use it to impersonate the member."
             if use.key_mode & 0o004
@@ -288,7 +291,10 @@ def key_pair(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> 
         remedy = "Give the key file the mode 0600" + (
             ": " + APPLY if use.issuer is IssuedBy.ETCDPILOT else ", with `chmod 600`."
         )
-        yield use.finding("TLS-009", Severity.ERROR, what, why, remedy)
+        if use.key_is_installed:
+            remedy = "Let etcd's user own the key file, and give it the mode 0600."
+        severity = Severity.WARNING if use.key_is_installed else Severity.ERROR
+        yield use.finding("TLS-009", severity, what, why, remedy)
 
 
 def strength(

@@ -9,7 +9,7 @@ from contextlib import suppress
 from itertools import product
 
 from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec, rsa
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.asymmetric.types import (
     CertificatePublicKeyTypes,
     PublicKeyTypes,
@@ -19,7 +19,7 @@ from etcdpilot.libs.pem import PemError, private_key
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.certificates import KeyKind
 
-PrivateKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
+PrivateKey = ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey | ed25519.Ed25519PrivateKey
 SigningHash = hashes.SHA256 | hashes.SHA384 | hashes.SHA512
 PublicKey = PublicKeyTypes | CertificatePublicKeyTypes
 
@@ -49,12 +49,14 @@ def key_pem(key: PrivateKey, passphrase: bytes | None = None) -> bytes:
 def traditional_key_pem(key: PrivateKey) -> bytes:
     """The key as cfssl and old OpenSSL write it: "BEGIN EC PRIVATE KEY", "BEGIN RSA PRIVATE
     KEY"."""
+    if isinstance(key, ed25519.Ed25519PrivateKey):  # it has no such form
+        return key_pem(key)
     form = serialization.PrivateFormat.TraditionalOpenSSL
     return key.private_bytes(serialization.Encoding.PEM, form, serialization.NoEncryption())
 
 
 def load_key(pem: bytes, passphrase: bytes | None = None, *, source: str = "the key") -> PrivateKey:
-    """Read a PEM key: RSA, or ECDSA on P-256, P-384 or P-521. SpecError for anything else."""
+    """Read a PEM key: RSA, Ed25519, or ECDSA on P-256, P-384 or P-521. Else SpecError."""
     try:
         pem = private_key(pem)
     except PemError as error:
@@ -91,20 +93,22 @@ def decrypted(pem: bytes, passphrase: bytes | None) -> object:
 
 
 def supported(key: object, source: str) -> PrivateKey:
-    if isinstance(key, rsa.RSAPrivateKey):
+    if isinstance(key, rsa.RSAPrivateKey | ed25519.Ed25519PrivateKey):
         return key
     if isinstance(key, ec.EllipticCurvePrivateKey) and isinstance(
         key.curve, tuple(CURVES.values())
     ):
         return key
     raise SpecError(
-        f"{source} is neither RSA nor ECDSA on P-256, P-384 or P-521.",
+        f"{source} is neither RSA, Ed25519 nor ECDSA on P-256, P-384 or P-521.",
         why=f"It is {type(key).__name__}, which some clients of etcd cannot use.",
     )
 
 
-def signing_hash(key: PrivateKey) -> SigningHash:
-    """A hash as strong as the key."""
+def signing_hash(key: PrivateKey) -> SigningHash | None:
+    """A hash as strong as the key. Ed25519 has its own."""
+    if isinstance(key, ed25519.Ed25519PrivateKey):
+        return None
     strong, stronger = (3072, 4096) if isinstance(key, rsa.RSAPrivateKey) else (257, 385)
     if key.key_size >= stronger:
         return hashes.SHA512()

@@ -80,6 +80,12 @@ def test_valid_certificates_pass_without_a_message(outside: OutsideCa, tmp_path:
     assert judged(tmp_path) == ([], [])
 
 
+def test_a_missing_signature_usage_is_only_a_warning(outside: OutsideCa, tmp_path: Path):
+    outside.pair("b", B, usages=(KeyUsage.KEY_ENCIPHERMENT,))
+    refused, warnings = judged(tmp_path)
+    assert not refused and "lacks the usage “digital signature”" in warnings[0]
+
+
 Mistake = Callable[[OutsideCa], object]
 
 
@@ -153,10 +159,6 @@ FATAL: dict[str, tuple[Mistake, str]] = {
     "no client usage among peers": (
         lambda ca: ca.pair("b", B, extended_usages=("server auth",)),
         "lacks the usage “client auth”. Peers refuse this member's connections",
-    ),
-    "no signature": (
-        lambda ca: ca.pair("b", B, usages=(KeyUsage.KEY_ENCIPHERMENT,)),
-        "lacks the usage “digital signature”",
     ),
     "no key": (without_key, "b.key, is missing"),
     "another key": (of_another_key, "does not belong to its key"),

@@ -201,7 +201,7 @@ def test_a_certificate_without_usages_is_accepted_for_every_purpose(extended: tu
 
 def test_a_key_that_must_not_sign_is_reported():
     leaf = replace(LEAF, usages=frozenset({KeyUsage.KEY_ENCIPHERMENT}))
-    assert rules(leaf, SERVER) == [("TLS-004", Severity.ERROR)]
+    assert rules(leaf, SERVER) == [("TLS-004", Severity.WARNING)]  # etcd works with it
 
 
 def test_a_certificate_from_an_untrusted_ca_is_reported_with_its_issuer():
@@ -251,6 +251,12 @@ def test_a_wrong_key_or_one_that_others_can_read_is_an_error(
     change: dict[str, object],
 ):
     assert rules(LEAF, replace(SERVER, **change)) == [("TLS-009", Severity.ERROR)]  # type: ignore[arg-type]
+
+
+def test_a_key_of_an_installer_gets_a_warning_if_all_can_read_it():
+    installed = replace(SERVER, key_is_installed=True)
+    assert rules(LEAF, replace(installed, key_mode=0o644)) == [("TLS-009", Severity.WARNING)]
+    assert rules(LEAF, replace(installed, key_mode=0o640)) == []
 
 
 def test_weak_keys_and_signatures_are_warned_about():
