@@ -261,7 +261,9 @@ class Site:
                 self.authority[1], 0o600
             )
         self.run_by_hand()
-        self.file.write_text(self.must("adopt", *self.first_members.values(), "--name", CLUSTER))
+        adoption = self.run(("adopt", *self.first_members.values(), "--name", CLUSTER))
+        assert adoption.code == 0, f"{self.variant}: {adoption.text}"
+        self.file.write_text(adoption.out)
 
     def name_endpoints(self):
         self.run_by_hand()
