@@ -8,6 +8,7 @@ from pathlib import Path
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from lab.hosts.host import Host
 from lab.hosts.installations.own_cluster import Site
+from lab.hosts.perimeter import as_client
 from tests.support.accepted_certificates import CLIENT, PEER, all_outcomes, retired
 
 
@@ -21,7 +22,7 @@ def assert_old_ca_refused(site: Site, hosts: Sequence[Host], folder: Path) -> No
     """Check that each client and peer listener rejects certificates of the old authority, and
     accepts those of the new one."""
     urls = listeners(hosts)
-    with site.lab.inside_controller():
+    with as_client(site.lab):
         old = all_outcomes(urls, lambda name: retired(site.state, name), site.state, folder)
         new = all_outcomes(urls, lambda name: site.state / "authorities" / name, site.state, folder)
     assert old == {HandshakeOutcome.CLIENT_OF_ANOTHER_AUTHORITY}

@@ -12,6 +12,7 @@ from typing import Any
 
 from lab.hosts.host import Host
 from lab.hosts.installations.own_cluster import ETCD, ETCDPILOT, Site
+from lab.hosts.perimeter import client_argv
 from lab.support.extent import WRITES_PER_SECOND
 from lab.support.load import PREFIX, LoadProcess
 from lab.support.waits import until
@@ -67,7 +68,7 @@ class Ledger:
         report = self.site.folder / "load.json"
         load = LoadProcess(urls, report, keys=self.certificates, rate=WRITES_PER_SECOND)
         try:
-            load.begin(self.site.lab.start)
+            load.begin(lambda argv: self.site.lab.start(self.as_client(argv)))
             yield
             result = load.end()
         finally:
@@ -89,6 +90,10 @@ class Ledger:
             ([f"https://{host.address}:2380"], False) for host in self.hosts
         )
 
+    def as_client(self, argv: Sequence[str | Path]) -> list[str]:
+        """Clients run in the network of the hosts, from which the controller may be shut out."""
+        return client_argv(self.site.lab, argv)
+
     def wait_for_leader(self, host: Host) -> None:
         """A linearizable read is answered only after the election."""
         self.etcdctl(host, "get", "/", "-w", "json")
@@ -105,7 +110,9 @@ class Ledger:
         command = [ETCD.directory / "etcdctl", f"--endpoints=https://{host.address}:2379", *login]
 
         def answer() -> str:
-            done = self.site.lab.controller([*command, *words], cwd=self.certificates, check=False)
+            done = self.site.lab.controller(
+                self.as_client([*command, *words]), cwd=self.certificates, check=False
+            )
             print(done.stderr, end="")
             return done.stdout
 

@@ -54,7 +54,7 @@ def test_ports_that_a_firewall_rejects_are_found_before_a_member_listens(
             with three_hosts.inside_host(host.name):
                 succeeds(["nft", "delete table ip closed"])
     words = " ".join(said.split())
-    assert f"etcd-2 and this machine at {h2.address}, ports 2379 and 2380" in words
+    assert f"etcd-0 and etcd-2 at {h2.address}, ports 2379 and 2380" in words
     assert "firewall-cmd --zone internal --add-port=2379/tcp --add-port=2380/tcp" in words
     assert "ufw allow 2380/tcp" in words and "ufw allow 2379" not in words
     report = site.json_output("check", "hosts")

@@ -10,7 +10,9 @@ import yaml
 from lab.hosts import Lab
 from lab.hosts.host import Host
 from lab.hosts.installations.own_cluster import Site, bring_programs
+from lab.hosts.perimeter import only_ssh
 from lab.support.etcd_versions import Etcd, all_versions
+from lab.support.extent import only_long
 from tests.hosts.host_option import problems
 from tests.hosts.other_systems import make_unusual
 from tests.hosts.rotated_ca import assert_old_ca_refused
@@ -24,6 +26,21 @@ FIRST_RELEASE = "3.5.35"
 @pytest.mark.timeout(1800)
 def test_a_cluster_keeps_its_writes_through_its_whole_life(lab: Lab, tmp_path: Path) -> None:
     reader, ledger = prepare_empty_hosts(lab, tmp_path)
+    live_through_all_stages(reader, ledger)
+    with only_ssh(lab):
+        health = reader.site.run("health")
+    assert "through SSH" in health.stderr and "healthy, verified" in health.stdout
+
+
+@only_long
+@pytest.mark.timeout(3600)
+def test_its_whole_life_needs_no_port_but_that_of_ssh(lab: Lab, tmp_path: Path) -> None:
+    reader, ledger = prepare_empty_hosts(lab, tmp_path)
+    with only_ssh(lab):
+        live_through_all_stages(reader, ledger)
+
+
+def live_through_all_stages(reader: Reader, ledger: Ledger) -> None:
     for stage in (
         build,
         back_up_and_drill,

@@ -76,6 +76,7 @@ async def waits_for_answers(
             if not refusal_counts:
                 require_login(observed.refusing.items())
             now = context.clock.monotonic()
+            context.hosts.routes.require(silent, waited=now - began)
             finder.ask(silent)
             if finder.has_news():
                 lasting = [name for name in silent if name in finder.lasting]

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.peer_urls import unconfirmed_peer_urls
 from etcdpilot.diagnosing.pod_rules import with_pod_gaps
+from etcdpilot.diagnosing.routes import route_gaps
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.etcd.capabilities import Capability
 from etcdpilot.model.etcd.comparison import TOO_LARGE
@@ -28,6 +29,7 @@ def gaps(evidence: ClusterEvidence) -> Iterator[Advice]:
     yield from missing("the HTTP gateway", answering, "gateway")
     yield from missing("the v2 API", answering, "v2")
     yield from unconfirmed_peer_urls(evidence)
+    yield from route_gaps(evidence)
     if lack := lacks(evidence, Capability.REPORT_PROGRESS):
         yield f"free space in the databases, and whether members lag: {lack}"
     if len(answering) > 1 and (lack := lacks(evidence, Capability.HASH_KEYS)):

@@ -1,10 +1,13 @@
 """What keeps machines from running a cluster well, before there is one."""
 
 from collections.abc import Iterator
+from ipaddress import ip_address
 
 from etcdpilot.diagnosing.cluster_state import refusal_finding
+from etcdpilot.diagnosing.routes import refused_forwarding
 from etcdpilot.diagnosing.speed import FOR_LATENCY, wrong_clock
 from etcdpilot.diagnosing.thresholds import DISK_RESERVE, SLOW_ROUND_TRIP
+from etcdpilot.model.addresses import is_address, is_own_machine
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.plans.plans import Refusal
@@ -17,6 +20,7 @@ from etcdpilot.model.reports.host_checks import (
     Link,
     percentile,
 )
+from etcdpilot.model.reports.routes import NeededTunnel
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 from etcdpilot.model.units import milliseconds, size
@@ -31,6 +35,7 @@ def host_findings(
     refusals: tuple[Refusal, ...],
     load: Load,
     quota: int = DEFAULT_QUOTA,
+    tunnels: tuple[NeededTunnel, ...] = (),
 ) -> tuple[Finding, ...]:
     """The worst first. `quota`: how large the database may become. `links`: also those from this
     machine."""
@@ -41,6 +46,9 @@ def host_findings(
         found += little_space(host, quota)
         found += wrong_clock(host.name, {each.name: each.clock_ahead for each in hosts}, BY_CLOCKS)
         found += unknown_names(host)
+    misplaced = [finding for host in hosts for finding in foreign_address(host)]
+    found += [*misplaced, *refused_forwarding(tunnels)]
+    links = tuple(x for x in links if all(x.target != each.where for each in misplaced))
     for target in dict.fromkeys(link.target for link in links):
         blocked = [link for link in links if link.target == target and link.blocked]
         found += blocked_ports(blocked, next((x for x in hosts if x.name == target), None))
@@ -99,6 +107,21 @@ def unknown_names(host: HostCheck) -> Iterator[Finding]:
             f"It finds no address for {listed(host.unresolved)}.",
             "The member there could not reach the others.",
             "Add the names to DNS or to /etc/hosts, or use IP addresses in the cluster file.",
+        )
+
+
+def foreign_address(host: HostCheck) -> Iterator[Finding]:
+    own = set(map(ip_address, host.addresses))
+    wanted = (ip_address(x) for x in host.listeners if is_address(x) and not is_own_machine(x))
+    missing = tuple(str(each) for each in wanted if each not in own and not each.is_link_local)
+    if own and missing:
+        yield Finding.error(
+            "HOST-014",
+            host.name,
+            f"Its host does not have the address {listed(missing)}, so etcd cannot listen there.",
+            f"It has {listed(host.addresses)}. Behind NAT, the public address is on no interface.",
+            f"Keep `host`, and give {host.name} the address at which the other members reach it, such as "
+            f"`address: {host.addresses[0]}`. etcdpilot then uses SSH if it has no direct route.",
         )
 
 

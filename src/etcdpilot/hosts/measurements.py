@@ -12,6 +12,7 @@ from collections.abc import Sequence
 
 from etcdpilot.hosts.script_output import answers
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.addresses import is_address
 from etcdpilot.model.reports.host_checks import Firewall, FirewallKind
 from etcdpilot.model.state.locks import printable
 
@@ -28,6 +29,12 @@ elif command -v ufw >/dev/null && ufw status 2>/dev/null | grep -q '^Status: act
     say firewall ufw
 fi
 exit 0
+"""
+OWN_ADDRESSES = r"""
+own_addresses() {
+    ip -o addr show scope global 2>/dev/null | sed 's|.* inet6* \([^/ ]*\).*|\1|' | grep . ||
+        hostname -I 2>/dev/null || true
+}
 """
 # $1 data directory, $2 addresses to measure the way to, $3 names to look up, $4 its own address.
 MEASURE = r"""
@@ -48,6 +55,7 @@ if dd if=/dev/zero of="$file" bs=8k count=100 conv=excl,fsync 2>/dev/null; then
         number=$((number + 1))
     done
 fi
+[ "$(cat /proc/sys/net/ipv4/ip_nonlocal_bind 2>/dev/null)" = 1 ] || say own "$(own_addresses)"
 for name in $names; do
     command -v getent >/dev/null || break
     getent ahosts "$name" >/dev/null || say unresolved "$name"
@@ -57,7 +65,7 @@ for address in $addresses; do
     say ping "$address $(ping -n -q -c 20 -i 0.05 -W 1 "$address" 2>&1)"
 done
 """
-MEASURE += FIREWALL
+MEASURE = OWN_ADDRESSES + MEASURE + FIREWALL
 
 # Accepts connections on these ports until its input ends, if systemd's tool for that exists.
 # The listeners do not run under `timeout`: that of uutils 0.0.30 does not pass SIGTERM on.
@@ -96,6 +104,7 @@ class Measured:
     unresolved: tuple[str, ...]
     ways: tuple[tuple[str, float | None, float | None], ...]
     firewall: Firewall | None = None
+    addresses: tuple[str, ...] = ()  # on which programs can listen; empty if that is not known
 
 
 def arguments(
@@ -110,7 +119,8 @@ def measured(printed: bytes) -> Measured:
     writes = tuple(float(found[1]) for found in map(TOOK.search, said["write"]) if found)
     kind = next((each for each in FirewallKind if each.value in said["firewall"]), None)
     firewall = Firewall(kind, printable(said.first("zone"))) if kind else None
-    return Measured(writes, tuple(said["unresolved"]), tuple(map(way, said["ping"])), firewall)
+    own = tuple(filter(is_address, " ".join(said["own"]).split()))
+    return Measured(writes, tuple(said["unresolved"]), tuple(map(way, said["ping"])), firewall, own)
 
 
 def way(text: str) -> tuple[str, float | None, float | None]:

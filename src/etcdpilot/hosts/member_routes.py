@@ -9,14 +9,19 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Mapping
+from collections.abc import Awaitable, Collection, Mapping
 from contextlib import suppress
 from functools import partial
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from etcdpilot.etcd import dialer
-from etcdpilot.etcd.cluster_connection import CONNECT_SECONDS, Attempt, time_to_connect
+from etcdpilot.etcd.cluster_connection import (
+    CONNECT_SECONDS,
+    Attempt,
+    connect_once,
+    time_to_connect,
+)
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.hosts import route_hints
@@ -25,7 +30,12 @@ from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.member_refs import earlier
 from etcdpilot.model.reports.progress import route_listener
-from etcdpilot.model.reports.routes import NeededTunnel, TunnelReason, describe_tunnels
+from etcdpilot.model.reports.routes import (
+    OPEN_A_ROUTE,
+    NeededTunnel,
+    TunnelReason,
+    describe_tunnels,
+)
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 
 if TYPE_CHECKING:
@@ -36,6 +46,7 @@ NEAR_SECONDS = 0.01
 SILENT_SECONDS = 0.3  # after which SSH is tried beside the client port
 LOGIN_SECONDS = 15.0
 REFUSED_LOGIN_SECONDS = 4.0  # a member that refuses connections is most likely just stopped
+NO_ROUTE_SECONDS = 5.0  # the direct route may only have failed for a moment
 RETRY_SECONDS = 1.0  # sshd logs each connection that it could not forward
 
 Value = TypeVar("Value")
@@ -68,6 +79,12 @@ class MemberRoutes:
         places = dict.fromkeys(map(place_of, routed_members(self._hosts.wanted).values()))
         return tuple(self._needed[place] for place in places if place in self._needed)
 
+    @property
+    def around_closed_ports(self) -> frozenset[str]:
+        """Return the members whose tunnels nobody has asked for. A fault may be the reason."""
+        closed = (each for each in self.needed if each.reason is TunnelReason.CLOSED_PORT)
+        return frozenset(each.member for each in closed if not each.is_refused)
+
     async def open(self, *, may_run: bool = True) -> None:
         """Find a route to at least one member. Observing the hosts reports failed logins."""
         wanted = self._hosts.wanted
@@ -91,6 +108,19 @@ class MemberRoutes:
         )
         self._announce()
         return self.tunnels
+
+    async def try_all(self) -> None:
+        """Decide for each member now, while something listens on its port."""
+        self._retry_at.clear()
+        members = (each for each in self._hosts.wanted.members if each.name not in self.tunnels)
+        await self.reconsider({each.name: self._begin(self._knock(each)) for each in members})
+
+    def require(self, names: Collection[str], *, waited: float) -> None:
+        """Raise HostFailed if there is no route to one of these members."""
+        refused = [x for x in self.needed if x.is_refused and x.member in names]
+        if refused and waited > scaled(NO_ROUTE_SECONDS):
+            remedy = f"{OPEN_A_ROUTE}\nThen run the same command again."
+            raise HostFailed(refused[0].member, " ".join(describe_tunnels(refused)), remedy=remedy)
 
     async def close(self) -> None:
         while self._forwards:
@@ -123,11 +153,12 @@ class MemberRoutes:
 
     async def _watch(self, member: MemberSpec, attempt: Attempt) -> None:
         place = place_of(member)
-        if place in self._direct or place in self._ports:
+        url = client_url_of(member)
+        if place in self._direct or place in self._ports or dialer.is_mute(url.host, url.port):
             return
         await asyncio.wait([attempt], timeout=SILENT_SECONDS)
         is_worth_login = not attempt.done() or self._hosts.login_to(member.name) is not None
-        is_due = time.monotonic() >= self._retry_at.get(place, 0.0)
+        is_due = place not in self._needed and time.monotonic() >= self._retry_at.get(place, 0.0)
         if is_worth_login and is_due and not has_connected(attempt):
             if place not in self._trials or self._trials[place].done():
                 self._trials[place] = self._begin(self._try_ssh(member, attempt))
@@ -150,20 +181,25 @@ class MemberRoutes:
             return
         target, why = await target_on(host, member)
         is_open = partial(accepts_on, host, target, client_url_of(member).port)
-        if not why and await is_open() and await self._knock(member) is None and await is_open():
+        if why and not is_refusal(why):
+            return
+        if not why and await is_open():
+            is_closed = await self._knock(member) is None and await is_open()
+        else:
+            is_closed = await is_cut_off(member)
+        if is_closed:
             await self._go_around(member, host, target, is_refused=why is None)
 
     async def _during_silence(self, member: MemberSpec, attempt: Attempt) -> None:
-        """A stopped member would refuse connections, so packets are dropped if its host is up."""
+        """A stopped member would refuse connections. So if its host is up, packets are dropped."""
         is_up = self._begin(self._answers_ssh(member))
         either: list[asyncio.Future[Any]] = [attempt, is_up]
         await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
-        if has_connected(attempt) or not (is_up.done() and is_up.result()):
+        is_probably_off = bool(self._direct) and not is_up.done()
+        if has_connected(attempt) or is_probably_off or not await is_up:
             return
         login = self._begin(self._log_in(member, LOGIN_SECONDS))
-        second = self._begin(self._knock(member))
-        await asyncio.wait([second], timeout=scaled(CONNECT_SECONDS) * 0.9)
-        if second.done() or has_connected(attempt):
+        if not await is_cut_off(member) or has_connected(attempt):
             return  # a packet was lost, or the link is slow
         if host := await login:
             target, why = await target_on(host, member)
@@ -228,9 +264,8 @@ class MemberRoutes:
         return took
 
     def _note_attempt(self, member: MemberSpec, took: float | None) -> None:
-        place, url = place_of(member), client_url_of(member)
-        was_tried = not dialer.only_accepts(url.host, url.port)
-        if took is not None and was_tried and place not in self._ports:
+        place = place_of(member)
+        if took is not None and place not in self._ports:
             self._direct.add(place)
             self._needed.pop(place, None)
 
@@ -275,6 +310,15 @@ async def addresses_of(url: MemberUrl) -> list[str]:
 async def knock_directly(member: MemberSpec) -> float | None:
     endpoint = Endpoint.parse(member.advertise_client_urls[0])
     return await time_to_connect(endpoint, scaled(CONNECT_SECONDS))
+
+
+async def is_cut_off(member: MemberSpec) -> bool:
+    """Tell whether a direct connection is neither accepted nor refused."""
+    try:
+        await connect_once(Endpoint.parse(member.advertise_client_urls[0]), scaled(CONNECT_SECONDS))
+    except OSError as error:
+        return not isinstance(error, ConnectionRefusedError)
+    return False
 
 
 def has_connected(attempt: Attempt) -> bool:

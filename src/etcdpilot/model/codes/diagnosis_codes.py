@@ -393,6 +393,19 @@ DIAGNOSES: dict[str, Explanation] = {
         "The member on this host cannot reach the member with this name.",
         "Add the name to DNS or to `/etc/hosts` on that host, or write IP addresses in the cluster file.",
     ),
+    "HOST-013": Explanation(
+        "There is no route to a member",
+        "SSH reaches its host, but its client port is unreachable, and sshd refuses TCP forwarding.",
+        "etcdpilot cannot check, back up or change the member. It may serve its clients all the same.",
+        "Open the client port for this machine, or set `AllowTcpForwarding local` and `DisableForwarding no` "
+        "in sshd_config.",
+    ),
+    "HOST-014": Explanation(
+        "A host does not have the address of its member",
+        "The member would listen on an address that no interface of its host has, such as a public one behind NAT.",
+        "etcd does not start.",
+        "Keep `host` for SSH, and set `address` of the member to the private address.",
+    ),
     "BAK-001": Explanation(
         "There is no recent backup",
         "The last verified backup is more than twice as old as `backup.schedule` in the cluster file allows.",

@@ -14,6 +14,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.client_paths import Addresses, ClientAdmission, ClientApi
 from etcdpilot.model.reports.memory_kills import MemoryKills
 from etcdpilot.model.reports.moved_node import MovedNode
+from etcdpilot.model.reports.routes import NeededTunnel
 from etcdpilot.model.state.generations import Outdatedness
 from etcdpilot.model.state.installed import InstalledMember, manager_of
 from etcdpilot.model.state.member_state import Signs, Standing, standings
@@ -323,6 +324,7 @@ class ClusterEvidence:
     sightings: tuple[tuple[str, Sightings], ...] = ()  # by NAME=PEER-URL, of unread hosts
     elections: Elections | None = None  # only if logs were searched for them
     client_names: tuple[tuple[MemberUrl, Obstacle | None], ...] = ()
+    tunnels: tuple[NeededTunnel, ...] = ()
 
     @property
     def manager(self) -> Manager:

@@ -51,6 +51,8 @@ class HostCheck:
     unresolved: tuple[str, ...] = ()  # names of members that it finds no address for
     firewall: Firewall | None = None
     peer_port: int = 0
+    addresses: tuple[str, ...] = ()  # of its interfaces
+    listeners: tuple[str, ...] = ()  # the hosts in the listen URLs of its member
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,6 +11,7 @@ ALLOW_FORWARDING = (
     "Set `AllowTcpForwarding local` and `DisableForwarding no` in its sshd_config, and reload sshd. "
     "`PermitOpen`, and `restrict` in authorized_keys, can forbid it too."
 )
+OPEN_A_ROUTE = f"Open its client port for this machine, or allow a tunnel. {ALLOW_FORWARDING}"
 
 
 class TunnelReason(Enum):

@@ -53,6 +53,8 @@ async def check_hosts(context: ClusterContext, load: Load) -> HostReport:
             found.unresolved,
             found.firewall,
             MemberUrl.parse(member.advertise_peer_urls[0]).port,
+            found.addresses,
+            listeners_of(member),
         )
         for member, found, clock in zip(members, measured, ahead, strict=True)
     )
@@ -61,7 +63,9 @@ async def check_hosts(context: ClusterContext, load: Load) -> HostReport:
     # The plan refuses only hosts that it would change.
     unfit = unfit_system_refusals(inputs, context.wanted.names)
     refusals = {each.what: each for each in (*plan.refusals, *unfit)}
-    findings = host_findings(hosts, links, tuple(refusals.values()), load, quota)
+    findings = host_findings(
+        hosts, links, tuple(refusals.values()), load, quota, context.hosts.routes.needed
+    )
     between = tuple(each for each in links if each.source != HERE)
     return HostReport(load, hosts, between, findings, tuple(x for x in links if x.source == HERE))
 
@@ -81,16 +85,21 @@ async def all_links(
             return await listeners.enter_async_context(open_ports.answering(member, seen, ssh))
 
         accepting = frozenset().union(*await gather_all(*(accepted_by(x) for x, _ in measured)))
+        await context.hosts.routes.try_all()
+        routed = {each.member for each in context.hosts.routes.needed}
         between = (
             link(source, target, found, accepting, context)
             for source, found in measured
             for target in context.wanted.members
             if target is not source
         )
-        direct = (
-            member for member, _ in measured if member.name not in context.hosts.routes.tunnels
-        )
+        direct = (member for member, _ in measured if member.name not in routed)
         return tuple(await gather_all(*between, *(link_from_here(x, accepting) for x in direct)))
+
+
+def listeners_of(member: MemberSpec) -> tuple[str, ...]:
+    urls = (*member.listen_peer_urls, *member.listen_client_urls)
+    return tuple(dict.fromkeys(MemberUrl.parse(each).host for each in urls))
 
 
 def names_in(wanted: ClusterSpec) -> list[str]:

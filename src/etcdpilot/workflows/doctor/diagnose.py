@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.diagnosing.cluster_state import quorum_of, standing
 from etcdpilot.diagnosing.data import different_data, different_revisions
 from etcdpilot.diagnosing.gaps import gaps
+from etcdpilot.diagnosing.peers import APART
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.diagnosing.speed import election_witness
 from etcdpilot.etcd.cluster_connection import ClusterConnection
@@ -124,6 +125,8 @@ async def diagnose_members(context: ClusterContext, *, effort: Effort = Effort.N
     recorded = remember_identity(context.identity)
     evidence = with_recorded_members(evidence, context.wanted.roster, recorded)
     evidence = replace(evidence, stops=recorded_stops(context.state))
+    closed = await closed_client_ports(context)
+    evidence = replace(evidence, findings=closed, tunnels=context.hosts.routes.needed)
     return diagnosis_of(replace(evidence, managed=True, shown_manager=context.wanted.manager))
 
 
@@ -228,7 +231,9 @@ async def diagnose_cluster(
             *certificates,
             *still_installed(old_hosts, context.wanted, recorded),
             *await of_kubeadm,
+            *await closed_client_ports(context),
         ),
+        tunnels=context.hosts.routes.needed,
         returned=returned_members((*evidence.returned, *elsewhere), every_host, recorded),
         certificates_at=known.certificates_at if known else evidence.now,
         unseen_certificates=unseen,
@@ -244,6 +249,14 @@ async def diagnose_cluster(
     if deep:
         evidence = await look_deeper(evidence, context.connection)
     return replace(diagnosis_of(evidence), inputs=inputs)
+
+
+async def closed_client_ports(context: ClusterContext) -> tuple[Finding, ...]:
+    if not context.hosts.routes.around_closed_ports:
+        return ()
+    from etcdpilot.workflows.doctor.firewalls import hidden_by_tunnels
+
+    return tuple(await hidden_by_tunnels(context.hosts))
 
 
 async def stored_backups(context: ClusterContext) -> Remedy:
@@ -458,7 +471,7 @@ async def certificate_findings(
     """Those of `pki status`, and what it could not check. Hosts that did not answer are named
     elsewhere."""
     if known is not None:
-        findings = tuple(each for each in known.findings if each.rule != RETURNED)
+        findings = tuple(each for each in known.findings if each.rule not in (RETURNED, APART))
         return findings, known.unseen_certificates
     from etcdpilot.workflows.pki import certificates
 

@@ -46,6 +46,7 @@ async def judged_cluster(context: ClusterContext, meanwhile: Meanwhile) -> Statu
     is_interrupted = not status.is_missing and unfinished_step(context.state)
     if not (work.destruction or work.restore or is_interrupted or gives_cause(status)):
         status, is_due = await status_certificates.of_cluster(status, context)
+        is_due = is_due or await has_faulty_route(context)
         if not (is_due or runs_on_deleted_data(context) or await may_lose_volumes(status, context)):
             return status
     from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
@@ -53,6 +54,15 @@ async def judged_cluster(context: ClusterContext, meanwhile: Meanwhile) -> Statu
     look = partial(status_of_cluster, context, with_hosts=True)
     diagnose = partial(diagnose_cluster, context, effort=Effort.NONE)
     return await diagnosed(status, look, diagnose, meanwhile)
+
+
+async def has_faulty_route(context: ClusterContext) -> bool:
+    routes = context.hosts.routes
+    if not routes.around_closed_ports:
+        return any(each.is_refused for each in routes.needed)
+    from etcdpilot.workflows.doctor.firewalls import hidden_by_tunnels
+
+    return bool(await hidden_by_tunnels(context.hosts))
 
 
 def runs_on_deleted_data(context: ClusterContext) -> bool:

@@ -1,0 +1,44 @@
+"""Reports members that this machine reaches only through SSH, or not even so."""
+
+from collections.abc import Iterator, Sequence
+
+from etcdpilot.diagnosing.causes import OUTAGES
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.routes import OPEN_A_ROUTE, NeededTunnel, describe_tunnels
+from etcdpilot.model.sentences import listed
+
+NO_ROUTE = "HOST-013"
+OF_SILENCE = ("CLU-004", "CLU-018")
+
+
+def refused_forwarding(tunnels: Sequence[NeededTunnel]) -> Iterator[Finding]:
+    if refused := [each for each in tunnels if each.is_refused]:
+        yield Finding.error(
+            NO_ROUTE,
+            listed(tuple(each.member for each in refused)),
+            " ".join(describe_tunnels(refused)),
+            "etcdpilot cannot ask etcd there. It may serve its clients all the same.",
+            OPEN_A_ROUTE,
+        )
+
+
+def with_missing_routes(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
+    """Replace what was concluded from the silence of running members that could not be asked."""
+    causes = list(refused_forwarding(evidence.tunnels))
+    if not causes:
+        return found
+    unasked = {each.member for each in evidence.tunnels if each.is_refused}
+    running = {
+        x.name for x in evidence.hosts if isinstance(x.observed, Known) and x.observed.value.runs
+    }
+    found = [x for x in found if x.rule not in OF_SILENCE or x.where not in unasked & running]
+    if all(each.name in unasked & running for each in evidence.members):
+        found = [each for each in found if each.rule not in OUTAGES]
+    return [*causes, *found]
+
+
+def route_gaps(evidence: ClusterEvidence) -> Iterator[str]:
+    if names := tuple(each.member for each in evidence.tunnels if not each.is_refused):
+        yield f"the clients' way to {listed(names)}: etcdpilot used SSH tunnels"
