@@ -7,6 +7,7 @@ from dataclasses import replace
 from etcdpilot.applying.certificate_reload import replace_and_prove, served_files, working_ports
 from etcdpilot.applying.certificates import materialise
 from etcdpilot.applying.context import StepContext
+from etcdpilot.applying.first_files import before_new_unit
 from etcdpilot.applying.last_runs import last_run
 from etcdpilot.applying.rollback import keep_files
 from etcdpilot.hosts.concurrency import gather_all
@@ -19,6 +20,7 @@ from etcdpilot.state.records import ISSUED
 async def write(step: WriteFiles, context: StepContext) -> None:
     # In a thread, because issuing RSA certificates can take a second.
     ready = await asyncio.to_thread(materialise, step, context)
+    await gather_all(*(before_new_unit(name, files, context) for name, files in ready.items()))
     await keep_files(step, ready, context)
     for member, files in tuple(ready.items()):
         served = served_files(member, files, context)

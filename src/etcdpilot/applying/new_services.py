@@ -1,6 +1,6 @@
 """Tries new services while the members still run, and returns to the user's units if they fail."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.waits import answers
@@ -21,14 +21,20 @@ async def try_services(step: TryServices, context: StepContext) -> None:
     await gather_all(*(remember_own_unit(name, context) for name in step.with_own_units))
 
 
-async def try_service(name: str, step: TryServices, context: StepContext) -> None:
+async def service_problem(name: str, needs: Iterable[tuple[str, str]], context: StepContext) -> str:
+    """Return what TRY_SERVICE prints."""
     member = context.wanted.machine(name)
     service, text = member.service, unit(context.wanted, member, {}, {})
-    needs = (word for need in needs_of(name, step, context) for word in need)
-    words = (service.unit, service.user, text, IN_SANDBOX, *needs)
+    words = (service.unit, service.user, text, IN_SANDBOX, *(word for x in needs for word in x))
     shell = (await context.hosts.ssh(name)).shell
     printed = await shell.run("trying its new service", TRY_SERVICE, *words)
-    problem = printed.decode(errors="replace").strip().rstrip("/")
+    return printed.decode(errors="replace").strip().rstrip("/")
+
+
+async def try_service(name: str, step: TryServices, context: StepContext) -> None:
+    member = context.wanted.machine(name)
+    service = member.service
+    problem = await service_problem(name, needs_of(name, step, context), context)
     if problem == "unknown":
         context.tell(
             f"The new service of {name} could not be tested. Continuing without that check."

@@ -12,6 +12,12 @@ from etcdpilot.libs.wal.head import HEAD, is_blank, owner
 from etcdpilot.model.state.observation import DataObservation
 
 INDEXED = re.compile(r"[0-9a-f]{16}-([0-9a-f]{16})\.(?:wal|snap)")
+# Installers make the data directory the home of etcd's user. This is what `useradd`, a shell and
+# Ansible leave there. `.ssh` is missing on purpose: it shows the home of a person.
+OF_A_HOME = re.compile(
+    r"\.(bash\w+|z?profile|(z|m?k|t?c)shrc|inputrc|emacs|face(\.icon)?|cloud-locale-test\.skip"
+    r"|ansible(_async)?|cache|config|local|mozilla|lesshst|viminfo)"
+)
 
 
 def look_at_data(path: Path) -> DataObservation:
@@ -25,6 +31,8 @@ def look_at_data(path: Path) -> DataObservation:
 
 
 def beside(data: Path) -> Path:
+    if data.is_symlink():
+        return data / "member.restoring"
     return data.with_name(f"{data.name}.restoring")
 
 
@@ -74,6 +82,8 @@ def indexes(names: Iterable[str]) -> list[int]:
 
 
 def is_foreign(name: str) -> bool:
-    """Whether an entry of a data directory belongs neither to etcd nor to the file system, and is
-    not data that etcdpilot has renamed."""
+    """Whether an entry of a data directory belongs neither to etcd, its user nor the file system,
+    and is not data that etcdpilot has renamed."""
+    if OF_A_HOME.fullmatch(name):
+        return False
     return name not in ("member", "lost+found", "proxy") and not name.startswith("member.")

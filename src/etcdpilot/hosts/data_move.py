@@ -44,7 +44,7 @@ take_over() { # data that was written by a service with another user
 if [ ! -d "$2" ]; then
     (umask 022 && mkdir -p -- "$(dirname -- "$2")" && mkdir -m 0700 -- "$2")
 fi
-if [ -e "$old" ] && [ "$(stat -c %d -- "$old")" = "$(stat -c %d -- "$2")" ]; then
+if [ -e "$old" ] && [ "$(stat -c %d -- "$old")" = "$(stat -L -c %d -- "$2")" ]; then
     give_away "$2" "$4"
     go_to "$2"
     take_over "$old" "$4"

@@ -1,8 +1,8 @@
 """Restores the data of a member from a snapshot next to its data directory, and then renames it.
 
 etcdutl does the work, or etcdctl in old releases. The result is in `<data>.restoring/ready`, with a
-mark that identifies the restore. If the data directory is a mount point, it is in
-`member.restoring` inside.
+mark that identifies the restore. If the data directory is a mount point, a link or a home, it is
+in `member.restoring` inside.
 """
 
 import asyncio
@@ -16,7 +16,7 @@ from pathlib import Path
 from etcdpilot.hosts.data import beside, mark_beside
 from etcdpilot.hosts.interface import Restoration
 from etcdpilot.hosts.labels import LABEL
-from etcdpilot.hosts.write import GO_TO, MAKE_USER
+from etcdpilot.hosts.write import GO_TO, MAKE_USER, STAYS
 from etcdpilot.libs.durable_files import make_directory, rename_durably, sync
 
 PREPARE_SECONDS = 3600.0  # for 8 GB, after the snapshot was sent
@@ -28,9 +28,10 @@ MARGIN = 16 << 20
 # created there by a link. So root changes to its own directory and uses relative names.
 BESIDE = (
     GO_TO
+    + STAYS
     + r"""
 beside() {
-    if [ -d "$1" ] && [ "$(stat -c %d -- "$1")" != "$(stat -c %d -- "$1/..")" ]; then
+    if [ ! -e "$1.restoring/ready" ] && stays "$1"; then # an earlier release may have begun
         printf %s "$1/member.restoring"
     else
         printf %s "$1.restoring"

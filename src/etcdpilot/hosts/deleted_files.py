@@ -1,6 +1,7 @@
 """Copies the database and the WAL that a process has open, because they were deleted."""
 
 from etcdpilot.hosts.failed_start_scripts import RunScript
+from etcdpilot.hosts.write import STAYS
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
 
@@ -8,10 +9,12 @@ from etcdpilot.model.errors import HostFailed
 # Prints the place of the copy, which is named like data that is set aside. The process is suspended
 # meanwhile: a database that is written during its copy may be torn. `cp` runs in the background,
 # because a trap interrupts only `wait`. Prints nothing if the process has exited.
-KEEP_OPEN_FILES = r"""
+KEEP_OPEN_FILES = (
+    STAYS
+    + r"""
 set -eu
 pid=$1 kept=$2.$3 member=member
-if [ -n "$4" ] || { [ -d "$2" ] && [ "$(stat -L -c %d -- "$2")" != "$(stat -c %d -- "$2/..")" ]; }; then
+if [ -n "$4" ] || stays "$2"; then
     kept=$2/member.$3 member=.
 fi
 if [ -d /proc/1 ]; then # otherwise processes are hidden
@@ -48,6 +51,7 @@ mv -T -- "$new" "$kept"
 sync -f .
 printf %s "$kept"
 """
+)
 
 
 async def keep_open_files(

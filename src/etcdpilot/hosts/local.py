@@ -156,6 +156,10 @@ class LocalHost:
     async def move_aside(self, path: str, stamp: str) -> str:
         if not os.path.lexists(path):
             return ""
+        if Path(path).is_symlink() and Path(path).is_dir():  # the member stays on its disk
+            path = f"{path}/member"
+            if not os.path.lexists(path):
+                return ""
         aside = f"{path}.{stamp}"
         rename_durably(Path(path), Path(aside))
         return aside

@@ -20,6 +20,10 @@ PREPARE = MAKE_USER + GO_TO + MAKE_PARENT + 'make_user "$2" && make_parent "$1" 
 
 # $1 the directory. Asked before the data is touched.
 REQUIRE_MOVABLE = r"""
+[ ! -L "$1" ] || {
+    echo "$1 is a link, which etcd would replace by a directory. Set paths.wal to $(readlink -f -- "$1")." >&2
+    exit 1
+}
 [ ! -d "$1" ] || [ "$(stat -c %d -- "$1")" = "$(stat -c %d -- "$1/..")" ] || {
     echo "$1 is a mount point, in which etcd cannot create a new WAL. Mount the disk one directory higher." >&2
     exit 1

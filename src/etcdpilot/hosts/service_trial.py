@@ -2,6 +2,22 @@
 
 from etcdpilot.hosts.write import MAKE_USER, REPLACED_DROP_INS
 
+# $1 a user, then directories. Prints those of them and above them that belong to somebody else,
+# and that others may not enter.
+CLOSED_DIRECTORIES = r"""
+user=$1 count=$#
+for path; do
+    while [ "${path#/}" != "$path" ]; do
+        set -- "$@" "$path"
+        path=${path%/*}
+    done
+done
+shift "$count"
+stat -L -c '%A %U %n' -- "$@" 2>/dev/null | while read -r mode owner path; do
+    case $mode in d*[-T]) [ "$owner" = "$user" ] || printf '%s\n' "$path" ;; esac
+done
+"""
+
 # Runs as the service. Each line of the file $1 is a kind of access and a path. It exits with 10
 # plus the number of the first line that fails, because the sandbox may let it write nowhere.
 IN_SANDBOX = r"""

@@ -52,6 +52,9 @@ started_programs() {
 disable "$timer.timer"
 disable "$unit.service"
 rm -f -- "$@"
+for path; do # the copy stays, because a repeated run removes the file again
+    [ ! -e "$path.before-etcdpilot" ] || ln -PT -- "$path.before-etcdpilot" "$path"
+done
 own=$units/$unit.service
 # Another unit is that of a person, which an interrupted run may have put back.
 if [ ! -e "$own" ] || grep -q '^# Written by etcdpilot' -- "$own"; then

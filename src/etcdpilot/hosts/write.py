@@ -83,12 +83,49 @@ with_group() { printf %s: "$1" && id -g -- "$1"; }
 give_away() { (go_to "$1" && chmod 0700 . && chown -- "$(with_group "$2")" .); }
 """
 
+# $1 the path of the member's unit, then files that will be written. Until that unit is ours, they
+# are somebody else's. A hard link keeps the owner and the mode, and the file stays in its place.
+# After an interruption, the file may be ours already. So a second copy is only made if the unit was
+# written again after the first one, as by an installer.
+KEEP_ORIGINALS = (
+    GO_TO
+    + r"""
+set -eu
+is_ours() { grep -qs '^# Written by etcdpilot' -- "$1"; }
+! is_ours "$1" || exit 0
+installed=$(stat -c %Z -- "$1" 2>/dev/null) || installed=0
+shift
+for path; do
+    [ -f "$path" ] && ! is_ours "$path" || continue
+    go_to "${path%/*}"
+    file=./${path##*/} copy=./${path##*/}.before-etcdpilot
+    if [ -e "$copy" ]; then
+        [ ! "$file" -ef "$copy" ] && [ "$(stat -c %Z -- "$copy")" -lt "$installed" ] || continue
+    fi
+    ln -PT --backup=numbered -- "$file" "$copy"
+    sync .
+done
+"""
+)
+
+# Whether a data directory keeps its name, so that only `member` inside it is replaced. A mount
+# point cannot be renamed. Without its link, a member would leave its disk. A home has other files.
+STAYS = r"""
+stays() {
+    [ -d "$1" ] || return 1
+    [ -L "$1" ] || [ -e "$1/.profile" ] || [ -e "$1/.bashrc" ] ||
+        [ "$(stat -c %d -- "$1")" != "$(stat -c %d -- "$1/..")" ] || mountpoint -q -- "$1" 2>/dev/null
+}
+"""
+
 # Also changes the owner if a previous run was interrupted before that, or if it is an empty disk.
 MAKE_DATA_DIRECTORY = (
     GO_TO
     + LABEL
     + r"""
 make_data_directory() {
+    [ ! -L "$1" ] || [ -e "$1" ] ||
+        { echo "$1 is a link to $(readlink -- "$1"), which is missing. Mount its disk, or create it." >&2; exit 1; }
     [ -d "$1" ] || (umask 022 && mkdir -p -- "$(dirname -- "$1")" && mkdir -m 0700 -- "$1" &&
         while [ "${1%/*}" != "$1" ]; do set -- "${1%/*}"; sync -- "$1/" 2>/dev/null || :; done)
     [ -e "$1/member" ] || { give_away "$1" "$2" && relabel "$1"; }
@@ -204,13 +241,16 @@ sync_folders "$folders" "$@"
 """
 )
 
-# $1 the path, $2 the stamp. A mount point cannot be renamed, so `member` inside is renamed instead.
+# $1 the path, $2 the stamp. Of a data directory that stays, `member` inside is renamed instead.
 # Prints the new path, also if it is repeated with the same stamp.
-MOVE_ASIDE = r"""
+MOVE_ASIDE = (
+    STAYS
+    + r"""
 set -eu
+is_link_to_part() { [ -L "$1" ] && { [ "${1##*/}" = member ] || ls -d -- "$1"/*.wal >/dev/null 2>&1; }; }
 if [ -e "$1" ] || [ -L "$1" ]; then
     aside=$1.$2
-    if [ -d "$1" ] && [ "$(stat -c %d -- "$1")" != "$(stat -c %d -- "$1/..")" ]; then
+    if stays "$1" && ! is_link_to_part "$1"; then
         aside=$1/member.$2
         [ ! -e "$1/member" ] || mv -T -- "$1/member" "$aside"
         [ -e "$aside" ] || exit 0
@@ -223,6 +263,7 @@ elif [ -e "$1.$2" ]; then
     printf %s "$1.$2"
 fi
 """
+)
 
 
 def arguments(files: Sequence[FileToWrite], user: str, data: str = "") -> tuple[str, ...]:

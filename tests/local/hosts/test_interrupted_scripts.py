@@ -10,11 +10,13 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.hosts import uninstall, write
+from etcdpilot.hosts.data import look_at_data
 from etcdpilot.hosts.data_restore import PREPARE
 from etcdpilot.hosts.install import FINISH, RECEIVE
 from etcdpilot.hosts.lock import NO_CHECK
+from etcdpilot.hosts.service_trial import CLOSED_DIRECTORIES
 from etcdpilot.hosts.uninstall import FREE, Installation
-from etcdpilot.hosts.write import MOVE_ASIDE, WRITE
+from etcdpilot.hosts.write import KEEP_ORIGINALS, MOVE_ASIDE, WRITE
 from etcdpilot.model.spec.files import FileToWrite
 from tests.local.another_user import as_root
 
@@ -154,3 +156,48 @@ def test_a_repeated_renaming_of_data_says_where_the_data_is(tmp_path: Path) -> N
     words = ["sh", "-c", MOVE_ASIDE, "sh", str(data), "aside"]
     printed = [subprocess.run(words, capture_output=True, check=True).stdout for _ in range(2)]
     assert printed == [f"{data}.aside".encode()] * 2
+
+
+@pytest.mark.parametrize("kind", ["link", "home"])
+def test_a_link_or_a_home_keeps_its_name_when_its_data_is_set_aside(tmp_path: Path, kind) -> None:
+    data = tmp_path / "data"
+    real = tmp_path / "volume" if kind == "link" else data
+    (real / "member").mkdir(parents=True)
+    if kind == "link":
+        data.symlink_to(real)
+    else:
+        (data / ".bashrc").touch()
+    words = ["sh", "-c", MOVE_ASIDE, "sh", str(data), "aside"]
+    printed = [subprocess.run(words, capture_output=True, check=True).stdout for _ in range(2)]
+    assert printed == [f"{data}/member.aside".encode()] * 2
+    assert (real / "member.aside").is_dir() and not look_at_data(data).foreign
+
+
+def test_a_repeated_takeover_keeps_the_original_and_destroy_puts_it_back(units: Path) -> None:
+    unit, key = units / "etcd.service", units / "server.key"
+    unit.write_text(THEIRS)
+    key.write_text("theirs")
+    new = [FileToWrite(str(key), 0o600, "root", b"ours")]
+    for _ in range(2):
+        assert run(KEEP_ORIGINALS, unit, key, units / "missing") == ""
+        assert run(WRITE, *write.arguments(new, ""), sent=b"".join(write.stream(new))) == ""
+    assert texts(units) == {
+        unit.name: THEIRS,
+        key.name: "ours",
+        "server.key.before-etcdpilot": "theirs",
+    }
+    installed = Installation(
+        "etcd", "backup", f"{units}/bin", f"{units}/lib", f"{units}/m", (str(key),)
+    )
+    for _ in range(2):
+        assert run(on(units, FREE), *installed.arguments) == "" and key.read_text() == "theirs"
+
+
+def test_directories_that_a_new_user_cannot_enter_are_found(tmp_path: Path) -> None:
+    closed, inner = tmp_path / "etcd", tmp_path / "etcd" / "open"
+    inner.mkdir(parents=True)
+    closed.chmod(0o750)
+    inner.chmod(0o755)
+    words = ["sh", "-c", CLOSED_DIRECTORIES, "sh", "new-user", f"{inner}/missing"]
+    printed = subprocess.run(words, capture_output=True, check=True, text=True).stdout.splitlines()
+    assert str(closed) in printed and str(inner) not in printed

@@ -14,11 +14,11 @@ from etcdpilot.hosts.failed_start_scripts import EXAMINE, GLANCE, READ_BLOCKS
 from etcdpilot.hosts.interface import HostFacts
 from etcdpilot.hosts.lock import STALE_SECONDS, lock_state
 from etcdpilot.hosts.remote_machine import SEND
-from etcdpilot.hosts.service_trial import TRY_SERVICE
+from etcdpilot.hosts.service_trial import CLOSED_DIRECTORIES, TRY_SERVICE
 from etcdpilot.hosts.shell import lock_lost_on
 from etcdpilot.hosts.stand_in import IN_PLACE_OF_UNIT
 from etcdpilot.hosts.survey import FoundEtcd
-from etcdpilot.hosts.write import REPLACED_UNIT_FILES
+from etcdpilot.hosts.write import KEEP_ORIGINALS, REPLACED_UNIT_FILES
 from etcdpilot.libs.identifiers import cluster_id
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.answers import MemberEntry
@@ -26,6 +26,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import DataReport, StartEvidence
 from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.state import observation
+from etcdpilot.observing.certificates.key_modes import KEY_MODES
 from etcdpilot.observing.installed.adoptable_members import ASK_RELEASE, FIRST_BYTES, OF_OTHERS
 from etcdpilot.observing.probes.from_hosts import KNOCK
 from lab.generators.simulate.world import raft
@@ -124,6 +125,9 @@ class MemoryHost:
             OF_OTHERS: b"",
             REPLACED_UNIT_FILES: b"",
             TRY_SERVICE: b"",
+            KEY_MODES: b"",
+            CLOSED_DIRECTORIES: b"",
+            KEEP_ORIGINALS: b"",
             GLANCE: b"",
             RECENT_JOURNAL: b"",
             ACTIVITY: b"0",

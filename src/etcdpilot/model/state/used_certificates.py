@@ -28,6 +28,7 @@ class UsedCertificate:
     used_by: str
     content: Known[bytes] | Unknown
     is_vital: bool = True  # members or etcdpilot cannot connect without it
+    key_mode: int | None = None  # of the file with its key, if that was read
 
     def has_expired(self, now: datetime) -> bool:
         """Whether the first certificate has."""

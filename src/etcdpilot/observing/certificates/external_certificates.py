@@ -1,6 +1,7 @@
 """The certificates of a cluster that somebody else runs: what its ports show, and its files on the
 machines that can be read. No member has to answer."""
 
+import asyncio
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
@@ -13,6 +14,7 @@ from etcdpilot.model.reports.certificate_rows import CertificateReport
 from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.certificates.certificates_here import certificates_here
+from etcdpilot.observing.certificates.key_modes import read_key_modes, with_key_modes
 from etcdpilot.observing.probes.served_certificates import (
     CHAIN_SECONDS,
     SILENT,
@@ -36,7 +38,7 @@ async def look_at_external_certificates(
     """Ask the ports and read the files, then judge what was found."""
     if not ports:
         return CertificateReport(name, now, ())
-    chains = await chains_at(ports, own, within)
+    chains, modes = await asyncio.gather(chains_at(ports, own, within), read_key_modes(installed))
     if not any(port.purpose is Purpose.PEER for port in ports):
         more = await chains_at(tuple(likely_peer_ports(chains, installed)), own, within)
         chains |= {port: chain for port, chain in more.items() if isinstance(chain, Known)}
@@ -44,7 +46,7 @@ async def look_at_external_certificates(
         chains = {port: x for port, x in chains.items() if port.purpose is not Purpose.PEER}
     from etcdpilot.observing.certificates.external_report import external_report  # slow to import
 
-    machines = certificates_here(installed, own)
+    machines = [with_key_modes(here, modes) for here in certificates_here(installed, own)]
     return external_report(name, machines, chains, own.ca if own else b"", now)
 
 

@@ -31,6 +31,7 @@ from etcdpilot.pki.remedies import IssuedBy
 
 # Members check these themselves, but say only that they refuse a certificate.
 OF_CLIENTS = ("TLS-001", "TLS-016")
+OF_FILES = (*OF_CLIENTS, "TLS-009")
 
 
 def external_report(
@@ -57,7 +58,7 @@ def collect_machine(
 ) -> Iterator[Collected]:
     files = {(file.path, file.purpose): file for file in reversed(here.files)}
     once = [file for file in here.files if files[file.path, file.purpose] is file]
-    yield from collect_used(here.place, once, rules=OF_CLIENTS, shown=shown, remedy=here.renewal)
+    yield from collect_used(here.place, once, rules=OF_FILES, shown=shown, remedy=here.renewal)
     ours = [file for file in here.of_consumers if not is_of_another_cluster(file, trusted)]
     yield from collect_used(here.place, ours, remedy=here.renewal)
 

@@ -188,6 +188,7 @@ def collect_file(
         chain=chain_or_nothing(there.text.encode(), trusted),
         key="another" if matches is False else None,
         key_mode=key.mode if key else None,
+        key_is_installed=not inputs.wanted.tls.issuer.installs_files,
     )
     shown = None if purpose is Purpose.CLIENT else inputs.is_shown(certificate)
     return replace(certificate, use=use, key_matches=matches, shown=shown)

@@ -36,6 +36,7 @@ def collect_used(
         file: UsedCertificate, facts: CertificateFacts, purpose: Purpose | None
     ) -> CollectedCertificate:
         use = CertificateContext(f"{place} {file.path}", issuer, purpose)
+        use = replace(use, key_mode=file.key_mode, key_is_installed=True)
         label = purpose.value if purpose else "authority"
         return CollectedCertificate(
             place, file.path, label, file.used_by, facts, use=use, is_vital=file.is_vital

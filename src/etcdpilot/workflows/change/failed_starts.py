@@ -16,6 +16,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import StartEvidence, StartQuestion
 from etcdpilot.model.spec.embedded_etcd import Embedded, K3s
 from etcdpilot.model.state.installed import FileRole, InstalledMember, LogSource
+from etcdpilot.model.state.observation import HostObservation
 
 if TYPE_CHECKING:
     from etcdpilot.drivers.interface import Driver
@@ -82,6 +83,8 @@ async def with_managed_starts(
             seen = host.observed.value if isinstance(host.observed, Known) else None
             if seen is None or not seen.service.fragment or seen.data.cluster_id in former:
                 continue
+            if not (desired and desired.exists) and not is_failing_first_start(seen):
+                continue
             named = StartQuestion(host.name, {}, "", LogSource())
             restarts = seen.service.restarts >= MANY_RESTARTS and has_just_started(named, evidence)
             driver = driver_of(context.wanted, host.name, context.hosts)
@@ -94,9 +97,18 @@ async def with_managed_starts(
                 yield glance(driver.run_script, driver.start_question(), evidence, earlier)
 
     desired, former = evidence.desired, {each.cluster_id for each in evidence.returned}
-    if desired is None or not desired.exists or desired.is_changing or desired.restoring:
+    if desired is None or desired.is_changing or desired.restoring:
         return evidence
-    return replace(evidence, starts=tuple(filter(None, await asyncio.gather(*looks()))))
+    if not (desired.exists or context.wanted.abilities.uses_ssh):
+        return evidence
+    starts = tuple(filter(None, await asyncio.gather(*looks())))
+    if not desired.exists:  # only why its first start fails; nothing is known to be lost
+        starts = tuple(x for x in starts if isinstance(x.log, Known) and x.log.value.crash)
+    return replace(evidence, starts=starts)
+
+
+def is_failing_first_start(host: HostObservation) -> bool:
+    return isinstance(host.marker, Known) and host.service.restarts > 0
 
 
 async def look_at_log(driver: Driver) -> StartEvidence:
