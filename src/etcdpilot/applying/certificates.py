@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, assert_never
 
 from etcdpilot.applying import ca_signer
 from etcdpilot.applying.client_files import follow_trust
+from etcdpilot.applying.own_certificate import replace_operator
 from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.files.user_files import UnreadableFile, read_bytes
 from etcdpilot.model.errors import SpecError, StalePlanError
@@ -52,7 +53,7 @@ ISSUED_KEPT = 1000
 
 async def make_authorities(step: CreateAuthorities, context: StepContext) -> None:
     if provided := context.wanted.tls.issuer.provided_files:
-        take_operator(provided, context)
+        await take_operator(provided, context)
         return await context.reconnect()
     await asyncio.to_thread(
         make_missing, step.names, context.wanted, context.state, context.clock.now()
@@ -231,7 +232,7 @@ def bytes_of(given: ProvidedFile, state: StateFolder) -> bytes:
     return data
 
 
-def take_operator(given: GivenFiles, context: StepContext) -> None:
+async def take_operator(given: GivenFiles, context: StepContext) -> None:
     """Copy the client certificate of etcdpilot, and the authorities that it trusts, to the state
     directory."""
 
@@ -241,7 +242,7 @@ def take_operator(given: GivenFiles, context: StepContext) -> None:
         return bytes_of(checked, context.state).decode()
 
     pair = KeptPair(text_of("operator_cert"), text_of("operator_key"))
-    context.state.write_operator(pair, text_of("client_ca"))
+    await replace_operator(pair, text_of("client_ca"), context)
     if given.imported:  # an earlier release has kept these files as they were, also with a key
         for role in ("client_ca", "peer_ca"):
             context.state.write(file_record(given.of(role)), text_of(role).encode())

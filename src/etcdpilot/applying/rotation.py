@@ -6,25 +6,34 @@ enough, because a member that was not restarted does not trust a new authority.
 
 import asyncio
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 from typing import assert_never
 
-from etcdpilot.applying.certificates import new_authority, write_operator
+from etcdpilot.applying.ca_signer import SignerChanged
+from etcdpilot.applying.certificates import new_authority, new_operator, write_operator
+from etcdpilot.applying.client_files import follow_trust
 from etcdpilot.applying.context import StepContext
+from etcdpilot.applying.own_certificate import replace_operator, require_no_lockout
 from etcdpilot.applying.trust import all_accept, all_refuse, all_show
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.rotation import Rotation, RotationPhase
 from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation, IssueOperatorCertificate
 from etcdpilot.observing.recorded_state import authority, authority_beside, operator, trust_digest
-from etcdpilot.state.directory import LockedState
+from etcdpilot.state.directory import KeptPair, LockedState
 from etcdpilot.state.records import AUTHORITIES, NEXT_AUTHORITIES
 from etcdpilot.state.rotation import note_rotation, retire_authority
 
 
 async def issue_operator(step: IssueOperatorCertificate, context: StepContext) -> None:
-    await asyncio.to_thread(write_operator, context.wanted, context.state, context.clock.now())
+    await replace_operator(*await issued_operator(context), context)
+    follow_trust(context.state)
     await read_again(context)
+
+
+async def issued_operator(context: StepContext) -> tuple[KeptPair, str]:
+    return await asyncio.to_thread(new_operator, context.wanted, context.state, context.clock.now())
 
 
 async def advance(step: AdvanceCaRotation, context: StepContext) -> None:
@@ -36,7 +45,10 @@ async def advance(step: AdvanceCaRotation, context: StepContext) -> None:
 async def ready_for(step: AdvanceCaRotation, context: StepContext) -> None:
     """Wait until all members are ready for the phase."""
     match step.to:
-        case RotationPhase.TRUSTING | RotationPhase.RESCUING:
+        case RotationPhase.TRUSTING:  # each phase gives etcdpilot a certificate like this one
+            with suppress(SignerChanged):
+                await require_no_lockout(*await issued_operator(context), context.connection)
+        case RotationPhase.RESCUING:
             return
         case RotationPhase.ISSUING:
             await all_accept(NEXT_AUTHORITIES, context)
