@@ -3,6 +3,7 @@ directory. `foreign_layouts.build` installs them."""
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 
 from lab.hosts.installations.foreign_layouts import (
@@ -143,7 +144,7 @@ DATA_IS_HOME = Layout(
     service=RPM_SERVICE + through_bash(),
     files={
         "/etc/etcd/etcd.conf": variables(
-            f"{SECURE} --data-dir=/var/lib/etcd "
+            f"{SECURE} --data-dir=/var/lib/etcd --tls-min-version=TLS1.2 "
             f"{certified('/etc/etcd/tls', 'server', 'server', 'ca.crt', '.crt')}"
         )
     },
@@ -163,6 +164,23 @@ DATA_IS_WORKING_DIRECTORY = Layout(
     authority=("/etc/kubernetes/ssl/ca.pem", ""),
     certificates=(("/etc/kubernetes/ssl/etcd.pem", "/etc/kubernetes/ssl/etcd-key.pem"),),
 )
+SANDBOXED = Layout(
+    "a role like githubixx: a sandbox, quoted flags, and a log that goes directly to the journal",
+    service=f"{NOTIFY}User=etcd\nRestart=on-failure\nPrivateTmp=yes\nProtectSystem=full\n"
+    "ProtectHome=yes\nExecStart={program} {flags}\n",
+    flags=re.sub(
+        r"(--[a-z-]+)[ =](\S*)",
+        r'\1="\2"',
+        f"{SECURE} --data-dir=/var/lib/etcd --wal-dir= --quota-backend-bytes=0 "
+        f"--log-outputs=systemd/journal {certified('/etc/etcd', 'server', 'peer', 'ca-etcd.pem')}",
+    ),
+    user="etcd",
+    setup="install -d -g etcd -m 750 /etc/etcd",
+    authority=("/etc/etcd/ca-etcd.pem", "/etc/etcd/ca-etcd-key.pem"),
+    certificates=tuple(
+        (f"/etc/etcd/{role}.pem", f"/etc/etcd/{role}-key.pem") for role in ("server", "peer")
+    ),
+)
 
 FIELD_LAYOUTS = {
     "debian-package": DEBIAN_PACKAGE,
@@ -176,4 +194,5 @@ FIELD_LAYOUTS = {
     "data-behind-link": DATA_BEHIND_LINK,
     "data-is-home": DATA_IS_HOME,
     "data-is-working-directory": DATA_IS_WORKING_DIRECTORY,
+    "sandboxed": SANDBOXED,
 }
