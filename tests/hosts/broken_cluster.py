@@ -12,6 +12,12 @@ USUAL = replace(DEBIAN, service=DEBIAN.service.replace("on-abnormal", "on-failur
 WIPE = f"rm -rf {USUAL.data}/member"
 
 
+def files_of(host):
+    """List what an installer writes: units, settings, certificates and programs."""
+    places = "/etc /opt /usr/local /lib/systemd/system"
+    return host.output_of(f"find {places} -type f -ipath '*etcd*' -printf '%p %s %C@\\n' | sort")
+
+
 class Broken(Tutorial):
     def run(self, *words, **more):
         home = {"XDG_STATE_HOME": str(self.folder / "state")}
@@ -27,7 +33,8 @@ class Broken(Tutorial):
         self.run("health", *selecting(self.hosts))
         kept = self.json_output("kv", "get", "/kept/", "--prefix", *selecting(self.hosts[-1:]))
         assert len(kept["kvs"]) == KEYS
-        assert any(self.folder.glob("state/etcdpilot/adopted/*")) == adopted
+        places = self.folder.glob("state/etcdpilot/adopted/*")
+        assert any(not (each / "only-described").exists() for each in places) == adopted
 
     def restart_after(self, script, *hosts):
         self.stop(*hosts)

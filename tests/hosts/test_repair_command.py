@@ -106,7 +106,7 @@ def test_all_members_have_new_addresses(site):
     advice = site.repair("--accept-guess", code=3).splitlines()[-1].split()
     assert "--rebuild" in advice
     site.run(*advice[1:])
-    site.assert_whole(adopted=True)
+    site.assert_whole(adopted=False)
 
 
 @only_long
@@ -128,9 +128,8 @@ def test_a_package_has_started_three_clusters(site):
     assert "--member etcd-2" in site.repair("--accept-data-loss", "--rebuild", code=3)
     assert not any(site.folder.glob("state/**/cluster.yaml"))
     output = site.repair("--member", "etcd-2")
-    assert all(f"{host.address} (etcd-" in output for host in site.hosts)
-    assert ".before-etcdpilot" in output.partition("Old files:")[2]
-    site.assert_whole(adopted=True)
+    assert all(host.address in output.partition("Old files:")[2] for host in site.hosts)
+    site.assert_whole(adopted=False)
 
 
 @only_long
@@ -278,7 +277,7 @@ def test_most_hosts_are_gone(site):
     assert "--lost etcd-2 --lost etcd-3" in site.repair("--accept-data-loss", code=3)
     site.repair("--lost", "etcd-2", "--lost", "etcd-3", code=1)  # they need new hosts
     site.hosts = site.hosts[:1]
-    site.assert_whole(adopted=True)
+    site.assert_whole(adopted=False)
 
 
 @only_long
@@ -289,7 +288,7 @@ def test_all_data_is_lost_and_a_backup_is_given(site):
         host.run(WIPE)
     assert "--accept-data-loss" in site.repair("--backup", "FILE", code=3)
     site.repair("--backup", "FILE", "--accept-data-loss")
-    site.assert_whole(adopted=True)
+    site.assert_whole(adopted=False)
 
 
 @only_long
@@ -302,12 +301,8 @@ def test_yes_does_not_start_the_only_copy_beside_a_majority_that_began_again(sit
     site.restart_after(f"echo ETCD_ELECTION_TIMEOUT=1 >>{SETTINGS}", only)
     site.wait_for_failure(only)
     assert "What was changed" not in site.repair(code=3)
-    said = site.repair("--member", "etcd-1", code=2)
-    assert "What was changed" not in said and "- ETCD_ELECTION_TIMEOUT=1" in said
-    site.stop(only)
-    only.run(f"sed -i /ELECTION/d {SETTINGS}")
-    site.repair("--member", "etcd-1")
-    site.assert_whole(adopted=True)
+    assert "- ETCD_ELECTION_TIMEOUT=1" in site.repair("--member", "etcd-1", "--accept-guess")
+    site.assert_whole(adopted=False)
 
 
 @only_long
@@ -336,7 +331,7 @@ def test_yes_writes_nothing_before_a_history_is_chosen(site):
     site.repair("--member", "etcd-2")
     site.stop(host)
     site.repair()
-    site.assert_whole(adopted=True)
+    site.assert_whole(adopted=False)
 
 
 @only_long

@@ -10,6 +10,7 @@ from lab.hosts import Lab
 from lab.hosts.host import Host
 from lab.hosts.installations.foreign_layouts import ETCDADM, state_of
 from lab.hosts.installations.own_cluster import ETCD
+from tests.hosts.broken_cluster import files_of
 from tests.hosts.host_option import problems
 from tests.hosts.story import Ledger, Reader
 from tests.hosts.tutorial_cluster import Tutorial
@@ -53,21 +54,21 @@ def examine_the_sound_cluster(reader: Reader, ledger: Ledger) -> None:
 def lose_a_member(reader: Reader, ledger: Ledger) -> None:
     """It rejoins with its own unit, and the others are left alone."""
     lost, *others = ledger.hosts
-    unit, before = lost.read(ETCDADM.unit), [state_of(host) for host in others]
+    files, before = files_of(lost), [state_of(host) for host in others]
     with ledger.writing():
         lose_data(lost)
         ledger.wait_for_leader(others[0])
         assert "etcdpilot repair" in reader.follow(*DOCTOR, code=1)
         reader.follow(*REPAIR)
-    assert lost.read(ETCDADM.unit) == unit
+    assert files_of(lost) == files
     assert [state_of(host) for host in others] == before
     assert adoptions(reader) == []
 
 
 def lose_the_majority(reader: Reader, ledger: Ledger) -> None:
-    """The cluster is adopted, and rebuilt from the member that has just rejoined."""
+    """Only the data is rebuilt, from the member that has just rejoined."""
     survivor, *lost = ledger.hosts
-    unit, before = survivor.read(ETCDADM.unit), state_of(survivor)
+    files, before = [files_of(host) for host in ledger.hosts], state_of(survivor)
     for host in lost:
         lose_data(host)
     ledger.wait_for_loss_of_leader(survivor)
@@ -75,8 +76,11 @@ def lose_the_majority(reader: Reader, ledger: Ledger) -> None:
     assert "--rebuild" in reader.follow(*REPAIR, "--yes </dev/null", code=3)
     assert state_of(survivor) == before
     reader.follow(*REPAIR)
-    assert survivor.read(f"{ETCDADM.unit}.before-etcdpilot") == unit
+    assert [files_of(host) for host in ledger.hosts] == files
     (cluster_file,) = adoptions(reader)
+    assert not any(
+        "PRIVATE" in x.read_text() for x in cluster_file.parent.rglob("*") if x.is_file()
+    )
     reader.site.run("-f", str(cluster_file), "health")
     reader.follow(*DOCTOR)
 

@@ -10,10 +10,11 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.foreign_member import STARTING, ForeignMember
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.corrections import MemberCorrection
 from etcdpilot.model.edits import ServiceEdit
-from etcdpilot.model.errors import ClusterFailed
+from etcdpilot.model.errors import ClusterFailed, StalePlanError
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.starts import StartFault, StartQuestion
 from etcdpilot.model.sentences import listed
@@ -39,9 +40,27 @@ async def change_in_place(
                 await member.set_data_aside(correction)
             case CorrectMembers():
                 await member.make_edits(correction)
+                if correction.rejoins:
+                    await give_new_identity(correction, member, context)
     if isinstance(step, CorrectMembers):
         context.show_wait(f"waiting for {listed(step.members)} to start")
         await restart_or_roll_back(step.corrections, context)
+
+
+async def give_new_identity(
+    correction: MemberCorrection, member: ForeignMember, context: StepContext
+) -> None:
+    """Write an empty WAL with its new ID. Then etcd ignores the options of a first start."""
+    from etcdpilot.libs.salvage.new_member import empty_wal
+
+    members = await context.connection.client().cluster.list()
+    urls = context.wanted.member(correction.name).advertise_peer_urls
+    entry = next((each for each in members.members if each.is_at(urls)), None)
+    if entry is None or as_hex(entry.id) == correction.member_id:
+        raise StalePlanError(f"The member list has no new entry for {correction.name}.")
+    if not entry.name:  # an ID that has run must never come back with an empty log
+        wal = empty_wal(entry.id, members.header.cluster_id)
+        await member.data_of(correction).begin_anew(entry.id, wal)
 
 
 def member_of(correction: MemberCorrection, context: StepContext) -> ForeignMember:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Mapping
+
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.restore_steps import complete
 from etcdpilot.applying.rotation import read_again
 from etcdpilot.hosts import static_pods
 from etcdpilot.hosts.concurrency import gather_all
+from etcdpilot.hosts.failed_start_scripts import RunScript
 from etcdpilot.model.advice import Command, Remedy, ShellSyntax
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.sentences import listed
@@ -20,6 +23,7 @@ from etcdpilot.model.steps.node_steps import (
     StopControlPlane,
 )
 from etcdpilot.observing.certificates.node_certificates import newest_credentials
+from etcdpilot.observing.clock import Clock
 from etcdpilot.state.restores import has_switched, unfinished
 
 READY_SECONDS, PAUSE_SECONDS = 300.0, 1.0
@@ -56,7 +60,8 @@ async def start_control_plane(step: StartControlPlane, context: StepContext) -> 
         )
     doing = "starting the control plane"
     await run_on(step.members, doing, static_pods.START_CONTROL_PLANE, context)
-    await api_servers_answer(step.members, context)
+    shells = {name: context.driver(name).run_script for name in step.members}
+    await wait_for_api_servers(shells, context.clock, context.show_wait)
     if restore is not None and context.is_proven:
         complete(restore, context)
 
@@ -70,20 +75,22 @@ async def has_quorum(context: StepContext) -> bool:
     return False
 
 
-async def api_servers_answer(names: tuple[str, ...], context: StepContext) -> None:
+async def wait_for_api_servers(
+    shells: Mapping[str, RunScript], clock: Clock, show_wait: Callable[[str], None]
+) -> None:
     async def problem_of(name: str) -> str:
         doing = "asking kube-apiserver"
-        said = await context.driver(name).run_script(doing, static_pods.API_PROBLEM)
+        said = await shells[name](doing, static_pods.API_PROBLEM)
         return printable(said.decode(errors="replace").strip())
 
-    deadline = context.clock.monotonic() + READY_SECONDS
+    names, deadline = tuple(shells), clock.monotonic() + READY_SECONDS
     while True:
         found = zip(names, await gather_all(*map(problem_of, names)), strict=True)
         problems = {name: why for name, why in found if why}
         if not problems:
             return
         names, whys = tuple(problems), [f"{name}: {why}" for name, why in problems.items()]
-        if context.clock.monotonic() > deadline:
+        if clock.monotonic() > deadline:
             raise HostFailed(
                 names[0],
                 f"etcd works, but kube-apiserver is not ready on {listed(names)}.",
@@ -93,8 +100,8 @@ async def api_servers_answer(names: tuple[str, ...], context: StepContext) -> No
                     Command.shell("tail -n 20 {}", API_LOG),
                 ),
             )
-        context.show_wait(f"waiting for kube-apiserver — {'; '.join(whys)}")
-        await context.clock.sleep(PAUSE_SECONDS)
+        show_wait(f"waiting for kube-apiserver — {'; '.join(whys)}")
+        await clock.sleep(PAUSE_SECONDS)
 
 
 async def renew(step: RenewOnNodes, context: StepContext) -> None:

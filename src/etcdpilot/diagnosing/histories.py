@@ -8,6 +8,7 @@ from functools import partial
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.diagnosing.data import differences_in
 from etcdpilot.diagnosing.option_edits import target_of
+from etcdpilot.diagnosing.returned import RULE as RETURNED
 from etcdpilot.libs.identifiers import as_hex, cluster_id
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import AccessEdit, FileEdit, Rejoin, member_edits
@@ -23,6 +24,7 @@ from etcdpilot.model.reports.histories import (
     summary_of,
     worth_offering,
 )
+from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.embedded_etcd import Embedded
 
 # These findings take the members for one cluster.
@@ -61,6 +63,9 @@ def answering_copies(evidence: ClusterEvidence) -> list[DataCopy]:
 def with_histories(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
     """Put separate histories first, and withhold all advice that would choose one of them."""
     histories = histories_of(evidence.copies or answering_copies(evidence))
+    if evidence.rebuilt and evidence.returned:  # the other rules may have asked the old cluster
+        found = [each for each in found if each.rule == RETURNED]
+        return [*found, split_finding(histories, evidence)] if histories[1:] else found
     if len(histories) < 2:
         return [*found, *alone_by_mistake(evidence)]
     split = split_finding(histories, evidence)
@@ -137,6 +142,9 @@ def alone_by_mistake(evidence: ClusterEvidence) -> Iterator[Finding]:
         began_alone = copy.cluster_id == as_hex(cluster_id([copy.members[0].id]))
         own = ",".join(f"{copy.name}={url}" for url in copy.members[0].peer_urls)
         shrink = restart_with({"initial-cluster": own}, evidence).parts  # only the user may decide
+        if evidence.rebuilt and evidence.rebuilt.left_out:
+            yield left_alone(copy.name, evidence.rebuilt.left_out, Remedy(shrink), evidence)
+            return
         yield Finding(
             "CLU-002",
             Severity.ERROR if began_alone else Severity.WARNING,
@@ -151,6 +159,24 @@ def alone_by_mistake(evidence: ClusterEvidence) -> Iterator[Finding]:
                 else None,
             ),
         )
+
+
+def left_alone(
+    name: str, left_out: tuple[str, ...], shrink: Remedy, evidence: ClusterEvidence
+) -> Finding:
+    """Under kubeadm, nodes join later as a matter of course."""
+    return Finding(
+        "CLU-002",
+        Severity.WARNING if evidence.manager.owns_members else Severity.ERROR,
+        name,
+        f"It is the only member: the cluster was rebuilt without {listed(left_out)}.",
+        "No failure is tolerated. If their hosts come back, they continue the old cluster.",
+        Remedy(
+            "Add a member on each new host:",
+            Command("member add NAME HOST"),
+            Remedy("If it is to stay alone:", shrink) if shrink else None,
+        ),
+    )
 
 
 def split_finding(histories: Sequence[History], evidence: ClusterEvidence) -> Finding:

@@ -19,6 +19,7 @@ class SeenMember(NamedTuple):
     standing: Standing
     installed: InstalledMember | None = None  # if its host was read
     failed: FailedMember | None = None  # if its log and its data were examined
+    peer_urls: tuple[str, ...] = ()  # as the others know it
 
     @property
     def picture(self) -> MemberPicture:
@@ -36,7 +37,8 @@ def seen_members(evidence: ClusterEvidence) -> list[SeenMember]:
         seat = Seat.LEARNER if member.entry and member.entry.is_learner else Seat.VOTER
         installed = installed_as(failed.asked if failed else member.name, evidence)
         name = failed.name if failed else member.name
-        members.append(SeenMember(name, seat, standing(member, evidence), installed, failed))
+        urls = member.entry.peer_urls if member.entry else ()
+        members.append(SeenMember(name, seat, standing(member, evidence), installed, failed, urls))
     for failed in (each for each in examined if each.entry is None):
         is_out = failed.is_supported or is_outsider(failed, evidence) or not may_vote(failed)
         seat, installed = Seat.OUT if is_out else Seat.VOTER, installed_as(failed.asked, evidence)
@@ -51,8 +53,22 @@ def unread_voters(read: list[SeenMember]) -> Iterator[SeenMember]:
     """
     voters = [each.failed for each in read if each.failed and each.seat is Seat.VOTER]
     size = max((each.data.voters or len(each.first_peers) for each in voters), default=0)
+    named = iter(other_voters(voters).items())
     for number in range(len(voters), size):
-        yield SeenMember(f"member {number + 1}", Seat.VOTER, Standing.UNSEEN)
+        name, urls = next(named, (f"member {number + 1}", ()))
+        yield SeenMember(name, Seat.VOTER, Standing.UNSEEN, peer_urls=urls)
+
+
+def other_voters(read: list[FailedMember]) -> dict[str, tuple[str, ...]]:
+    """Return their peer URLs by name: from the newest data, or else from `initial-cluster`."""
+    newest = max(read, key=lambda each: (bool(each.data.stored), each.data.logged), default=None)
+    if newest is None:
+        return {}
+    voters = {x.name or f"{x.id:x}": x.peer_urls for x in newest.data.stored if not x.is_learner}
+    pairs = (x.partition("=") for x in newest.asked.options.get("initial-cluster", "").split(","))
+    voters = voters or {name.strip(): (url.strip(),) for name, _, url in pairs if url}
+    known = {word for each in read for word in (each.name, *each.asked.peer_urls)}
+    return {name: urls for name, urls in voters.items() if known.isdisjoint((name, *urls))}
 
 
 def may_vote(member: FailedMember) -> bool:

@@ -403,6 +403,13 @@ def stuck_learner(evidence: ClusterEvidence) -> Iterator[Finding]:
         behind = foremost - member.status.value.raft_applied_index
         started = member.metrics.value.started if isinstance(member.metrics, Known) else 0
         minutes = int(evidence.now.timestamp() - started) // 60
+        if member.status.value.member_id in evidence.own_learners and behind <= LAGGING:
+            what = "The member is still a learner: a repair has not finished its rejoin."
+            promote = "It has caught up. Promote it: " + Command("member promote")
+            yield Finding.error(
+                "CLU-007", member.name, what, f"{blocks} It does not vote.", promote
+            )
+            continue
         if not started or minutes < LEARNER_MINUTES:
             continue
         lags = behind > LAGGING

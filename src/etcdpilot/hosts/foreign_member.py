@@ -6,18 +6,20 @@ Every script can be repeated. Contents go through stdin, because they may hold s
 import asyncio
 import io
 import json
-import posixpath
 
 from etcdpilot.hosts.inventory import KILL_SUSPENDED
+from etcdpilot.hosts.member_data import VACATE, MemberData
 from etcdpilot.hosts.static_pods import FUNCTIONS, START_ETCD, STOP_ETCD, STOP_SECONDS
-from etcdpilot.hosts.write import MOVE_ASIDE
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.corrections import MemberCorrection
 from etcdpilot.model.edits import AccessEdit, BinaryEdit, FileEdit, ServiceEdit, SetAside, SwapEdit
 from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.spec.containers import OWN_ENGINE
+from etcdpilot.model.spec.managers import Kubeadm
+from etcdpilot.model.spec.other_managers import Supervisord, Unmanaged
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.releases.binaries import replacement_for
 from etcdpilot.releases.glibc import ASK_GLIBC, parse_glibc
@@ -55,6 +57,12 @@ sync -- "${path%/*}"
 # Without a quorum the start job does not end, so it is not awaited. Both halves of a restart happen
 # even if the connection is lost.
 STOP_UNIT = KILL_SUSPENDED + 'kill_suspended "$1"; systemctl stop -- "$1"'
+START_UNIT = r"""
+systemctl daemon-reload || exit
+systemctl -q reset-failed -- "$1" 2>/dev/null
+systemctl start --no-block -- "$1" || :
+"""
+SUPERVISOR_STOP = '"$@" >&2'  # it prints its errors on stdout
 # A unit may end only the client of its engine. $1 the engine, $2 the container.
 STOP_LEFTOVER = OWN_ENGINE + 'up=$("$1" ps -qf "name=^$2$") && { [ -z "$up" ] || "$1" stop "$2"; }'
 # To stop a paused container, its engine resumes it. A former leader then revokes leases.
@@ -91,7 +99,7 @@ POD_PROCESS = FUNCTIONS + f"pod_process | grep . || echo {STARTING}"
 
 @dataclass(frozen=True, slots=True)
 class ForeignMember:
-    """Is a systemd unit, a container, or the static pod of kubeadm. Methods raise HostFailed."""
+    """Is a unit, a container, a program of supervisord, or a static pod. Raises HostFailed."""
 
     installed: InstalledMember
 
@@ -101,7 +109,9 @@ class ForeignMember:
 
     @property
     def record_path(self) -> str:
-        name = self.unit or "-".join(self.installed.log.container) or "manifest"
+        manager = self.installed.manager
+        other = f"supervisord-{manager.unit}" if isinstance(manager, Supervisord) else "manifest"
+        name = self.unit or "-".join(self.installed.log.container) or other
         return f"/etc/.etcdpilot-repair-{name}.json"
 
     async def run(self, doing: str, script: str, *arguments: str, stdin: bytes = b"") -> bytes:
@@ -132,11 +142,14 @@ class ForeignMember:
             ) from None
         return correction
 
-    async def begin(self, correction: MemberCorrection) -> None:
+    async def keep_old_files(self, correction: MemberCorrection) -> None:
         for edit in correction.files:
             content = await self.unedited(edit)
             if content is not None and edit.before is not None:
                 await self.write(correction.copy_of(edit.path), content, like=edit.path)
+
+    async def begin(self, correction: MemberCorrection) -> None:
+        await self.keep_old_files(correction)
         if self.unfinished() is None:
             await self.stage(correction)
         await self.write(self.record_path, json.dumps(encode(correction)).encode(), mode="600")
@@ -196,11 +209,47 @@ class ForeignMember:
                 copy = await self.read(correction.copy_of(edit.path))
                 await self.write(edit.path, copy or edit.before.encode())
 
+    def data_of(self, correction: MemberCorrection) -> MemberData:
+        member, options = self.installed, {"wal-dir": correction.wal}
+        place = StartQuestion(
+            member.name, options, correction.data, member.log, member.host, member.user
+        )
+        return MemberData(member.machine.run, place)
+
     async def set_data_aside(self, correction: MemberCorrection) -> None:
-        """The data directory stays, with its owner and whatever else is in it."""
-        await self.run("stopping etcd", STOP_UNIT if self.unit else STOP_ETCD, self.unit)
-        for path in (posixpath.join(correction.data, "member"), correction.wal):
-            await self.run(f"renaming {path}", MOVE_ASIDE, path, correction.stamp)
+        """The data directory stays, with its owner and whatever else is in it. No start succeeds
+        until the member has its new identity."""
+        await self.stop()
+        await self.data_of(correction).run("emptying", VACATE, correction.stamp)
+
+    async def stop(self) -> None:
+        manager = self.installed.manager
+        if self.installed.engine:
+            await self.tell_engine("stop")
+        elif isinstance(manager, Supervisord):
+            await self.run_command("stopping etcd", SUPERVISOR_STOP, manager.stop)
+        else:
+            await self.run("stopping etcd", self.script(STOP_UNIT, STOP_ETCD), self.unit)
+
+    async def start(self) -> None:
+        """Leave a running member alone. Whether it stays up is for the next look to say."""
+        manager = self.installed.manager
+        if self.installed.engine:
+            await self.tell_engine("start")
+        elif isinstance(manager, Supervisord):
+            for command in (manager.with_changes.commands[0], manager.start):
+                await self.run_command("starting etcd", '"$@" || :', command)
+        else:
+            await self.run("starting etcd", self.script(START_UNIT, START_ETCD), self.unit)
+
+    def script(self, for_unit: str, for_static_pod: str) -> str:
+        if self.unit or isinstance(self.installed.manager, Kubeadm):
+            return for_unit if self.unit else for_static_pod
+        what = f"No service starts {self.installed.name}, so etcdpilot cannot stop or start it."
+        raise HostFailed(self.installed.machine.name, what, remedy=self.installed.manager.restart)
+
+    async def run_command(self, doing: str, script: str, command: Command) -> str:
+        return (await self.run(doing, script, *map(str, command.words))).decode().strip()
 
     async def tell_engine(self, *words: str) -> str:
         program, name = ("systemctl", self.unit) if self.unit else self.installed.log.container
@@ -218,12 +267,21 @@ class ForeignMember:
     async def restart(self) -> None:
         if self.installed.engine and not self.unit:
             await self.tell_engine("restart")
-            return
-        await self.run("restarting etcd", RESTART_UNIT if self.unit else RESTART_POD, self.unit)
+        elif isinstance(self.installed.manager, Supervisord):
+            await self.stop()
+            await self.start()
+        else:
+            await self.run("restarting etcd", self.script(RESTART_UNIT, RESTART_POD), self.unit)
 
     async def process(self) -> str:
+        manager = self.installed.manager
         if self.installed.engine and not self.unit:
             return (await self.tell_engine("inspect", "--format={{.State.Pid}}")).lstrip("0")
+        if isinstance(manager, Unmanaged):
+            return str(manager.pid or "")
+        if isinstance(manager, Supervisord):
+            pid = await self.run_command("looking for etcd", '"$@" || :', manager.telling("pid"))
+            return pid.lstrip("0") if pid.isdigit() else ""
         script = UNIT_PROCESS if self.unit else POD_PROCESS
         return (await self.run("looking for etcd", script, self.unit)).decode().strip()
 

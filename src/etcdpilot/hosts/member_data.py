@@ -20,10 +20,12 @@ from etcdpilot.hosts.script_output import answers
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.state.rebuild_record import JOIN_MARK, REBUILD_FILE
 from etcdpilot.model.state.written_cluster import WrittenCluster
 
 PATIENCE = 600.0
 BLOCKER = "ffffffffffffffff-0000000000000000.wal"  # as in PLACES
+STAGING = "member.repair"  # likewise
 
 # $1 the data directory, $2 that of the WAL, $3 the user, $4 the volume of Bitnami's image,
 # $5 its engine. There, old scripts fail if they find a `member_id` that they have not written.
@@ -36,6 +38,23 @@ shift 5
 tell_chart() { [ -z "$volume" ] || { echo "$1" >"$data/member_id" && rm -f -- "$volume/member_removal.log"; }; }
 [ -z "$engine" ] || [ -e "$data/member_id" ] || tell_chart() { :; }
 enter() { [ ! -L "$new" ] && cd -- "$new" && [ -O . ] || { echo "$new is not ours" >&2; exit 1; }; }
+give() { # systemd's DynamicUser has no name while its service is stopped
+    chown -h --reference "$data/" -- "$1" 2>/dev/null || [ -n "$user" ] || return
+    [ -z "$user" ] || chown -h -- "$user" "$1" || ! id -- "$user" >/dev/null
+}
+make_data() { # it may be a link whose target is gone, or the directory in which the unit starts
+    [ ! -d "$data" ] || return 0
+    real=$(readlink -m -- "$data")
+    (umask 022 && mkdir -p -- "$real")
+    [ -z "$user" ] || { give "$real" && chmod 700 -- "$real"; }
+    [ -n "$engine" ] || restorecon -- "$real" >/dev/null 2>&1 || :
+}
+block() {
+    for each in "$data/member" "$snap" "$wal"; do
+        [ -d "$each" ] || { (umask 022 && mkdir -p -- "${each%/*}") && mkdir -- "$each" && give "$each"; } || exit 1
+    done
+    mkdir -p -- "$blocker" && sync -f -- "$wal"
+}
 """
 LOOK = r"""
 for each in stamp written; do printf '%s\0' "$each" "$(cat -- "$new/$each" 2>/dev/null)"; done
@@ -49,7 +68,7 @@ CLEAR = 'rm -rf -- "$blocker" "$new/stamp" && rm -rf -- "$new"'
 # $1 the size of the new database. etcd allocates a WAL file at its start, and old files from other
 # file systems move to this one.
 LACKING_BYTES = r"""
-(umask 022 && mkdir -p -- "$data")
+make_data
 needed=$(($1 + 65000000)) device=$(stat -L -c %d -- "$data")
 for each in "$snap"/* "$wal"/*.wal; do
     [ ! -f "$each" ] || [ "$(stat -c %d -- "$each")" = "$device" ] || needed=$((needed + $(stat -c %s -- "$each")))
@@ -58,17 +77,14 @@ echo $((needed - $(stat -f -c '%a * %S' -- "$data")))
 """
 # $1 the name of a file, $2 the size of its next piece.
 APPEND = r"""
-(umask 022 && mkdir -p -- "$data") && mkdir -p -- "$new" && enter
+make_data && mkdir -p -- "$new" && enter
 size=$(stat -c %s -- "$1" 2>/dev/null || echo 0)
 head -c "$2" >>"$1"
 [ "$(stat -c %s -- "$1")" = $((size + $2)) ]
 """
 BLOCK_STARTS = r"""
 enter
-for each in "$data/member" "$snap" "$wal"; do
-    [ -d "$each" ] || { mkdir -- "$each" && chown -h -- "${user:-$(stat -L -c %u:%g -- "$data")}" "$each"; }
-done
-mkdir -p -- "$blocker" && sync -f -- "$wal"
+block
 [ -z "$volume" ] || { touch blocked && sync -f .; } # the script may delete the blocker with the data
 """
 SWAP = r"""
@@ -96,12 +112,37 @@ fi
 for each in db *.snap; do [ ! -e "$each" ] || put "$each" "$snap/$each"; done
 for each in *.wal; do [ ! -e "$each" ] || put "$each" "$wal/$each"; done
 [ ! -e id ] || tell_chart "$(cat id)"
+[ ! -e record ] || { chown --reference "$snap" record && put record "$data/member/@RECORD@"; }
 touch -- "$data/member" && sync -f -- . "$wal"
 rmdir -- "$blocker" && rm -f blocked && sync -f -- . "$wal"
+""".replace("@RECORD@", REBUILD_FILE)
+# $1 ends the names of the old files. A link or a mount point stays, and only its content moves.
+VACATE = r"""
+make_data
+stamp=$1
+set -- "$wal"/*.wal
+[ "$*" != "$blocker" ] || exit 0
+[ ! -e "$data/member.$stamp" ] || stamp=$stamp.$(date +%s%N)
+old=$data/member.$stamp
+is_plain() { [ ! -L "$1" ] && ! mountpoint -q -- "$1"; }
+empty() {
+    for each in "$1"/*; do
+        [ ! -f "$each" ] || { mkdir -p -- "$2" && [ ! -L "$old" ] && mv -- "$each" "$2"; } || exit 1
+    done
+}
+if [ -d "$data/member" ] && is_plain "$data/member" && is_plain "$snap" && is_plain "$data/member/wal"; then
+    mv -T -- "$data/member" "$old"
+fi
+empty "$snap" "$old/snap"
+if [ -d "$wal" ] && [ "$wal" != "$data/member/wal" ] && is_plain "$wal"; then
+    mv -T -- "$wal" "$wal.$stamp"
+fi
+empty "$wal" "$old/wal"
+block
 """
 # $1 the place for the old data.
 SET_ASIDE = r"""
-(umask 022 && mkdir -p -- "$data") && rm -rf -- "$new" && mkdir -p -- "$new"
+make_data && rm -rf -- "$new" && mkdir -p -- "$new"
 enter && mkdir -p member/snap "member/wal/${blocker##*/}"
 owner=$(stat -c %u:%g -- "$data/member" 2>/dev/null) || owner=${user:-$(stat -L -c %u:%g -- "$data")}
 [ -z "$engine" ] || chown -hR -- "$owner" member
@@ -111,12 +152,14 @@ mv -T -- member "$data/member"
 """
 # $1 the new member ID.
 BEGIN_ANEW = r"""
-[ -d "$blocker" ] || exit 0
+[ -d "$blocker" ] || { rm -rf -- "$new"; exit 0; }
 enter && truncate -s 64000000 log
-[ -z "$engine" ] || chown --reference "$wal" log
+: >mark
+[ "$(id -u)" != 0 ] || chown --reference "$wal" log mark
+mv -T -- mark "$data/member/@MARK@$1"
 mv -- log "$wal/0000000000000000-0000000000000000.wal"
-tell_chart "$1" && sync -f . && rmdir -- "$blocker" "$new" && echo begun
-"""
+tell_chart "$1" && sync -f -- . "$wal" && rmdir -- "$blocker" "$new" && echo begun
+""".replace("@MARK@", JOIN_MARK)
 
 
 def new_stamp() -> str:
@@ -144,7 +187,8 @@ class MemberData:
         return f"{self.bitnami_volume or self.place.data}/member.{stamp}"
 
     async def begin_anew(self, member_id: int, wal: bytes) -> bool:
-        """End the block of SET_ASIDE. Return False if a start script has deleted it."""
+        """End the block of SET_ASIDE or VACATE. Return False if it is gone already."""
+        await self.run("cleaning", 'rm -rf -- "$new"')
         await self.send("log", BytesIO(wal))
         return bool(await self.run("replacing the data in", BEGIN_ANEW, f"{member_id:x}"))
 

@@ -13,6 +13,7 @@ import asyncssh
 from etcdpilot.hosts.connection_errors import REACHING, unreachable
 from etcdpilot.hosts.lock import CHECK, LOST, NO_CHECK, HostLock
 from etcdpilot.hosts.login import SshLogin, log_in
+from etcdpilot.hosts.old_systems import portable
 from etcdpilot.hosts.preopened_shell import (
     BEGIN,
     PreopenedShell,
@@ -91,9 +92,9 @@ class Shell:
         """
         if changes and self.lock is not None:
             await self.lock.require()
-            script, arguments = CHECK + script, (*self.lock.arguments, *arguments)
+            script, arguments = CHECK + portable(script), (*self.lock.arguments, *arguments)
         elif changes:
-            script = NO_CHECK + script
+            script = NO_CHECK + portable(script)
         async with self._traced_channel(doing):
             async with self._blamed(doing, patience):
                 with closing(await self._begin(script, *arguments)) as process:

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
 from etcdpilot.files.environment import child_environment
+from etcdpilot.hosts.old_systems import portable
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.model.state.installed import THIS_MACHINE
@@ -72,7 +73,7 @@ class LocalMachine:
         import asyncio
         import subprocess
 
-        words = ("sh", "-c", script, "sh", *arguments)
+        words = ("sh", "-c", portable(script), "sh", *arguments)
         failed = f"This machine failed while {doing}."
         try:
             code, output, errors = await asyncio.to_thread(run_within, seconds, words, stdin)

@@ -35,6 +35,7 @@ def report_text(report: RepairReport) -> str:
         lines.append(wrapped("! ", what.format(*report.unverified.values())))
     elif report.error is None:
         lines.append(marked(True, "Repaired." if report.changes else "Nothing needs a repair."))
+    lines += (wrapped("! ", each) for each in report.afterwards)
     if report.edits:
         edits = (f"  {each}" for each in edit_lines(report.edits))
         what = "These edits of the cluster file are not applied:"
@@ -55,6 +56,7 @@ def report_document(report: RepairReport) -> dict[str, Any]:
         "unverified": [{"member": name, **asdict(x)} for name, x in report.unverified.items()],
         "unapplied": [asdict(each) for each in report.edits],
         "unfinished": [remedy_fields(each, selection()) for each in report.unfinished],
+        "afterwards": [remedy_fields(each, selection()) for each in report.afterwards],
         "backup": report.backup,
         "cluster_file": report.cluster_file,
         "error": report.error and errors.document(report.error, selection()),

@@ -85,6 +85,11 @@ class RepairTerminal:
             else:
                 yield cluster
 
+    def add_hosts(self, hosts: tuple[str, ...]) -> None:
+        external = self.call.external
+        asked = replace(external.hosts, hosts=(*external.hosts.hosts, *hosts))
+        self.call = replace(self.call, external=replace(external, hosts=asked))
+
     def log_in(self, connection: ClusterConnection) -> None:
         self.call.external.log_in(connection)
 

@@ -149,8 +149,11 @@ class InstalledMember:
     @property
     def can_rejoin_on_volume(self) -> bool:
         """A separate WAL is not set aside."""
-        founds_cluster = self.options.get("force-new-cluster", "").lower() in ("1", "t", "true")
-        return self.is_on_volume and not (self.options.get("wal-dir") or founds_cluster)
+        return self.is_on_volume and not (self.options.get("wal-dir") or self.founds_cluster)
+
+    @property
+    def founds_cluster(self) -> bool:
+        return self.options.get("force-new-cluster", "").lower() in ("1", "t", "true")
 
     @property
     def host(self) -> str:

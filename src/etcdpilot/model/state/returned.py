@@ -6,8 +6,13 @@ cluster, they continue it and acknowledge writes that this cluster never gets.
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.knowledge import Unknown
+
+if TYPE_CHECKING:
+    from etcdpilot.model.reports.starts import StartQuestion
 
 BEFORE = "from before a restore or recovery"
 
@@ -31,3 +36,4 @@ class ReturnedMember:
     name: str
     cluster_id: str  # hex
     has_leader: bool = False
+    place: StartQuestion | None = None  # of its data, in a cluster without a cluster file

@@ -1,4 +1,4 @@
-"""The step that repairs members of containers, charts and bare directories on their volumes."""
+"""The step that repairs members which somebody else runs, in their own data directories."""
 
 from enum import Enum
 
@@ -10,10 +10,13 @@ from etcdpilot.model.steps.step_facts import OfMembers, Trait
 
 class VolumeAction(Enum):
     STOP = "stop {}"
+    STOP_NODES = "stop the control plane and etcd of {}"
     STAGE = "put the new data beside that of {}"
     BLOCK = "block any start of {}"
     SWAP = "swap the data of {}, and keep the old"
     START = "start {}"
+    START_CONTROL_PLANE = "check the new cluster, and start the control plane of {}"
+    RETIRE = "set the old data of {} aside, and block any start"
     CLEAN = "remove the temporary files of {}"
     SET_ASIDE = "stop {}, and set any data of it aside"
     RECREATE = "delete the pod of {} with its emptyDir, and let the new one join"

@@ -353,14 +353,17 @@ class SurvivorCollector:
     def place_of(self, name: str) -> Path:
         return (recovery_folder(self.state) / f"{name}.db").absolute()
 
-    async def from_snapshot(self, name: str) -> Survivor:
+    async def snapshot_of(self, name: str) -> Path:
         context = self.context
         assert context is not None
         store = DirectoryStore(self.state.backups)
         saved = await save_to_store(
             context.connection, name, context.wanted.name, store, context.clock
         )
-        path = self.state.backups / saved.manifest.snapshot_name
+        return self.state.backups / saved.manifest.snapshot_name
+
+    async def from_snapshot(self, name: str) -> Survivor:
+        path = await self.snapshot_of(name)
         with BoltFile.open(path) as database:
             progress, writes = read_progress(database), newest_writes(database)
         note = "Its files could not be used completely, so this is its snapshot."

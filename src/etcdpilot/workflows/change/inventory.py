@@ -152,20 +152,14 @@ class Inventory:
         A restore sets the old data aside. If any of that has the last write of this copy, the
         restore has kept it, or had the consent to give it up.
         """
-        from etcdpilot.observing.starts.data_files import entries_at, places_set_aside
-
         if self.context is None or copy.cluster_id not in self.connection.former_ids:
             return copy
         copy = replace(copy, kind=CopyKind.RETURNED)
-        log = replace(copy.log, committed=copy.log.written)  # it may have been acknowledged
         for place in self.places_of(sorted(self.context.wanted.names)):
             with suppress(HostFailed):
                 async with self.shell(place) as run, self.one_reader:
-                    for aside in await places_set_aside(run, place):
-                        marks = (await entries_at(run, aside, copy.cluster_id, log.anchors)).marks
-                        kept = RaftLog(last=log.committed, marks=marks)
-                        if compare_logs(kept, log) is Relation.CONTAINS:
-                            return replace(copy, is_settled=True)
+                    if await is_in_old_data(copy, run, place):
+                        return replace(copy, is_settled=True)
         return copy
 
     def as_served(self, copy: DataCopy, data: DataReport, read: Sequence[ReadCopy]) -> ReadCopy:
@@ -283,6 +277,18 @@ class Inventory:
         with suppress(HostFailed):
             copy = replace(copy, stop=await self.driver(place.name).way_to_stop())
         return replace(copy, place=place)
+
+
+async def is_in_old_data(copy: DataCopy, run: RunScript, place: StartQuestion) -> bool:
+    """Tell whether data that was set aside at this place has the last write of the copy."""
+    from etcdpilot.observing.starts.data_files import entries_at, places_set_aside
+
+    log = replace(copy.log, committed=copy.log.written)  # it may have been acknowledged
+    for aside in await places_set_aside(run, place):
+        marks = (await entries_at(run, aside, copy.cluster_id, log.anchors)).marks
+        if compare_logs(RaftLog(last=log.committed, marks=marks), log) is Relation.CONTAINS:
+            return True
+    return False
 
 
 def machine_name(copy: DataCopy, wanted: ClusterSpec) -> str:

@@ -4,16 +4,17 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import standing
-from etcdpilot.diagnosing.option_edits import change_options, target_of
+from etcdpilot.diagnosing.option_edits import target_of
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.foreign_member import ForeignMember
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.corrections import CorrectionFacts, MemberCorrection, merged_edits
-from etcdpilot.model.edits import MemberEdit, member_edits
+from etcdpilot.model.edits import MemberEdit
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Plan, PlanningInput
+from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.member_state import Standing
 from etcdpilot.model.state.membership import MemberState, Quorum
@@ -80,9 +81,6 @@ async def describe(
     )
     if begun:
         correction = replace(begun, target=target_of(member), name=name)
-    elif correction.rejoins:
-        joining = joining_edits(edited, name, inputs)
-        correction = replace(correction, edits=merged_edits((*own_edits, *joining)))
     if correction.rejoins and not (entry and entry.name):
         correction = replace(correction, name=edited.name)  # the list has only its ID
 
@@ -100,7 +98,7 @@ async def describe(
         may_vote=is_working or (has_process and not takes_no_part),
         unmounted="" if is_working else start.unmounted,
         switches_data=place.data != question_about(member).data,
-        is_static_pod=not (member.log.unit or member.engine),
+        is_static_pod=isinstance(member.manager, Kubeadm),
     )
 
 
@@ -134,15 +132,3 @@ def listed_name(
     matches += [name for name, x in inputs.entries.items() if x.name == edited.name]
     matches += [x for x in inputs.entries if context.connection.endpoints.get(x) == endpoint]
     return max(matches, key=matches.count, default=label_of(member, context.installed))
-
-
-def joining_edits(
-    member: InstalledMember, listed_as: str, inputs: PlanningInput
-) -> tuple[MemberEdit, ...]:
-    peers = {name: each.peer_urls for name, each in inputs.entries.items() if name != listed_as}
-    peers[member.name] = question_about(member).peer_urls
-    cluster = sorted(f"{name}={url}" for name, urls in peers.items() for url in urls)
-    options = {"initial-cluster-state": "existing"}
-    if cluster != sorted(member.urls("initial-cluster")):
-        options["initial-cluster"] = ",".join(cluster)
-    return member_edits(change_options(member, options))

@@ -1,6 +1,7 @@
 """Writes the cluster file that a repair needs, and finds it again from any directory."""
 
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
@@ -18,14 +19,15 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.adoptable import hosts_of
-from etcdpilot.model.state.member_state import Standing
+from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.state.directory import StateFolder, state_home, state_root
 from etcdpilot.workflows.backup.restore_plans import clusters_of
 from etcdpilot.workflows.context.cluster_file import read_file
-from etcdpilot.workflows.members.adopt import describe, logins_of
+from etcdpilot.workflows.members.adopt import Adoption, describe, logins_of
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.symptoms import faults_in
 
+ONLY_DESCRIBED = "only-described"  # an empty file beside the cluster file
 OTHER_RELEASE = "DATA-019"
 ADOPT = Remedy("Adopt the cluster, and repair it:", REPAIR)
 ADOPTION = (
@@ -40,7 +42,8 @@ MORE_ACCESS = Remedy(
 )
 
 
-def is_adoption(repair: Repair) -> bool:
+def plans_itself(repair: Repair) -> bool:
+    """Tell whether its plan exists only once it is carried out, as that of a rebuild does."""
     return repair.command == REPAIR and repair.move.cure is not Cure.DISARM
 
 
@@ -51,14 +54,10 @@ def needs_cluster_file(fault: Finding) -> bool:
 
 
 def starts_after_adoption(idle: Sequence[SeenMember], diagnosis: Diagnosis) -> bool:
-    """An adoption also puts manifests back, and reaches the hosts that the user has not named."""
+    """An adoption also puts manifests back."""
     managers = (each.installed.manager for each in idle if each.installed)
     is_parked = any(isinstance(each, Kubeadm) and each.parked for each in managers)
-    if is_parked or any(map(needs_cluster_file, faults_in(diagnosis))):
-        return True
-    if diagnosis.quorum.holds or any(each.failed and each.failed.faults for each in idle):
-        return False
-    return any(x.standing in (Standing.DOWN, Standing.SILENT) and not x.installed for x in idle)
+    return is_parked or any(map(needs_cluster_file, faults_in(diagnosis)))
 
 
 def hosts_to_adopt(evidence: ClusterEvidence) -> tuple[str, ...]:
@@ -78,13 +77,28 @@ async def adopt(evidence: ClusterEvidence, cause: Finding, run: RepairRun) -> No
         has_logins = any(each.host for each in evidence.installed)
         error.advice = Remedy(error.advice, by_hand, None if has_logins else MORE_ACCESS)
         raise
+    file = write_file(adoption, run)
+    file.with_name(ONLY_DESCRIBED).unlink(missing_ok=True)
+    hosts = (f"{each.host} ({each.name})" for each in read_file(file)[0].members)
+    run.user.tell(ADOPTION.format(", ".join(hosts)))
+    for notice in adoption.notices:
+        run.user.tell(notice)
+
+
+async def describe_rebuilt(installed: Sequence[InstalledMember], run: RepairRun) -> None:
+    """Write a cluster file for other commands, if one can describe these members."""
+    with suppress(EtcdpilotError):
+        adoption = await describe(replace(run.adoption, hosts=tuple(hosts_of(installed, [()]))))
+        write_private(write_file(adoption, run).with_name(ONLY_DESCRIBED), b"")
+
+
+def write_file(adoption: Adoption, run: RepairRun) -> Path:
     name = f"{adoption.cluster.members[0].login.host}-{adoption.cluster.cluster_id}"
     file = (run.scratch or state_home()) / "adopted" / name / "cluster.yaml"
     make_directory(file.parent)
     write_private(file, adoption.text.encode())
     run.report.cluster_file = str(file)
-    hosts = (f"{each.host} ({each.name})" for each in read_file(file)[0].members)
-    run.user.tell(ADOPTION.format(", ".join(hosts)))
+    return file
 
 
 def discard_if_unused(file: Path) -> bool:
@@ -94,12 +108,17 @@ def discard_if_unused(file: Path) -> bool:
     return not file.exists()
 
 
-def earlier_adoption(evidence: ClusterEvidence) -> Path | None:
-    """Return the file with which a repair has changed these hosts, unless they were rebuilt."""
+def earlier_adoption(evidence: ClusterEvidence, *, are_ours: bool = False) -> Path | None:
+    """Return the file with which a repair has changed these hosts, unless they were rebuilt.
+
+    A file that only describes them counts once the user has applied it, so that they `are_ours`.
+    """
     seen = {x.data.value.cluster_id for x in evidence.starts if isinstance(x.data, Known)} - {""}
     statuses = (each.status.value for each in evidence.members if isinstance(each.status, Known))
     seen |= {as_hex(each.cluster_id) for each in statuses}
     for file in sorted(state_home().glob("adopted/*/cluster.yaml")):
+        if file.with_name(ONLY_DESCRIBED).exists() and not are_ours:
+            continue
         wanted, _ = read_file(file)
         hosts = {each.host for each in logins_of(hosts_to_adopt(evidence))}
         known = set(clusters_of(StateFolder(state_root(file.parent, wanted.name))))

@@ -31,7 +31,7 @@ from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.workflows.change.failed_starts import question_about
 from etcdpilot.workflows.repair.foreign_members import is_start
-from etcdpilot.workflows.repair.foreign_picture import edits_for
+from etcdpilot.workflows.repair.foreign_picture import MOVED, edits_for
 from etcdpilot.workflows.repair.rebuild import Rebuild
 from etcdpilot.workflows.repair.rejoin import VolumeRejoin
 from etcdpilot.workflows.repair.volume_members import VolumeMembers
@@ -80,6 +80,7 @@ def rebuild_of(installed: Sequence[InstalledMember]) -> Rebuild | None:
 class ContainerMembers(VolumeMembers):
     async def complete_picture(self, rebuild: Rebuild) -> None:
         self.rebuild, self.seen = rebuild, {each.name: each for each in self.members}
+        rebuild.trusts_options = any((each.rule, each.where) == MOVED for each in self.faults)
         members = (
             x._replace(data=Data.UNUSABLE) if self.lacks_data(x.name) else x
             for x in self.picture.members
@@ -88,8 +89,7 @@ class ContainerMembers(VolumeMembers):
         self.picture = replace(self.picture, members=tuple(members), is_rebuilding=is_rebuilding)
 
     def can_rebuild(self) -> bool:
-        has_all = len(self.rebuild.members) == len(self.cluster.config.installed)
-        return has_all and super().can_rebuild()
+        return len(self.rebuild.members) == len(self.cluster.config.installed)
 
     def has_rival(self, picture: Picture) -> bool:
         """One that has the leader of the others acknowledges no write without them."""

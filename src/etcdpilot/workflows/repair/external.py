@@ -19,7 +19,7 @@ from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.histories import History
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s
-from etcdpilot.workflows.repair.adoption import ADOPT, MORE_ACCESS, is_adoption
+from etcdpilot.workflows.repair.adoption import ADOPT, MORE_ACCESS
 from etcdpilot.workflows.repair.chart_pods import chart_of
 from etcdpilot.workflows.repair.containers import ContainerMembers, larger_quota, rebuild_of
 from etcdpilot.workflows.repair.embedded import EmbeddedMembers
@@ -27,6 +27,7 @@ from etcdpilot.workflows.repair.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.lost_hosts import probed_external
 from etcdpilot.workflows.repair.next_step import answers_in, next_step
+from etcdpilot.workflows.repair.services import ServiceMembers
 from etcdpilot.workflows.repair.symptoms import FULL, INTERRUPTED, NO_LOGIN, unmounted_under_member
 from etcdpilot.workflows.repair.volume_members import VolumeMembers
 
@@ -52,11 +53,13 @@ async def foreign_step(
     elif rebuild := rebuild_of(cluster.config.installed):
         platform = ContainerMembers(cluster, diagnosis, attempts)
         await platform.complete_picture(rebuild)
+    elif cluster.config.installed and isinstance(diagnosis.evidence.manager, K3s | K0s):
+        embedded = EmbeddedMembers(cluster, diagnosis, attempts, run)
+        return embedded, await step_on(embedded)
     else:
-        others = ForeignMembers(cluster, diagnosis, attempts)
-        if cluster.config.installed and isinstance(diagnosis.evidence.manager, K3s | K0s):
-            others = EmbeddedMembers(cluster, diagnosis, attempts, run)
-        return others, await step_on(others)
+        services = ServiceMembers(cluster, diagnosis, attempts)
+        await services.complete_picture(run)
+        return services, services.with_other_hosts(await step_on(services))
     if run is not None:
         platform.honour_choice(run)
     step = await step_on(platform)
@@ -116,13 +119,15 @@ async def step_on(platform: ForeignMembers) -> NextStep | None:
         return step
     if not repairs:
         return platform.task(step.cause)
-    if platform.has_files and all(map(is_adoption, repairs)):  # it is asked afterwards
+    if all(map(platform.adopts, repairs)):  # it is asked afterwards
         return Repair(step.cause, ADOPT, REPAIR, move=repairs[-1].move)
     if step.topic is Topic.LOST_HOST:
         wait, *others = step.answers
         wait = replace(wait, remedy=Remedy(wait.remedy, MORE_ACCESS))
         step = replace(step, answers=(wait, *others))
-        return await probed_external(step, platform.diagnosis.evidence)
+        lost = {name for each in repairs for name in each.move.members}
+        silent = [each for each in platform.members if each.name in lost]
+        return await probed_external(step, silent, platform.diagnosis.evidence)
     return step
 
 

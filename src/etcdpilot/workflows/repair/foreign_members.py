@@ -1,42 +1,54 @@
-"""Is the platform of a repair for other people's units, static pods, and bare endpoints.
+"""Is the platform of a repair for bare endpoints, and the base of all without a cluster file.
 
-A move is made in the members' own files, or through etcd's API. Only what neither can do needs an
-adoption.
+A move is made in the members' own files, or through etcd's API. Only another release and new
+certificates need an adoption.
 """
 
 import posixpath
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import AbstractAsyncContextManager, nullcontext
+from contextlib import (
+    AbstractAsyncContextManager,
+    nullcontext,
+    suppress,
+)
 from dataclasses import replace
 
+from etcdpilot.diagnosing.histories import answering_copies
 from etcdpilot.diagnosing.member_pictures import SeenMember, seen_members
-from etcdpilot.diagnosing.option_edits import target_of
+from etcdpilot.diagnosing.option_edits import change_options, target_of
 from etcdpilot.diagnosing.unit_remedies import service_edits
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import (
     AccessEdit,
     BinaryEdit,
+    FileEdit,
     MemberEdit,
     Rejoin,
     ServiceEdit,
     SetAside,
     member_edits,
 )
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.knowledge import Unknown
+from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.next_step import REPAIR, ManualTask, NextStep, Repair
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Cure, Data, Move, Picture, Seat, ServiceState
 from etcdpilot.model.reports.certificate_rows import is_blocking
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.observing.installed.edited_members import after_edits
 from etcdpilot.observing.installed.routes import distinct_url
+from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.workflows.change.execute import execute_external
 from etcdpilot.workflows.change.interface import Change
 from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
 from etcdpilot.workflows.commands.table import open_change
 from etcdpilot.workflows.context.cluster_context import open_external
+from etcdpilot.workflows.context.external import open_members
 from etcdpilot.workflows.members.in_place import (
     change_for,
     correct_in_place,
@@ -47,8 +59,8 @@ from etcdpilot.workflows.repair.adoption import (
     ADOPT,
     MORE_ACCESS,
     adopt,
-    is_adoption,
     needs_cluster_file,
+    plans_itself,
     starts_after_adoption,
 )
 from etcdpilot.workflows.repair.foreign_certificates import MemberLeaf, unusable_leaves
@@ -67,6 +79,7 @@ from etcdpilot.workflows.repair.symptoms import (
 
 OF_CERTIFICATES = ("TLS-", "CLU-003", "CLU-026", "CLU-036")  # also members without a leader
 WITH_CA_KEY = Remedy("To have them issued again:", Command("repair --ca-key FILE"))
+JOINING_OPTIONS = {"initial-cluster", "initial-cluster-state"}
 STUCK_LEARNER = "CLU-007"
 UNKNOWN_CRASH = "CLU-038"
 OWN_FILE = Remedy("If etcdpilot manages it, name its cluster file:", Command("repair -f FILE"))
@@ -86,7 +99,8 @@ class ForeignMembers:
         self.has_hosts = bool(config.installed) and evidence.manager.allows_repair
         self.has_hosts = self.has_hosts and not is_ours(config)
         self.has_files = self.has_hosts and not any(each.engine for each in config.installed)
-        self.editable = [each for each in self.faults if self.can_make(member_edits(each.remedy))]
+        cures = (without_joining_options(each, config.installed) for each in self.faults)
+        self.editable = [each for each in cures if self.can_make(member_edits(each.remedy))]
         self.leaves = self.leaves_at_fault()
         picture = foreign_picture(diagnosis, self.members, attempts)
         self.picture = replace(
@@ -105,6 +119,9 @@ class ForeignMembers:
     def can_make(self, edits: Sequence[MemberEdit]) -> bool:
         """In containers, only the user changes the options."""
         keeps_options = all(isinstance(each, AccessEdit | ServiceEdit | SetAside) for each in edits)
+        unmanaged = [x for x in self.cluster.config.installed if not x.manager.can_start]
+        if any(edit.target.is_for(each) for edit in edits for each in unmanaged):
+            return False
         return bool(edits) and (self.has_files or (self.has_hosts and keeps_options))
 
     def mistakes(self) -> list[Finding]:
@@ -135,8 +152,6 @@ class ForeignMembers:
                 yield Repair.by(cause, REPAIR, "Compare the members, and clear the alarm")
             case Cure.RENEW:
                 yield from self.renewing(cause)
-            case Cure.REBUILD:
-                yield from self.adopting(cause)
             case Cure.MEND:
                 yield from self.mending()
             case Cure.CALL_PERSON:
@@ -172,8 +187,8 @@ class ForeignMembers:
             yield from in_place(self.starts([seen]))  # such as a learner that was stopped
         elif not (self.has_files and seen.installed) or is_split_widely(picture):
             return
-        elif seen.installed.manager.owns_members:
-            return  # only its manager adds a member, also after an adoption
+        elif seen.installed.manager.owns_members or not seen.installed.manager.can_start:
+            return  # only its manager adds a member, or only a person starts it
         elif cure is Cure.REMOVE:
             entry = seen.failed.entry if seen.failed else None
             name = f"{entry.id:x}" if entry and not entry.name else seen.name
@@ -181,7 +196,7 @@ class ForeignMembers:
             yield Repair(cause, remedy, Command("member remove {}", name))
         elif is_decided or member.seat is Seat.VOTER:
             edits = [edit for x in own if not is_guess(x) for edit in edits_for(seen, x.remedy)]
-            edits.append(Rejoin(target_of(seen.installed)))
+            edits += (*edits_before_start(seen.installed), Rejoin(target_of(seen.installed)))
             remedy = Remedy(f"Let {seen.name} rejoin:", REPAIR, edits=edits)
             yield Repair(cause, remedy)
         else:  # it may have been removed on purpose
@@ -242,8 +257,26 @@ class ForeignMembers:
             ]
         return member_edits(repair.remedy)
 
+    @property
+    def answering(self) -> tuple[str, ...]:
+        return tuple(each.name for each in answering_copies(self.diagnosis.evidence))
+
+    async def needs_rebuild(self, run: RepairRun, _remains: object) -> bool:
+        """Return False if a cluster that had no quorum serves now."""
+        if not self.diagnosis.quorum.holds:
+            with suppress(EtcdpilotError):
+                async with open_members(self.cluster.config) as (_, connection):
+                    members = (await look_at_members(connection, effort=Effort.NONE)).members
+                    if any(isinstance(each.read, Known) for each in members):
+                        run.user.tell("The cluster has a quorum again, so it is not rebuilt.")
+                        return False
+        return True
+
+    def adopts(self, repair: Repair) -> bool:
+        return self.has_files and plans_itself(repair)
+
     async def would_help(self, repair: Repair) -> bool:
-        if is_adoption(repair):
+        if plans_itself(repair):
             return True
         edits = self.edits_of(repair)
         async with open_repair(repair, edits) as change:
@@ -257,7 +290,7 @@ class ForeignMembers:
             return await plan_if_allowed(context, change, is_trial=is_trial)
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
-        if is_adoption(repair):
+        if plans_itself(repair):
             await adopt(self.diagnosis.evidence, next(iter(self.faults), repair.cause), run)
             return
         for leaf in self.leaves if repair.move.cure is Cure.RENEW else ():
@@ -302,6 +335,32 @@ def in_place(findings: Iterable[Finding]) -> Iterator[NextStep]:
         remedy = Remedy("Correct and start the members in place:", REPAIR, edits=edits)
         yield Repair(certain[0], remedy)
     yield from map(question_about_guess, filter(is_guess, faults))
+
+
+def edits_before_start(member: InstalledMember) -> tuple[MemberEdit, ...]:
+    """Return the edits without which it would leave the cluster of its new data at once."""
+    if not member.founds_cluster:
+        return ()
+    return member_edits(change_options(member, {"force-new-cluster": None}))
+
+
+def without_joining_options(fault: Finding, installed: Sequence[InstalledMember]) -> Finding:
+    """Drop the edits that only a rejoin by hand needs. Ours gives the member a WAL instead."""
+    edits = member_edits(fault.remedy)
+    targets = [each.target for each in edits if isinstance(each, Rejoin)]
+    member = next((x for x in installed if any(each.is_for(x) for each in targets)), None)
+    if member is None or not member.files:
+        return fault
+
+    def only_joins(edit: MemberEdit) -> bool:
+        if not (isinstance(edit, FileEdit) and edit.target.is_for(member)):
+            return False
+        before, after = after_edits(member, ()).options, after_edits(member, (edit,)).options
+        changed = {name for name, _ in before.items() ^ after.items()}
+        return bool(changed) and changed <= JOINING_OPTIONS
+
+    needed = [each for each in edits if not only_joins(each)]
+    return replace(fault, remedy=Remedy(Remedy(fault.remedy).parts, edits=needed))
 
 
 def is_start(fault: Finding) -> bool:

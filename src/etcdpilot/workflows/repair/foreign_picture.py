@@ -50,7 +50,7 @@ def foreign_member(seen: SeenMember, diagnosis: Diagnosis, attempts: Attempts) -
     if any((each.rule, each.where) == MOVED for each in diagnosis.findings):
         return member._replace(data=Data.UNUSABLE)
     if failed is None:
-        # Without a quorum, only an adoption looks for the hosts that the user has not named.
+        # Without a quorum, the platform says when it is time to ask about unread hosts.
         is_gone = diagnosis.quorum.holds and seen.standing.is_gone and not seen.installed
         is_silent = is_gone and evidence.manager.allows_repair
         return member._replace(host=HostState.SILENT if is_silent else HostState.UP)

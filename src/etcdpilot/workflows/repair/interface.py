@@ -63,6 +63,9 @@ class RepairUser(Protocol):
     def select(self, file: str | None) -> AbstractContextManager[SelectedCluster | ForeignCluster]:
         """Find the cluster again. `file` is that of an adoption."""
 
+    def add_hosts(self, hosts: tuple[str, ...]) -> None:
+        """Select the cluster as if --host had these too."""
+
     def log_in(self, connection: ClusterConnection) -> None: ...
 
     def open_backup(self, path: str) -> AbstractAsyncContextManager[BackupInput]: ...
@@ -102,6 +105,9 @@ class Attempts:
         now = (platform.picture, faults_of(platform))
         return any(tuple(then) == now and repair.is_same(each) for *then, each in self.made)
 
+    def has_made(self, cure: Cure) -> bool:
+        return any(each.move.cure is cure for *_, each in self.made)
+
     def treated(self, cure: Cure) -> set[str]:
         """Name the members that have had this cure beside a quorum."""
         return {name for move in self.beside_quorum if move.cure is cure for name in move.members}
@@ -127,6 +133,12 @@ class RepairRun:
     attempts: Attempts = field(default_factory=Attempts)
     report: RepairReport = field(default_factory=RepairReport)
     has_allowed_lossy_start: bool = False  # by an answer, which covers no other question
+    has_tried_other_hosts: bool = False  # than those that the user has named
+
+    @property
+    def selection(self) -> object:
+        """Changes if the next look selects the cluster in another way."""
+        return self.report.cluster_file, self.has_tried_other_hosts
 
     @property
     def may_start_with_loss(self) -> bool:

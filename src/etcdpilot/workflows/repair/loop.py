@@ -43,8 +43,13 @@ from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
 from etcdpilot.workflows.doctor.external import diagnose_external_cluster
 from etcdpilot.workflows.doctor.unopened import diagnose_unopened
-from etcdpilot.workflows.repair.adoption import discard_if_unused, earlier_adoption
+from etcdpilot.workflows.repair.adoption import (
+    describe_rebuilt,
+    discard_if_unused,
+    earlier_adoption,
+)
 from etcdpilot.workflows.repair.external import foreign_step
+from etcdpilot.workflows.repair.foreign_members import is_ours
 from etcdpilot.workflows.repair.guesses import is_guess, question_about_guess, wording_of
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.next_step import ABOUT_HISTORIES, require_choice_honoured
@@ -83,15 +88,24 @@ class RepairLoop:
         try:
             for _ in range(MOST_ROUNDS):
                 with self.run.user.select(report.cluster_file) as cluster:
-                    if self.is_done_after_round(cluster):
-                        return
+                    is_done = self.is_done_after_round(cluster)
+                if is_done:
+                    return self.describe_rebuilt()
         except Refused as refusal:
             is_advised = any(each.selects for each in refusal.advice.commands)
             is_needless = refusal.code in DECLINED and not is_advised
             if report.cluster_file and is_needless and discard_if_unused(Path(report.cluster_file)):
                 report.cluster_file = None
             raise
+        except LeftUnhealthy:
+            self.describe_rebuilt()
+            raise
         raise LeftUnhealthy("The faults keep changing.", remedy=Remedy(Command("doctor --watch")))
+
+    def describe_rebuilt(self) -> None:
+        report = self.run.report
+        if report.to_describe and not report.cluster_file:
+            asyncio.run(describe_rebuilt(report.to_describe, self.run))
 
     def is_done_after_round(self, cluster: SelectedCluster | ForeignCluster) -> bool:
         """Look once, then act or wait. A member that is still starting is not taken for failed."""
@@ -101,7 +115,9 @@ class RepairLoop:
         if self.made is not None:
             self.made.after = platform.picture
         run.report.verify(diagnosis.evidence, is_last=step is None)
-        if diagnosis.evidence.installed and (file := earlier_adoption(diagnosis.evidence)):
+        evidence = diagnosis.evidence
+        are_ours = isinstance(cluster, ForeignCluster) and is_ours(cluster.config)
+        if evidence.installed and (file := earlier_adoption(evidence, are_ours=are_ours)):
             run.user.tell(f"An earlier repair has adopted this cluster. Using {file}")
             run.report.cluster_file = str(file)
         elif step is None:
@@ -210,7 +226,7 @@ class RepairLoop:
 
     def attempt(self, repair: Repair, platform: RepairPlatform) -> None:
         """Carry out a repair. Whether it has helped is for the next look to say."""
-        run, file = self.run, self.run.report.cluster_file
+        run, selection = self.run, self.run.selection
         if run.attempts.has_tried(platform, repair):
             raise LeftUnhealthy("The last round has made no progress.", remedy=repair.cause.remedy)
         require_choice_honoured(repair, platform, run)
@@ -230,7 +246,7 @@ class RepairLoop:
             else:
                 self.go_on_after(error, repair, platform)
         else:
-            if run.report.cluster_file != file:  # an adoption changes nothing
+            if run.selection != selection:  # that changes nothing
                 return
             if run.dry_run:
                 raise LeftUnhealthy("A repair is needed. This dry run has changed nothing.")

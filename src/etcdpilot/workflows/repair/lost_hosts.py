@@ -3,6 +3,7 @@
 from collections.abc import Collection, Iterable
 from dataclasses import replace
 
+from etcdpilot.diagnosing.member_pictures import SeenMember
 from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.model.advice import REPAIR_ON_HOSTS, Command, Remedy
 from etcdpilot.model.next_step import ManualTask, NextStep, Question, Topic
@@ -36,12 +37,12 @@ async def probed(step: NextStep, sightings: Sightings, context: ClusterContext) 
     return unless_alive(step, sightings, ways)
 
 
-async def probed_external(question: Question, evidence: ClusterEvidence) -> Question:
-    name = question.cause.where
-    members = (each for each in evidence.members if each.name == name)
-    urls = {each.name: each.entry.peer_urls if each.entry else () for each in members}
+async def probed_external(
+    question: Question, silent: Iterable[SeenMember], evidence: ClusterEvidence
+) -> Question:
+    urls = {each.name: each.peer_urls for each in silent}
     shells = {each.machine.name: each.machine.run for each in evidence.installed}
-    earlier = dict(evidence.sightings).get(f"{name}={','.join(urls.get(name, ()))}")
+    earlier = dict(evidence.sightings).get(" ".join(f"{x}={','.join(urls[x])}" for x in urls))
     return unless_alive(question, earlier or await look_from(shells, urls), ALL_HOSTS)
 
 

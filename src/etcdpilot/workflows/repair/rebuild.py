@@ -18,6 +18,8 @@ from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.libs.salvage.new_member import raft_files, write_database
 from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
+from etcdpilot.model.state.installed import LogSource
+from etcdpilot.model.state.rebuild_record import RebuildRecord
 from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
 from etcdpilot.observing.starts.failed_starts import examine
@@ -38,6 +40,8 @@ class NewCluster:
     database: Path  # a temporary place for the one that is made of it
     revision: int
     peer_urls: Mapping[str, tuple[str, ...]]  # by name; the member with the best data comes first
+    former_ids: tuple[str, ...] | None = None  # for a record beside the data, if one is wanted
+    left_out: tuple[str, ...] = ()
 
 
 @dataclass
@@ -84,10 +88,13 @@ class Rebuild:
         try:
             await (self.stop() if action is VolumeAction.STOP else self.stage())
         except EtcdpilotError:
-            for name in reversed(self.stopped):
-                await self.supervisor.start(name)
-            await self.run_on([*self.members], "cleaning", CLEAR)
+            await self.call_off()
             raise
+
+    async def call_off(self) -> None:
+        for name in reversed(self.stopped):
+            await self.supervisor.start(name)
+        await self.run_on([*self.members], "cleaning", CLEAR)
 
     async def stop(self) -> None:
         """The best member stops last, so that empty ones found no cluster. Until then they may
@@ -96,12 +103,17 @@ class Rebuild:
         for name in reversed([*self.new.peer_urls]):
             if await self.supervisor.stop(name):
                 self.stopped.append(name)
-        if await self.look() != self.before:
+        self.after_stop = await self.look()
+        if self.after_stop != self.before:
             self.new = await self.choose() or self.new
 
+    async def changed_since_stop(self) -> tuple[str, ...]:
+        states = (await self.look()).items()
+        return tuple(name for name, each in states if each.files != self.after_stop[name].files)
+
     async def keep_deleted_files(self) -> None:
-        """Copy the data that only the process in a container still has. Its stop would free it."""
-        for member in (each for each in self.members.values() if each.place.log.container):
+        """Copy the data that only a process on a host still has. Its stop would free it."""
+        for member in (each for each in self.members.values() if each.place.log != LogSource()):
             seen = await examine(member.run_script, member.place, with_data=False)
             if seen.open_database:
                 pid = int(seen.open_database.split("/")[2])  # /proc/PID/fd/NUMBER
@@ -120,7 +132,10 @@ class Rebuild:
             StoredMember(member_id(urls, token), name, urls, (), False)
             for name, urls in new.peer_urls.items()
         ]
-        written = f"{as_hex(cluster_id(x.id for x in founders))} {new.revision}".encode()
+        new_id = as_hex(cluster_id(each.id for each in founders))
+        shared = {"written": f"{new_id} {new.revision}".encode()}
+        if new.former_ids is not None:
+            shared["record"] = RebuildRecord(new_id, new.former_ids, new.left_out).content
         with writing(database):
             write_database(new.snapshot, database, founders, new.revision)
         await self.run_on([*self.members], "cleaning", CLEAR)
@@ -129,7 +144,7 @@ class Rebuild:
             await member.require_room(database.stat().st_size)
             with database.open("rb") as file:
                 await member.send("db", file)
-            notes = {"id": b"%x" % founder.id, "written": written, "stamp": stamp.encode()}
+            notes = {"id": b"%x" % founder.id, **shared, "stamp": stamp.encode()}
             for name, content in (raft_files(founder, founders) | notes).items():
                 await member.send(name, BytesIO(content))
         self.stamp = stamp

@@ -6,9 +6,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from pathlib import Path
 
-from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.files.scratch import scratch_folder
-from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.model.advice import Command, Remedy
@@ -16,31 +14,21 @@ from etcdpilot.model.consent import Consent
 from etcdpilot.model.errors import Refused, StalePlanError
 from etcdpilot.model.etcd.revisions import BUMP, revision_by_clock
 from etcdpilot.model.next_step import ACCEPT_LOSS, REBUILD, Option, Question, Repair, Topic
-from etcdpilot.model.plans.plans import Plan, PlanningInput
+from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.copies import as_shown, consent_covers
 from etcdpilot.model.reports.sources import best_source
 from etcdpilot.model.reports.survivors import losses
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
-from etcdpilot.model.spec.external import external_cluster
-from etcdpilot.model.state.membership import Membership
-from etcdpilot.model.state.observation import EtcdObservation, Observation
 from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
-from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.observing.restore_source import Terms, judged_source
-from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.state.directory import LockedState
-from etcdpilot.state.records import Identity
-from etcdpilot.workflows.change.inventory import NOT_READ
 from etcdpilot.workflows.context.cluster_context import ClusterContext, with_lock
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.lost_hosts import ALL_HOSTS, REJOIN_INSTEAD, require_left_out_lost
 from etcdpilot.workflows.repair.rebuild import NewCluster, Rebuild
 from etcdpilot.workflows.repair.remains import Remains
-from etcdpilot.workflows.repair.volume_change import follow
-
-NO_CLUSTER = external_cluster("etcd", ClientAccess(()), (RosterEntry("etcd", (), ()),))
+from etcdpilot.workflows.repair.volume_change import context_for_files, follow, plan_for_files
 
 AGAIN = Command("repair", again=True)
 DELETE_HISTORY = ("--delete-history",)
@@ -57,35 +45,39 @@ class RebuildChange:
     left_out: tuple[str, ...] = ()
     shown: list[str] = field(default_factory=list)
     has_stopped: bool = False
+    topic: Topic = Topic.CONSENT  # of its question, unless writes are known to be lost
 
     async def carry_out(self, state: LockedState) -> None:
-        """It needs only files, so its context has no endpoints."""
-        context = ClusterContext(
-            NO_CLUSTER, state, hosts_of(NO_CLUSTER), ClusterConnection({}, None)
-        )
-        context.external_identity = Identity(NO_CLUSTER.name, "", "", (), formed=True)
-        context.change_volumes, report = self.take, self.run.report
+        context = self.context = context_for_files(state, self.take)
+        report = self.run.report
         async with AsyncExitStack() as self.stack:
             self.work = self.stack.enter_context(scratch_folder())
-            await follow(with_lock(context, state), self.plan, self.run, self.repair)
+            try:
+                await follow(with_lock(context, state), self.plan, self.run, self.repair)
+            finally:
+                report.kept += self.rebuild.rescued
         report.unverified |= self.rebuild.written
-        for member in self.rebuild.members.values() if context.done else ():
+        for name, member in self.rebuild.members.items() if context.done else ():
             report.changes.append(f"replace the data in {member.place.data}")
-            report.kept.append((member.place.host, member.aside(self.rebuild.stamp)))
+            if self.rebuild.before[name].files or self.rebuild.before[name].has_begun:
+                report.kept.append((member.place.host, member.aside(self.rebuild.stamp)))
 
     async def plan(self, context: ClusterContext) -> Plan:
+        return plan_for_files(context, await self.steps())
+
+    async def steps(self) -> list[ChangeVolumes]:
         steps = await self.rebuild.steps(self.choose)
-        if self.is_directory:
-            steps = [each for each in steps if each.action is not VolumeAction.START]
-        unasked = Observation((), EtcdObservation(NOT_READ, ()), Membership())
-        recorded, now = remember_identity(context.identity), context.clock.now()
-        return plan_of(PlanningInput(NO_CLUSTER, unasked, recorded, now, {}), steps)
+        return [x for x in steps if not (self.is_directory and x.action is VolumeAction.START)]
 
     async def take(self, step: ChangeVolumes) -> None:
-        if step.action is VolumeAction.STOP and not await self.is_needed(self.remains):
+        is_first = step.action in (VolumeAction.STOP, VolumeAction.STOP_NODES)
+        if is_first and not await self.is_needed(self.remains):
             raise StalePlanError("The cluster has a quorum again.")
         self.has_stopped = True
-        await self.rebuild.take(step.action)
+        await self.make(step.action)
+
+    async def make(self, action: VolumeAction) -> None:
+        await self.rebuild.take(action)
 
     async def choose(self) -> NewCluster | None:
         remains = self.remains = await self.read()
@@ -93,7 +85,7 @@ class RebuildChange:
             return None
         best, source, lost = await self.source_from(remains)
         peer_urls = self.peer_urls(remains, best, source)
-        stored = remains.results[best].members if best else ()
+        stored = self.stored = remains.member_list(best)
         ways = REJOIN_INSTEAD if self.is_directory else ALL_HOSTS
         if caution := await require_left_out_lost(self.rebuild, self.left_out, stored, ways):
             self.run.user.tell(caution)
@@ -106,8 +98,11 @@ class RebuildChange:
         seen.append(revision_by_clock(datetime.now(UTC)) if lost else 0)
         return NewCluster(Path(source.path), self.work / "db", max(seen) + BUMP, peer_urls)
 
+    def new_remains(self) -> Remains:
+        return Remains(self.rebuild.members, self.work)
+
     async def read(self) -> Remains:
-        run, remains = self.run, Remains(self.rebuild.members, self.work)
+        run, remains = self.run, self.new_remains()
         options = (*run.options, *self.repair.options)
         remains.named = next((str(x[1]) for x in options if x[0] == "--member"), None)
         if run.backup:
@@ -177,7 +172,7 @@ class RebuildChange:
             best = remains.keep_only(tuple(each.name for each in named))
             remains.given_up = {}  # their data is set aside where it is
         name = member.name if member else ""
-        voters = [x.name for x in remains.results[name].members if not x.is_learner] if name else []
+        voters = [x.name for x in remains.member_list(name) if not x.is_learner]
         lost = []
         if best is not None:
             lost = [*losses(best, remains.written_logs(), voters), *remains.other_losses(best)]
@@ -204,14 +199,15 @@ class RebuildChange:
     ) -> dict[str, tuple[str, ...]]:
         """Also note who is left out. A backup counts last: it may be of another cluster."""
         members = self.rebuild.members
-        stored = remains.results[best].members if best else ()
+        stored = remains.member_list(best)
         if not stored and not any(each.place.where for each in members.values()):
             with BoltFile.open(Path(source.path)) as database:
                 stored = read_tables(database).members
         unlisted = () if stored else self.rebuild.other_founders()
         peer_urls = {}
         for name in sorted(members, key=lambda each: each != best):
-            entry = remains.entry_of(members[name], stored, is_alone=len(members) == 1)
+            is_alone = len(members) == 1 or (name == best and len(stored) == 1)
+            entry = remains.entry_of(members[name], stored, is_alone=is_alone)
             if entry is None and not members[name].place.where:
                 ways = (AGAIN.option("--member", each.name) for each in stored)
                 remedy = Remedy("Name the member, or pass a snapshot of it with --backup.", *ways)
@@ -236,7 +232,7 @@ class RebuildChange:
         missing = tuple(each for each in unasked if each not in given)
         if missing and not self.run.dry_run:
             answer = Repair(self.repair.cause, Remedy("To give it:"), options=missing)
-            question = Question(answer.cause, Topic.CONSENT, "This needs your consent.", (answer,))
+            question = Question(answer.cause, self.topic, "This needs your consent.", (answer,))
             if ACCEPT_LOSS in missing:
                 question = replace(question, topic=Topic.DATA_LOSS, code="REF-043")
             self.run.answer(question)

@@ -1,14 +1,16 @@
 """Finds out what the data of members that somebody else runs can still give."""
 
 import posixpath
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.libs.salvage.results import Salvage
+from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.table_values import StoredMember
+from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.model.etcd.revisions import RevisionFloor
 from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.observing.starts.failed_starts import examine
@@ -18,12 +20,20 @@ from etcdpilot.workflows.context.stored_copies import StoredCopies
 
 
 class Remains(SurvivorCollector):
-    """Reads only files, so it has no cluster file and no connection."""
+    """Reads files, without a cluster file. Members that are `serving` can also give a snapshot."""
 
-    def __init__(self, members: Mapping[str, MemberData], work: Path) -> None:
+    def __init__(
+        self,
+        members: Mapping[str, MemberData],
+        work: Path,
+        serving: Sequence[str] = (),
+        take_snapshot: Callable[[str], Awaitable[Path]] | None = None,
+    ) -> None:
+        others = tuple(name for name in members if name not in serving)
         super().__init__(
-            (), tuple(members), members.__getitem__, StateFolder(work), RevisionFloor()
+            tuple(serving), others, members.__getitem__, StateFolder(work), RevisionFloor()
         )
+        self.take_snapshot = take_snapshot
         self.members, self.find_stored = members, self.own_snapshots
         self.results: dict[str, Salvage] = {}
 
@@ -35,6 +45,19 @@ class Remains(SurvivorCollector):
         if name in self.failed and copy and not (copy / "member/wal").exists():
             del self.logs[name], self.incomplete[name]
             self.damage.pop(name, None)
+
+    async def snapshot_of(self, name: str) -> Path:
+        assert self.take_snapshot is not None
+        return await self.take_snapshot(name)
+
+    def member_list(self, name: str) -> tuple[StoredMember, ...]:
+        """Return the one in the data of this member, or nothing if no member is named."""
+        if name in self.results:
+            return self.results[name].members
+        for survivor in (each for each in self.found if each.name == name):
+            with BoltFile.open(Path(survivor.source.path)) as database:
+                return read_tables(database).members
+        return ()
 
     async def salvaged(
         self, name: str, out: Path, base: BackupInput | None

@@ -12,6 +12,7 @@ from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Move, Picture
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.state.generations import SettingChange
+from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.correction_steps import CorrectMembers, RecordCorrections
 from etcdpilot.model.steps.restore_steps import KeepDeletedFiles
@@ -37,7 +38,9 @@ class RepairReport:
     edits: tuple[SettingChange, ...] = ()  # of the cluster file, which it has not applied
     unfinished: list[Remedy] = field(default_factory=list)  # the work of other commands
     backup: str | None = None
-    cluster_file: str | None = None  # of an adoption
+    cluster_file: str | None = None  # of an adoption, or of a cluster that was rebuilt in place
+    to_describe: tuple[InstalledMember, ...] = ()  # the members of the latter
+    afterwards: list[Remedy] = field(default_factory=list)  # what the user must do now
     error: EtcdpilotError | None = None  # why it has ended before the cluster was healthy
 
     def note_step(self, step: Step) -> None:
@@ -62,6 +65,11 @@ class RepairReport:
                     self.changes += changes_of(each)
                     if each.rejoins and each.had_data:
                         self.kept.append((each.target.host, f"{each.data}/member.{each.stamp}"))
+
+    def note_correction(self, correction: MemberCorrection) -> None:
+        """Note edits that were part of another step."""
+        self.changes += changes_of(correction)
+        self.kept += [(correction.target.host, path) for path in correction.old_files]
 
     def verify(self, evidence: ClusterEvidence, *, is_last: bool) -> None:
         """Raise ClusterFailed if a rebuilt member serves other data, or none at the last look."""

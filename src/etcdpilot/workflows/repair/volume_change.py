@@ -1,19 +1,50 @@
 """Locks the volumes of members that somebody else runs, and hands their plans to the engine."""
 
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractContextManager
 from datetime import UTC, datetime
 from pathlib import Path
 
+from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.model.next_step import Repair
+from etcdpilot.model.plans.plans import Plan, PlanningInput
+from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
+from etcdpilot.model.spec.external import external_cluster
+from etcdpilot.model.state.membership import Membership
+from etcdpilot.model.state.observation import EtcdObservation, Observation
+from etcdpilot.model.steps.volume_steps import ChangeVolumes
+from etcdpilot.observing.recorded_state import remember_identity
+from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.state.directory import LockedState, StateFolder, state_home
 from etcdpilot.state.lock import locked
+from etcdpilot.state.records import Identity
 from etcdpilot.state.runs import recorded
 from etcdpilot.workflows.change.interface import Change, Goal, Planner
+from etcdpilot.workflows.change.inventory import NOT_READ
 from etcdpilot.workflows.change.plan_loop import Stage, plan_if_allowed, require_no_refusals
 from etcdpilot.workflows.change.stages import run_external_stage
-from etcdpilot.workflows.context.cluster_context import LockedContext
+from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild import Rebuild
+
+NO_CLUSTER = external_cluster("etcd", ClientAccess(()), (RosterEntry("etcd", (), ()),))
+
+
+def context_for_files(
+    state: LockedState, take: Callable[[ChangeVolumes], Awaitable[None]]
+) -> ClusterContext:
+    """Return a context without endpoints, for steps that need no member."""
+    context = ClusterContext(NO_CLUSTER, state, hosts_of(NO_CLUSTER), ClusterConnection({}, None))
+    context.external_identity = Identity(NO_CLUSTER.name, "", "", (), formed=True)
+    context.change_volumes = take
+    return context
+
+
+def plan_for_files(context: ClusterContext, steps: Sequence[ChangeVolumes]) -> Plan:
+    unasked = Observation((), EtcdObservation(NOT_READ, ()), Membership())
+    recorded, now = remember_identity(context.identity), context.clock.now()
+    return plan_of(PlanningInput(NO_CLUSTER, unasked, recorded, now, {}), steps)
 
 
 def volumes_locked(

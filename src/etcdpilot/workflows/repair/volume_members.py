@@ -2,15 +2,13 @@
 
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Iterator
-from contextlib import AbstractContextManager, AsyncExitStack, asynccontextmanager, suppress
+from contextlib import AbstractContextManager, AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 from functools import partial
 
 from etcdpilot.diagnosing.histories import answering_copies
 from etcdpilot.etcd.client import CoreClient
-from etcdpilot.model.errors import EtcdpilotError, StalePlanError
-from etcdpilot.model.etcd.comparison import Effort
-from etcdpilot.model.knowledge import Known
+from etcdpilot.model.errors import StalePlanError
 from etcdpilot.model.next_step import (
     REPAIR,
     NextStep,
@@ -26,13 +24,11 @@ from etcdpilot.model.repair_picture import (
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.steps.volume_steps import VolumeAction
-from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.lock import locked
 from etcdpilot.workflows.change.cluster_lock import hosts_locked
 from etcdpilot.workflows.context.cluster_context import ClusterContext, open_external, with_lock
-from etcdpilot.workflows.context.external import open_members
-from etcdpilot.workflows.repair.adoption import is_adoption
+from etcdpilot.workflows.repair.adoption import plans_itself
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.foreign_picture import MOVED
 from etcdpilot.workflows.repair.interface import RepairRun
@@ -44,7 +40,7 @@ from etcdpilot.workflows.repair.volume_change import follow, volumes_locked
 
 
 class VolumeMembers(ForeignMembers, ABC):
-    """Adds the moves that would otherwise need an adoption."""
+    """Adds the moves that need no file of a member but its data."""
 
     rebuild: Rebuild
     namespace = ""  # of its lock
@@ -80,10 +76,6 @@ class VolumeMembers(ForeignMembers, ABC):
         """A rebuild keeps the peer URLs that are in the data."""
         return all((each.rule, each.where) != MOVED for each in self.faults)
 
-    @property
-    def answering(self) -> tuple[str, ...]:
-        return tuple(each.name for each in answering_copies(self.diagnosis.evidence))
-
     def honour_choice(self, run: RepairRun) -> None:
         """Never discard the member that --member names, unless the others have its writes."""
         picture, copies = self.picture, (*self.diagnosis.evidence.copies, *self.volume_copies)
@@ -94,7 +86,7 @@ class VolumeMembers(ForeignMembers, ABC):
                 self.picture = replace(picture.giving_up(others), kept=name)
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
-        if not is_adoption(repair):
+        if not plans_itself(repair):
             return await super().carry_out(repair, run)
         with self.lock() as state:
             await self.change_volumes(repair, run, state)
@@ -107,21 +99,7 @@ class VolumeMembers(ForeignMembers, ABC):
             return await self.rejoin(repair, run)
         is_needed = partial(self.needs_rebuild, run)
         change = RebuildChange(run, repair, self.rebuild, is_needed, answering=self.answering)
-        try:
-            await change.carry_out(state)
-        finally:
-            run.report.kept += self.rebuild.rescued
-
-    async def needs_rebuild(self, run: RepairRun, _remains: object) -> bool:
-        """Return False if a cluster that had no quorum serves now."""
-        if not self.diagnosis.quorum.holds:
-            with suppress(EtcdpilotError):
-                async with open_members(self.cluster.config) as (_, connection):
-                    members = (await look_at_members(connection, effort=Effort.NONE)).members
-                    if any(isinstance(each.read, Known) for each in members):
-                        run.user.tell("The cluster has a quorum again, so it is not rebuilt.")
-                        return False
-        return True
+        await change.carry_out(state)
 
     @asynccontextmanager
     async def open_quorum(

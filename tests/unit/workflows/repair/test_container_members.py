@@ -13,7 +13,7 @@ from etcdpilot.model.next_step import Repair
 from etcdpilot.model.repair_picture import Cure, Data, Move
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.spec.containers import Engine
-from etcdpilot.workflows.repair import volume_members
+from etcdpilot.workflows.repair import foreign_members, volume_members
 from etcdpilot.workflows.repair.containers import ContainerMembers, rebuild_of
 from etcdpilot.workflows.repair.interface import Attempts
 from tests.unit.doctor_evidence import NO_LEADER, cluster_evidence, dead, member
@@ -89,7 +89,7 @@ def test_only_containers_with_a_volume_and_a_name_of_their_own_are_rebuilt(secon
         "one is empty": (all_down(seen(1), EMPTIED, seen(3)), [], ["m2"]),
         "one is blocked": (all_down(seen(1), STOPPED, seen(3), installed=BLOCKED), [], ["m2"]),
         "all are new": (all_down(*(seen(n, data=WIPED) for n in (1, 2, 3))), [], []),
-        "no container": (all_down(seen(1), STOPPED, installed=three(DOCKER)[:2]), [], ["member 3"]),
+        "no container": (all_down(seen(1), STOPPED, installed=three(DOCKER)[:2]), [], ["m3"]),
         "no container, but a start to try": (
             all_down(seen(1), STOPPED, installed=three(DOCKER)[:2]),
             [fault("CLU-004", ServiceEdit(M2, "etcd"))],
@@ -169,16 +169,15 @@ async def test_a_container_that_accepts_writes_of_its_own_does_not_rejoin(
     {
         "all have volumes": (DOCKER, [fault()], "", True),
         "one cannot be stopped": (Engine(is_lasting=False), [], "", False),
-        "all have moved": (DOCKER, [fault(), fault("CLU-028", where="cluster")], "", False),
+        "all have moved": (DOCKER, [fault(), fault("CLU-028", where="cluster")], "", True),
         "a rebuild must be finished": (DOCKER, [], "stamp", False),
     },
 )
-async def test_a_rebuild_needs_all_containers_at_their_addresses(
-    third, findings, stamp, is_offered
-):
+async def test_a_rebuild_needs_all_containers(third, findings, stamp, is_offered):
     evidence = all_down(seen(1), installed=(*three(DOCKER)[:2], installed(3, third)))
     platform = await containers(evidence, *findings, stamp=stamp)
     assert bool(ways_of(platform, Move(Cure.REBUILD))) is is_offered
+    assert platform.rebuild.trusts_options == any(each.rule == "CLU-028" for each in findings)
 
 
 @cases(
@@ -219,8 +218,8 @@ async def test_a_quorum_is_given_up_only_for_the_named_member(seen_as, fate, opt
     },
 )
 async def test_a_cluster_that_has_recovered_is_not_rebuilt(monkeypatch, before, now, is_needed):
-    monkeypatch.setattr(volume_members, "open_members", lambda _: nullcontext((None, None)))
-    monkeypatch.setattr(volume_members, "look_at_members", AsyncMock(return_value=now))
+    monkeypatch.setattr(foreign_members, "open_members", lambda _: nullcontext((None, None)))
+    monkeypatch.setattr(foreign_members, "look_at_members", AsyncMock(return_value=now))
     platform = await containers(before)
     assert await platform.needs_rebuild(unattended(), None) is is_needed
 

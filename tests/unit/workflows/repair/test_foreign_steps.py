@@ -19,7 +19,7 @@ from etcdpilot.model.spec.embedded_etcd import K3s
 from etcdpilot.model.spec.managers import Kubeadm, Manager
 from etcdpilot.workflows.doctor.diagnose import diagnosis_of
 from etcdpilot.workflows.repair import foreign_members
-from etcdpilot.workflows.repair.adoption import is_adoption
+from etcdpilot.workflows.repair.adoption import plans_itself
 from etcdpilot.workflows.repair.external import foreign_step
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.interface import Attempts
@@ -281,7 +281,7 @@ def test_no_renewal_restarts_a_member_that_could_not_reconnect(
     platform = platform_for(evidence, fault("TLS-001", stops=has_expired), ca_key=ca_key)
     platform.leaves = [Mock(member=installed(each)) for each in names]
     ways = platform.ways(Move(Cure.RENEW), platform.picture)
-    assert ["adoption" if is_adoption(each) else "in place" for each in ways] == expected
+    assert ["adoption" if plans_itself(each) else "in place" for each in ways] == expected
 
 
 @cases(

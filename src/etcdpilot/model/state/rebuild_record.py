@@ -1,0 +1,40 @@
+"""What a rebuild in place notes beside the new data, so that any machine recognizes old members."""
+
+import json
+from contextlib import suppress
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.codec import decode, encode
+from etcdpilot.model.state.installed import InstalledMember
+
+# Both are in the directory `member`, so they leave with the data that they describe.
+REBUILD_FILE = "etcdpilot-rebuild.json"
+JOIN_MARK = "etcdpilot-joined-as-"  # an empty file, whose name ends with the member ID
+
+
+@dataclass(frozen=True, slots=True)
+class RebuildRecord:
+    """Counts only beside data with its `cluster_id`: a person may have put the old files back."""
+
+    cluster_id: str  # hex
+    former_ids: tuple[str, ...]  # also those from before earlier rebuilds
+    left_out: tuple[str, ...] = ()
+    format: int = 1
+
+    @property
+    def content(self) -> bytes:
+        return json.dumps(encode(self)).encode() + b"\n"
+
+
+def rebuild_record_of(member: InstalledMember) -> RebuildRecord | None:
+    """Return None also if it is damaged. Then old members count as a separate cluster."""
+    with suppress(OSError, ValueError):
+        content = member.machine.read(f"{member.data.rstrip('/')}/member/{REBUILD_FILE}")
+        record: RebuildRecord = decode(RebuildRecord, json.loads(content))
+        return record
+    return None
+
+
+def has_joined_as(member: InstalledMember, member_id: int) -> bool:
+    """Tell whether a repair has given the member this ID."""
+    return f"{JOIN_MARK}{member_id:x}" in member.machine.names(f"{member.data.rstrip('/')}/member")

@@ -1,0 +1,73 @@
+"""Ends the members that are back with the data from before a rebuild in place.
+
+They may accept writes as long as they run. So they are first only stopped, and their data is set
+aside after the next look has compared it. From then on they cannot start, also not empty.
+"""
+
+from collections.abc import Collection
+from dataclasses import dataclass, field
+
+from etcdpilot.diagnosing.option_edits import target_of
+from etcdpilot.hosts.foreign_member import ForeignMember
+from etcdpilot.hosts.member_data import new_stamp
+from etcdpilot.model.corrections import MemberCorrection
+from etcdpilot.model.edits import Rejoin
+from etcdpilot.model.errors import StalePlanError
+from etcdpilot.model.next_step import Repair
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
+from etcdpilot.observing.installed.routes import distinct_url
+from etcdpilot.state.directory import LockedState
+from etcdpilot.workflows.change.failed_starts import question_about
+from etcdpilot.workflows.context.cluster_context import ClusterContext, with_lock
+from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.service_supervisor import ServiceSupervisor
+from etcdpilot.workflows.repair.volume_change import context_for_files, follow, plan_for_files
+
+
+@dataclass
+class OldMembers:
+    supervisor: ServiceSupervisor  # of only these members
+    run: RepairRun
+    may_have_run: bool  # at the look that has compared their data
+    rejoining: Collection[str] = ()
+    stamp: str = field(default_factory=new_stamp)
+
+    async def carry_out(self, repair: Repair, state: LockedState) -> None:
+        context = context_for_files(state, self.take)
+        await follow(with_lock(context, state), self.plan, self.run, repair)
+
+    async def plan(self, context: ClusterContext) -> Plan:
+        stop = VolumeAction.STOP_NODES if self.supervisor.control_planes else VolumeAction.STOP
+        actions = [stop] if self.may_have_run else [stop, VolumeAction.RETIRE]
+        names = tuple(self.supervisor.members)
+        return plan_for_files(context, [ChangeVolumes(each, names) for each in actions])
+
+    async def take(self, step: ChangeVolumes) -> None:
+        if step.action is VolumeAction.RETIRE:
+            for name in step.members:
+                await self.set_aside(name)
+            return
+        await self.supervisor.stop_control_planes()
+        have_run = [await self.supervisor.stop(name) for name in step.members]
+        if any(have_run) and not self.may_have_run:
+            self.may_have_run = True
+            raise StalePlanError("An old member has run since its data was compared.")
+
+    async def set_aside(self, name: str) -> None:
+        """The record of a correction lets it rejoin, also after an interruption."""
+        installed, report = self.supervisor.members[name], self.run.report
+        member, place, target = (
+            ForeignMember(installed),
+            question_about(installed),
+            target_of(installed),
+        )
+        url = distinct_url(installed, tuple(self.supervisor.members.values()))
+        edits = (Rejoin(target),)
+        correction = MemberCorrection(target, edits, self.stamp, place.data, place.wal, name, url)
+        await member.set_data_aside(correction)
+        report.kept.append((place.host, f"{place.data}/member.{self.stamp}"))
+        if name in self.rejoining:
+            await member.begin(correction)
+        elif installed.manager.owns_members:
+            report.afterwards.append(installed.manager.after_removal(name))

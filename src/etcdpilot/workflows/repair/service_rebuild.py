@@ -1,0 +1,265 @@
+"""Rebuilds other people's services and static pods in place. Only their data changes.
+
+To the order of `rebuild.py` it adds what hosts need. The control planes of kubeadm stop before the
+members do, and start once these show the new data. The hosts are locked. And right before the old
+data is blocked, it must be as it was read, and no member that is left out may have come back.
+"""
+
+import asyncio
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.save import save_to_store
+from etcdpilot.backups.v2_keys import export_v2
+from etcdpilot.diagnosing.cluster_state import statuses_of
+from etcdpilot.diagnosing.start_faults import failed_members
+from etcdpilot.etcd.cluster_connection import ClientConfig
+from etcdpilot.files.atomic_writes import write_private
+from etcdpilot.hosts.foreign_member import ForeignMember
+from etcdpilot.hosts.member_data import new_stamp
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.advice import REPAIR_ON_HOSTS, Command, Remedy
+from etcdpilot.model.corrections import MemberCorrection
+from etcdpilot.model.edits import MemberEdit
+from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, Refused, StalePlanError
+from etcdpilot.model.etcd.peer_urls import urls_in
+from etcdpilot.model.etcd.versions import PATTERN, Version
+from etcdpilot.model.next_step import ACCEPT_LOSS, REBUILD, Option, Topic
+from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.rebuild_record import rebuild_record_of
+from etcdpilot.model.state.restore_record import Programs, RestoreSource
+from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
+from etcdpilot.model.units import plural
+from etcdpilot.observing.members.member_status import ask
+from etcdpilot.state.directory import LockedState
+from etcdpilot.workflows.context.external import open_endpoints, open_members
+from etcdpilot.workflows.repair.lost_hosts import require_left_out_lost
+from etcdpilot.workflows.repair.machine_locks import machines_locked
+from etcdpilot.workflows.repair.rebuild import NewCluster
+from etcdpilot.workflows.repair.rebuild_change import DELETE_HISTORY, RebuildChange
+from etcdpilot.workflows.repair.remains import Remains
+from etcdpilot.workflows.repair.service_supervisor import ServiceSupervisor
+
+START_SECONDS = 300
+PEER_URLS = "initial-advertise-peer-urls"
+
+
+@dataclass(kw_only=True)
+class ServiceRebuild(RebuildChange):
+    supervisor: ServiceSupervisor
+    config: ClientConfig
+    evidence: ClusterEvidence
+    edits: Mapping[str, tuple[MemberEdit, ...]]  # without which a member must not start
+    snapshots: dict[str, Path] = field(default_factory=dict)
+    programs: Programs | None = None
+    topic: Topic = Topic.DATA_LOSS
+
+    async def carry_out(self, state: LockedState) -> None:
+        members = () if self.run.dry_run else self.supervisor.members.values()
+        async with machines_locked(each.machine for each in members) as self.locks:
+            await super().carry_out(state)
+        if self.rebuild.written:
+            self.run.report.to_describe = tuple(self.supervisor.members.values())
+            self.run.report.afterwards += self.advice_afterwards()
+
+    # What is rebuilt.
+
+    def new_remains(self) -> Remains:
+        serving = [name for name in self.rebuild.members if name in self.answering]
+        return Remains(self.rebuild.members, self.work, serving, self.snapshot_of)
+
+    async def snapshot_of(self, name: str) -> Path:
+        """Ask a running member whose files lack something. After its stop, the last one counts."""
+        if name not in self.snapshots or not self.has_stopped:
+            folder, clock = self.work / "snapshots", self.context.clock
+            async with open_members(self.config) as (_, connection):
+                if name not in connection.endpoints:
+                    raise ClusterFailed(f"{name} is not in the member list.")
+                saved = await save_to_store(connection, name, "etcd", DirectoryStore(folder), clock)
+            self.snapshots[name] = folder / saved.manifest.snapshot_name
+        return self.snapshots[name]
+
+    async def source_from(self, remains: Remains) -> tuple[str, RestoreSource, list[str]]:
+        best, source, lost = await super().source_from(remains)
+        if self.run.backup:
+            require_readable(source, self.evidence)
+        if self.programs is None:
+            is_external = source.programs.kubernetes and not self.supervisor.control_planes
+            self.programs = replace(source.programs, kubernetes=is_external)
+            if lines := self.programs.before_restore:
+                what = (
+                    "These clients keep their state in this cluster. Prepare them before you go on."
+                )
+                self.run.user.tell(Remedy(what, *lines))
+        return best, source, lost
+
+    def peer_urls(
+        self, remains: Remains, best: str, source: RestoreSource
+    ) -> dict[str, tuple[str, ...]]:
+        """A member's options count, because its host may have a new address."""
+        peer_urls = super().peer_urls(remains, best, source)
+        for name, member in self.rebuild.members.items():
+            if PEER_URLS in member.place.options:
+                peer_urls[name] = member.place.peer_urls
+        require_distinct(peer_urls, {x.place.host for x in self.rebuild.members.values()})
+        return peer_urls
+
+    def consent_needed(self, remains: Remains, best: str, lost: list[str]) -> dict[Option, str]:
+        """Also a single member needs it. Who accepts the loss of a backup expects a new cluster."""
+        needs = super().consent_needed(remains, best, lost)
+        needs.pop(DELETE_HISTORY, None)
+        needs.setdefault(REBUILD, "This makes a new cluster.")
+        if self.run.backup and ACCEPT_LOSS in needs:
+            del needs[REBUILD]
+        return needs
+
+    async def choose(self) -> NewCluster | None:
+        if (new := await super().choose()) is None:
+            return None
+        former = {report.cluster_id for _, report in self.remains.reports.values()}
+        former |= {as_hex(each.cluster_id) for each in statuses_of(self.evidence).values()}
+        for record in filter(None, map(rebuild_record_of, self.supervisor.members.values())):
+            former.update(record.former_ids)
+        return replace(new, former_ids=tuple(sorted(former - {""})), left_out=self.left_out)
+
+    # The steps.
+
+    async def steps(self) -> list[ChangeVolumes]:
+        steps, nodes = [], self.supervisor.control_planes
+        for step in await super().steps():
+            is_of_nodes = nodes and step.action is VolumeAction.STOP
+            steps.append(replace(step, action=VolumeAction.STOP_NODES) if is_of_nodes else step)
+            if nodes and step.action is VolumeAction.START:
+                steps.append(ChangeVolumes(VolumeAction.START_CONTROL_PLANE, nodes))
+        return steps
+
+    async def make(self, action: VolumeAction) -> None:
+        await self.locks.confirm()
+        match action:
+            case VolumeAction.STOP | VolumeAction.STOP_NODES:
+                await self.stop()
+            case VolumeAction.STAGE:
+                await self.stage()
+            case VolumeAction.START_CONTROL_PLANE:
+                await self.wait_for_new_cluster()
+                await self.supervisor.start_control_planes()
+                await self.supervisor.wait_for_control_planes(self.context)
+            case _:
+                await self.rebuild.take(action)
+
+    async def stop(self) -> None:
+        """A survivor serves nothing after a restart, so what can fail is tried while it runs."""
+        for member in self.rebuild.members.values():
+            await member.require_room(0)
+        await self.keep_v2_keys()
+        await self.make_edits()
+        try:
+            await self.supervisor.stop_control_planes()
+            await self.rebuild.take(VolumeAction.STOP)
+        except EtcdpilotError:
+            await self.supervisor.start_control_planes()
+            raise
+
+    async def stage(self) -> None:
+        try:
+            await self.rebuild.stage()
+            await require_left_out_lost(self.rebuild, self.left_out, self.stored)
+            if changed := await self.rebuild.changed_since_stop():
+                what = f"Something has started {listed(changed)} during the rebuild."
+                raise StalePlanError(what, remedy="Stop what starts it, then run this again.")
+        except EtcdpilotError:
+            await self.rebuild.call_off()
+            await self.supervisor.start_control_planes()
+            raise
+
+    async def make_edits(self) -> None:
+        for name, edits in self.edits.items():
+            member = ForeignMember(self.supervisor.members[name])
+            place = self.rebuild.members[name].place
+            change = MemberCorrection(edits[0].target, edits, new_stamp(), place.data, place.wal)
+            await member.keep_old_files(change)
+            await member.make_edits(change)
+            self.run.report.note_correction(change)
+
+    async def keep_v2_keys(self) -> None:
+        """Export them while a member still serves clients."""
+        if not (self.answering and any(self.remains.v2_keys.values())):
+            return
+        with suppress(ClusterFailed):  # their loss has the user's consent
+            async with open_members(self.config) as (_, connection):
+                best = next((x for x in self.rebuild.new.peer_urls if x in self.answering), "")
+                export = await export_v2(connection, self.context.wanted, self.context.hosts, best)
+            if export.copy and export.copy.keys:
+                file = self.context.state.root / f"v2-keys-{new_stamp()}.jsonl"
+                write_private(file, export.content)
+                what = f"To write back the {plural(export.copy.keys, 'v2 key')} after the rebuild:"
+                advice = Remedy(what, Command("kv import {} --api v2", str(file)))
+                self.run.user.tell(advice)  # a run that continues this one does not know the file
+                self.run.report.afterwards.append(advice)
+
+    async def wait_for_new_cluster(self) -> None:
+        """No API server may write to data that is not the new one."""
+        written, clock = self.rebuild.written, self.context.clock
+        cluster, deadline = next(iter(written.values())), clock.monotonic() + START_SECONDS
+        while clock.monotonic() < deadline:
+            async with open_endpoints(self.config) as connection:
+                statuses = (await ask(connection)).answers
+            for name, status in statuses.items():
+                cluster.require_shown(name, status)
+            if 2 * sum(bool(each.leader) for each in statuses.values()) > len(written):
+                return
+            await asyncio.sleep(1)
+        raise ClusterFailed(
+            "The control plane was not started, because the rebuilt etcd has no quorum.",
+            remedy=Remedy("Find the cause, then run this command again:", Command("doctor")),
+        )
+
+    def advice_afterwards(self) -> Iterator[Remedy]:
+        if self.supervisor.control_planes:
+            yield Remedy(
+                "Restart the kubelets of the workers, and API servers on nodes without a member."
+            )
+        if self.programs and self.programs.after_restore:
+            yield Remedy(*self.programs.after_restore)
+        left_out = self.left_out or tuple(str(x[1]) for x in self.run.options if x[0] == "--lost")
+        if left_out and self.evidence.manager.owns_members:
+            yield self.evidence.manager.rejoining(left_out)
+        if left_out:
+            yield Remedy(
+                f"The old etcd of {listed(left_out)} starts again if its host comes back, and a majority of the "
+                "old members accepts writes. Then run this at once, with the old and the present hosts:",
+                REPAIR_ON_HOSTS,
+            )
+
+
+def require_distinct(peer_urls: Mapping[str, tuple[str, ...]], hosts: set[str]) -> None:
+    """Refuse peer URLs at which the new members would not find each other."""
+    everyone = [url for urls in peer_urls.values() for url in urls]
+    for name, urls in peer_urls.items():
+        is_local = len(hosts) > 1 and all(each.is_loopback for each in urls_in(*urls))
+        if is_local or any(everyone.count(each) > 1 for each in urls):
+            raise Refused(
+                f"The other members would not reach {name} at {', '.join(urls)}.",
+                remedy=f"Give it the address of its host in `{PEER_URLS}` and `listen-peer-urls`, and run this "
+                "again. If it does not belong to this cluster, leave its host out.",
+                code="REF-012",
+            )
+
+
+def require_readable(source: RestoreSource, evidence: ClusterEvidence) -> None:
+    """Refuse a backup of a newer release than any that the members are known to have run."""
+    texts = [each.version for each in statuses_of(evidence).values()]
+    texts += [each.log.version for each in failed_members(evidence)]
+    newest = max((Version.parse(x) for x in texts if PATTERN.fullmatch(x)), default=None)
+    if source.etcd and newest and Version.parse(source.etcd).line > newest.line:
+        line = source.etcd.rpartition(".")[0]
+        raise Refused(
+            f"{source.name} was written by etcd {line}, but the members have {newest}.",
+            why="An older etcd cannot start with data of a newer one, or it reads the data wrongly.",
+            remedy="Pass an older backup. Or install that release, and try one start, so that its log shows it.",
+            code="I19",
+        )

@@ -1,0 +1,68 @@
+"""Stops and starts members through systemd, supervisord or the kubelet, and the control planes."""
+
+import asyncio
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+from etcdpilot.applying.nodes import wait_for_api_servers
+from etcdpilot.hosts.concurrency import gather_all
+from etcdpilot.hosts.foreign_member import ForeignMember
+from etcdpilot.hosts.static_pods import CAN_STOP, START_CONTROL_PLANE, STOP_CONTROL_PLANE
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import Refused
+from etcdpilot.model.spec.managers import Kubeadm
+from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.observing.starts.failed_starts import examine
+from etcdpilot.workflows.change.failed_starts import question_about
+from etcdpilot.workflows.context.cluster_context import ClusterContext
+
+EXIT_SECONDS = 15  # for an etcd whose wrapper has ended before it
+
+
+@dataclass(frozen=True)
+class ServiceSupervisor:
+    members: Mapping[str, InstalledMember]
+
+    async def stop(self, name: str) -> bool:
+        """Raise Refused if its data is still in use afterwards."""
+        has_run = await self.runs(name)
+        await ForeignMember(self.members[name]).stop()
+        for _ in range(EXIT_SECONDS):
+            if not await self.runs(name):
+                return has_run
+            await asyncio.sleep(1)
+        member = self.members[name]
+        raise Refused(
+            f"{member.where} is stopped on {member.machine.name}, but an etcd still uses {member.data}.",
+            why="It was started in another way, or has outlasted the script that started it.",
+            remedy=Remedy("End it there, then run this again:", Command.shell("ps -fC etcd")),
+            code="REF-044",
+        )
+
+    async def start(self, name: str) -> None:
+        await ForeignMember(self.members[name]).start()
+
+    async def runs(self, name: str) -> bool:
+        member = self.members[name]
+        seen = await examine(member.machine.run, question_about(member), with_data=False)
+        return bool(seen.runs)
+
+    @property
+    def control_planes(self) -> tuple[str, ...]:
+        managers = ((name, each.manager) for name, each in self.members.items())
+        return tuple(name for name, x in managers if isinstance(x, Kubeadm) and x.is_stacked)
+
+    async def stop_control_planes(self) -> None:
+        await self.run_on_nodes("reading its manifests", CAN_STOP)
+        await self.run_on_nodes("stopping the control plane", STOP_CONTROL_PLANE)
+
+    async def start_control_planes(self) -> None:
+        await self.run_on_nodes("starting the control plane", START_CONTROL_PLANE)
+
+    async def run_on_nodes(self, doing: str, script: str) -> None:
+        nodes = (ForeignMember(self.members[name]) for name in self.control_planes)
+        await gather_all(*(each.run(doing, script) for each in nodes))
+
+    async def wait_for_control_planes(self, context: ClusterContext) -> None:
+        shells = {name: self.members[name].machine.run for name in self.control_planes}
+        await wait_for_api_servers(shells, context.clock, lambda _: None)

@@ -1,0 +1,230 @@
+"""Is the platform of a repair for members that systemd, supervisord or the kubelet starts.
+
+A rebuild stops and starts them through that manager, and changes only their data. So whoever has
+installed them can run again afterwards.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from functools import partial
+
+from etcdpilot.diagnosing.member_pictures import SeenMember
+from etcdpilot.diagnosing.option_edits import installed_as, target_of
+from etcdpilot.hosts.member_data import STAGING, MemberData
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.next_step import NEW_HOST, REPAIR, ManualTask, NextStep, Repair
+from etcdpilot.model.repair_picture import (
+    Cure,
+    Data,
+    HostState,
+    MemberPicture,
+    Move,
+    Picture,
+    Seat,
+    ServiceState,
+)
+from etcdpilot.model.reports.certificate_rows import is_blocking
+from etcdpilot.model.reports.copies import CopyKind
+from etcdpilot.model.reports.starts import StartFault
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.managers import Kubeadm
+from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.workflows.change.failed_starts import question_about
+from etcdpilot.workflows.repair.adoption import plans_itself
+from etcdpilot.workflows.repair.foreign_members import ForeignMembers, edits_before_start, is_start
+from etcdpilot.workflows.repair.foreign_picture import MOVED
+from etcdpilot.workflows.repair.guesses import wording_of
+from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.old_members import OldMembers
+from etcdpilot.workflows.repair.other_hosts import add_hosts, unnamed_hosts
+from etcdpilot.workflows.repair.rebuild import Rebuild
+from etcdpilot.workflows.repair.service_rebuild import ServiceRebuild
+from etcdpilot.workflows.repair.service_supervisor import ServiceSupervisor
+from etcdpilot.workflows.repair.symptoms import DISK_FAULT, INTERRUPTED, cause_of
+from etcdpilot.workflows.repair.volume_change import volumes_locked
+
+LOOK_FURTHER = Remedy("Look at the hosts of the other members too, and repair them:", REPAIR)
+
+
+class ServiceMembers(ForeignMembers):
+    async def complete_picture(self, run: RepairRun | None) -> None:
+        installed = self.cluster.config.installed
+        self.founders = tuple(filter(self.belongs, installed)) or installed
+        self.supervisor = ServiceSupervisor({each.name: each for each in self.founders})
+        data = {x.name: MemberData(x.machine.run, question_about(x)) for x in self.founders}
+        self.rebuild = Rebuild(data, self.supervisor)
+        self.installs_member = bool(run and any(each[0] == NEW_HOST[0] for each in run.options))
+        self.may_look_further = self.has_hosts and not (run and run.has_tried_other_hosts)
+        if self.has_hosts:
+            self.picture = replace(self.picture, is_rebuilding=await self.is_rebuilding())
+            has_returned = self.diagnosis.evidence.returned
+            self.picture = self.with_old_members() if has_returned else self.with_silent_hosts()
+
+    def belongs(self, member: InstalledMember) -> bool:
+        """Tell whether a rebuild includes it. One that was removed may have been meant to leave."""
+        target = target_of(member)
+        own = (x.failed for x in self.members if x.failed and target.is_for(x.failed.asked))
+        was_removed = any(fault.fault is StartFault.REMOVED for x in own for fault in x.faults)
+        return not was_removed or bool(self.picture.histories)
+
+    async def is_rebuilding(self) -> bool:
+        """Once all members have the new data, mistakes in their files come first."""
+        if not any(STAGING in each.machine.names(each.data) for each in self.founders):
+            return False
+        begun = [each for each in (await self.rebuild.look()).values() if each.has_begun]
+        return bool(begun) and not (self.picture.has_mistakes and all(x.is_done for x in begun))
+
+    def with_silent_hosts(self) -> Picture:
+        """Without a quorum, ask about unread hosts once nothing else is left to try."""
+        picture = self.picture
+        has_started = self.attempts.has_made(Cure.START)
+        can_start = any(map(is_start, self.editable)) and picture.can_have_quorum
+        faults = (fault for each in self.members if each.failed for fault in each.failed.faults)
+        has_cause = any(not each.fault.spoils_data for each in faults) and picture.can_have_quorum
+        is_early = (can_start and not has_started) or has_cause or picture.is_expired
+        if picture.has_quorum or (is_early and not picture.is_rebuilding):
+            return picture
+        silent = {each.name for each in self.members if gives_no_sign(each)}
+        members = (
+            x._replace(host=HostState.SILENT) if x.name in silent else x for x in picture.members
+        )
+        return replace(picture, members=tuple(members))
+
+    def with_old_members(self) -> Picture:
+        """Describe only the copies, because the member list may be that of the old cluster."""
+        evidence = self.diagnosis.evidence
+        service = ServiceState.HUNG if self.do_old_members_run else ServiceState.DOWN
+        members = [
+            MemberPicture(each.name, HostState.UP, service, Data.SUPERSEDED, Seat.OUT)
+            for each in evidence.returned
+        ]
+        present = [each for each in evidence.copies if each.kind is not CopyKind.RETURNED]
+        for copy in present:
+            service = ServiceState.WORKS if copy.leader else ServiceState.DOWN
+            members.append(MemberPicture(copy.name, HostState.UP, service, Data.SOUND, Seat.VOTER))
+        has_quorum = any(each.leader for each in present)
+        stops_first = has_quorum and self.do_old_members_run  # or their data would keep changing
+        return Picture(tuple(members), has_quorum, () if stops_first else self.picture.histories)
+
+    @property
+    def do_old_members_run(self) -> bool:
+        return any(x.runs and x.kind is CopyKind.RETURNED for x in self.diagnosis.evidence.copies)
+
+    def with_other_hosts(self, step: NextStep | None) -> NextStep | None:
+        """Before a question, a rebuild or giving up, try the hosts that the user has not named."""
+        picture = self.picture
+        is_local = isinstance(step, Repair) and not plans_itself(step)
+        is_split = picture.histories or self.diagnosis.evidence.returned
+        concerns_all = is_split or picture.is_rebuilding or not picture.has_quorum
+        if step is None or is_local or not (concerns_all and self.may_look_further):
+            return step
+        is_stuck = isinstance(step, ManualTask) and not is_split
+        if is_stuck and any(each.failed and each.failed.faults for each in self.members):
+            return step  # its cause is here
+        if not unnamed_hosts(self.cluster.config, self.members):
+            return step
+        return Repair(step.cause, LOOK_FURTHER, REPAIR)
+
+    def ways(self, move: Move, picture: Picture) -> Iterator[NextStep]:
+        cause = cause_of(self.diagnosis, move)
+        match move.cure:
+            case Cure.FINISH_REBUILD:
+                yield Repair.by(INTERRUPTED, REPAIR, "Finish it")
+            case Cure.REBUILD if self.needs_adoption:
+                yield from self.adopting(cause)
+            case Cure.REBUILD if self.has_hosts and not picture.is_rebuilding:
+                yield from self.obstacles(cause)
+                yield Repair.by(cause, REPAIR, "Rebuild it from the data that is left")
+            case Cure.SET_ASIDE if len(self.old_members()) == len(move.members):
+                yield Repair.by(cause, REPAIR, "Stop the old members, and rename their data")
+            case _:
+                yield from super().ways(move, picture)
+
+    @property
+    def needs_adoption(self) -> bool:
+        """Tell whether the new cluster needs more than data: certificates, or a new host."""
+        has_moved = any((each.rule, each.where) == MOVED for each in self.faults)
+        lacks_certificates = any(map(is_blocking, self.faults)) or (has_moved and self.leaves)
+        can_issue = self.leaves and self.cluster.ca_key
+        return self.has_files and bool(
+            self.installs_member or (lacks_certificates and not can_issue)
+        )
+
+    def adopts(self, repair: Repair) -> bool:
+        if repair.move.cure is Cure.REBUILD:
+            return self.needs_adoption
+        is_in_place = repair.move.cure in (Cure.FINISH_REBUILD, Cure.SET_ASIDE)
+        return super().adopts(repair) and not is_in_place
+
+    def obstacles(self, cause: Finding) -> Iterator[ManualTask]:
+        """Yield what a person must settle before any member is stopped."""
+        if any(each.unmounted for each in self.diagnosis.evidence.starts):
+            yield self.task(next((x for x in self.faults if x.rule == DISK_FAULT), cause))
+        for member in self.founders:
+            if obstacle := why_not_rebuilt(member, self.founders):
+                what = f"{member.name} on {member.machine.name} cannot be rebuilt: {obstacle}"
+                yield ManualTask(cause, Remedy(what, "Then run this again."))
+
+    def old_members(self) -> dict[str, InstalledMember]:
+        """Return those whose hosts were read, by the names of their copies."""
+        evidence = self.diagnosis.evidence
+        places = ((each.name, each.place) for each in evidence.returned if each.place)
+        found = ((name, installed_as(place, evidence)) for name, place in places)
+        return {name: each for name, each in found if each and each.manager.can_start}
+
+    async def carry_out(self, repair: Repair, run: RepairRun) -> None:
+        config = self.cluster.config
+        if repair.remedy == LOOK_FURTHER:
+            return await add_hosts(unnamed_hosts(config, self.members), config, run)
+        if self.adopts(repair) or not plans_itself(repair):
+            return await super().carry_out(repair, run)
+        with volumes_locked(self.rebuild, None) as state:
+            if repair.move.cure is Cure.SET_ASIDE:
+                return await self.end_of_old_members(run).carry_out(repair, state)
+            await self.rebuild_for(repair, run).carry_out(state)
+
+    def rebuild_for(self, repair: Repair, run: RepairRun) -> ServiceRebuild:
+        edits = {x.name: own for x in self.founders if (own := edits_before_start(x))}
+        for each in edits.values():
+            run.user.tell(wording_of(each), "")
+        return ServiceRebuild(
+            run,
+            repair,
+            self.rebuild,
+            partial(self.needs_rebuild, run),
+            answering=self.answering,
+            supervisor=self.supervisor,
+            config=self.cluster.config,
+            evidence=self.diagnosis.evidence,
+            edits=edits,
+        )
+
+    def end_of_old_members(self, run: RepairRun) -> OldMembers:
+        """They rejoin, unless only their manager adds members, or others have their names now."""
+        old, copies = self.old_members(), self.diagnosis.evidence.copies
+        taken = {x.name for each in copies if each.kind is CopyKind.MEMBER for x in each.members}
+        rejoining = [x for x in old if old[x].name not in taken and not old[x].manager.owns_members]
+        return OldMembers(ServiceSupervisor(old), run, self.do_old_members_run, rejoining)
+
+
+def gives_no_sign(member: SeenMember) -> bool:
+    return not (member.installed or member.standing.works or member.standing.runs_in_vain)
+
+
+def why_not_rebuilt(member: InstalledMember, everyone: Sequence[InstalledMember]) -> str:
+    """Return the reason and its cure, or an empty text."""
+    manager = member.manager
+    if twins := tuple(
+        x.machine.name for x in everyone if x.name == member.name and x is not member
+    ):
+        return f"the member on {listed(twins)} has the same name. Give each its own `name`."
+    if member.is_data_guessed or member.shares_data:
+        return f"its data directory is not certain. Give it its own `data-dir` in {member.where}."
+    if not manager.allows_repair:
+        return "etcdpilot cannot stop and start it safely. Run it as a service."
+    if isinstance(manager, Kubeadm) and manager.parked == Kubeadm.LOST:
+        return "its manifest is missing. Put it back as /etc/kubernetes/etcd.yaml."
+    if member.founds_cluster and not edits_before_start(member):
+        return "it would leave the new cluster. Remove its option `force-new-cluster`."
+    return ""
