@@ -101,6 +101,19 @@ class Tls:
             )
 
 
+@dataclass(frozen=True, slots=True)
+class TlsByMember(Tls):
+    """Has other certificates for some members, by host and port."""
+
+    exceptions: tuple[tuple[tuple[str, int], Tls], ...] = ()
+
+
+def tls_for(endpoint: Endpoint, tls: Tls | None) -> Tls | None:
+    if not isinstance(tls, TlsByMember):
+        return tls
+    return dict(tls.exceptions).get((endpoint.host, endpoint.port), tls)
+
+
 def settings() -> tuple[tuple[str, int], ...]:
     """Add the time limit for one attempt to connect, which has a misleading name. TLS needs three
     round trips, which take a while over a WAN."""

@@ -15,6 +15,7 @@ from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.libs.values import dataclass
 
 if TYPE_CHECKING:
+    from etcdpilot.etcd.channels import Tls
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.etcd.login import Password
     from etcdpilot.model.advice import Advice
@@ -39,6 +40,19 @@ class TlsCredentials:
     ca_file: str = ""  # for messages, if the user has named the files
     certificate_file: str = ""
     machine: str = ""  # that has these files, unless it is this one
+    # For the members that need others, by host and port.
+    exceptions: tuple[tuple[tuple[str, int], TlsCredentials], ...] = ()
+
+    def at(self, endpoint: Endpoint) -> TlsCredentials:
+        return dict(self.exceptions).get((endpoint.host, endpoint.port), self)
+
+    def as_tls(self) -> Tls:
+        from etcdpilot.etcd.channels import Tls, TlsByMember
+
+        if not self.exceptions:
+            return Tls(self.ca, self.certificate, self.key)
+        others = tuple((address, each.as_tls()) for address, each in self.exceptions)
+        return TlsByMember(self.ca, self.certificate, self.key, exceptions=others)
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,14 +181,11 @@ class ClusterConnection:
 
     def client(self) -> CoreClient:
         if self._client is None:
-            from etcdpilot.etcd.channels import Tls
             from etcdpilot.etcd.client import CoreClient
 
-            given = self.credentials
-            tls = Tls(ca=given.ca, cert=given.certificate, key=given.key) if given else None
             self._client = CoreClient(
                 self.usable,
-                tls=tls,
+                tls=self.credentials.as_tls() if self.credentials else None,
                 user=self.user,
                 password=self.password,
                 before_change=self._permit,

@@ -13,7 +13,7 @@ from weakref import WeakKeyDictionary, WeakSet
 import grpc
 import grpc.aio
 
-from etcdpilot.etcd.channels import Tls, open_channel, open_plain_channel
+from etcdpilot.etcd.channels import Tls, open_channel, open_plain_channel, tls_for
 from etcdpilot.etcd.connection_problems import find_connection_problem, hanging, not_sent
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Failure
@@ -37,8 +37,8 @@ class Connection:
 
     def __init__(self, endpoint: Endpoint, tls: Tls | None) -> None:
         self.endpoint = endpoint
-        self._tls = tls
-        self._channel = open_channel(endpoint, tls)
+        self._tls = tls_for(endpoint, tls)
+        self._channel = open_channel(endpoint, self._tls)
         self._relays: list[TlsRelay] = []
         self._relay = ""  # the socket of the one that is in use
         self._relay_trial: asyncio.Task[Failure | None] | None = None

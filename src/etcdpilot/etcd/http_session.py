@@ -12,6 +12,7 @@ import ssl
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Self
+from weakref import WeakKeyDictionary
 
 from etcdpilot.etcd import dialer
 from etcdpilot.etcd.endpoints import Endpoint
@@ -22,6 +23,7 @@ from etcdpilot.libs.values import dataclass
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import TlsCredentials
 
+MADE_FROM: WeakKeyDictionary[ssl.SSLContext, TlsCredentials] = WeakKeyDictionary()
 LARGEST = 8 * 2**20
 FIXED_PATH = re.compile(r"/v3/[a-z/]+|/(v2/)?(keys|members|stats|metrics|version|health|readyz)")
 STATUS = re.compile(r"HTTP/(\S+) (\d{3})\b")
@@ -101,7 +103,7 @@ class HttpSession:
         return await dialer.connect(
             to.host,
             to.port,
-            ssl=self._context if to.secure else None,
+            ssl=context_at(to, self._context) if to.secure else None,
             server_hostname=(to.name or to.host) if to.secure else None,
             limit=LARGEST,
             for_http=True,
@@ -111,7 +113,20 @@ class HttpSession:
 def context_for(own: TlsCredentials | None) -> ssl.SSLContext:
     if own is None:
         return client_context(None, None, None)
-    return client_context(own.ca, own.certificate, own.key)
+    context = client_context(own.ca, own.certificate, own.key)
+    if own.exceptions:
+        MADE_FROM[context] = own
+    return context
+
+
+def context_at(endpoint: Endpoint, context: ssl.SSLContext | None) -> ssl.SSLContext | None:
+    """Return a context like this one, with the credentials that this endpoint needs."""
+    own = MADE_FROM.get(context) if context else None
+    if context is None or own is None or own.at(endpoint) is own:
+        return context
+    other = context_for(own.at(endpoint))
+    other.check_hostname, other.verify_mode = context.check_hostname, context.verify_mode
+    return other
 
 
 def without_keys(path: str) -> str:

@@ -47,7 +47,8 @@ async def look_at_external_certificates(
     from etcdpilot.observing.certificates.external_report import external_report  # slow to import
 
     machines = [with_key_modes(here, modes) for here in certificates_here(installed, own)]
-    return external_report(name, machines, chains, own.ca if own else b"", now)
+    trusted = b"".join((own.ca, *(each.ca for _, each in own.exceptions))) if own else b""
+    return external_report(name, machines, chains, trusted, now)
 
 
 def has_automatic_peer_tls(member: InstalledMember) -> bool:

@@ -340,7 +340,7 @@ async def with_handshake(
         return member
     if not accepted:
         return replace(member, status=Unknown(NoAnswer.REFUSED.value, kind=NoAnswer.REFUSED))
-    own = connection.credentials
+    own = connection.credentials and connection.credentials.at(way)
     trusted = (own.ca if own else b"") or system_authorities() or b""
     target = HandshakeTarget(str(replace(way, behind="")), trusted, server_name=way.name)
     try:

@@ -22,6 +22,7 @@ async def certificate_end(
     endpoint: Endpoint, own: TlsCredentials, make_context: MakeContext = quick_context
 ) -> Known[datetime] | Unknown:
     """Of the certificate that the member uses, which may differ from the file on its disk."""
+    own = own.at(endpoint)
     try:
         context = make_context(own.ca, own.certificate, own.key)
         _, writer = await asyncio.wait_for(

@@ -21,6 +21,7 @@ SELF_SIGNED = 18  # X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT
 class MemberSession(HttpSession):
     def __init__(self, connection: ClusterConnection, member: str) -> None:
         endpoint, own = connection.endpoints[member], connection.credentials
+        own = own and own.at(endpoint)
         super().__init__(endpoint, context_for(own) if endpoint.secure else None)
         self._own = own
 

@@ -6,6 +6,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import field
 from importlib import import_module
 
 from etcdpilot.clusterfile.write import read_hosts
@@ -15,11 +16,12 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.probe_deadlines import IF_SLOW, scaled
 from etcdpilot.files.pem_files import clean_pem
 from etcdpilot.hosts.login import SSH_PORT, SshLogin, has_answered
+from etcdpilot.hosts.measurements import OWN_ADDRESSES
 from etcdpilot.hosts.remote_machine import RemoteMachine, SshThread
-from etcdpilot.libs import pem
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import HostFailed, SpecError
+from etcdpilot.model.reports.progress import route_listener
 from etcdpilot.model.selection import HostsAsked
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import HostKeys
@@ -37,8 +39,10 @@ from etcdpilot.observing.installed.own_machine import (
     or_containers,
     serves,
 )
-from etcdpilot.observing.installed.routes import distinct_url
+from etcdpilot.observing.installed.routes import address_of, distinct_url
 from etcdpilot.observing.installed.stray_data import stray_data_advice
+from etcdpilot.workflows.context.host_credentials import common_credentials, with_exceptions
+from etcdpilot.workflows.context.own_listeners import OwnListener, own_listener
 from etcdpilot.workflows.context.ssh_routes import (
     SshRoutes,
     client_route,
@@ -46,9 +50,6 @@ from etcdpilot.workflows.context.ssh_routes import (
     needs_forwarding,
 )
 
-OWN_ADDRESSES = r"""
-hostname -I 2>/dev/null || ip -o addr show scope global | sed 's|.* inet6* \([^/ ]*\).*|\1|'
-"""
 FIRST_SECONDS = 8.0  # for any host to accept the login
 LATE_SECONDS = 3.0  # for the other hosts to accept the login, once one has answered
 PROBE_SECONDS = 1.0
@@ -70,6 +71,7 @@ class HostFindings:
     credentials: Mapping[str, TlsCredentials]  # by the `where` of a member
     addresses: HostAddresses | None = None  # only if its sshd forwards no connections
     strays: Advice = ""  # about data without a service
+    listeners: Mapping[str, OwnListener] = field(default_factory=dict)  # by `where`
 
 
 @contextmanager
@@ -95,15 +97,32 @@ def through_hosts(asked: HostsAsked, endpoints: tuple[str, ...] = ()) -> Iterato
         members = chosen_members(seen, failed, endpoints)
         require_routes(members, seen)
         hosts = {each.machine.name: each.addresses or each.machine for each in seen}
-        stack.enter_context(by_way_of(SshRoutes(members, hosts, thread)))
+        routed, listeners = at_own_listeners(members, seen)
+        stack.enter_context(by_way_of(SshRoutes(routed, hosts, thread, listeners)))
         unread = [(each.host, each.why.splitlines()[0]) for each in failed]
         unread += [(x.machine.name, "no etcd was found there.") for x in seen if not x.members]
         yield ClientConfig(
-            endpoints if endpoints and not members[0].engine else endpoints_for(members),
-            best_credentials(members, seen),
+            endpoints if endpoints and not members[0].engine else endpoints_for(routed),
+            credentials_for(routed, seen, thread),
             installed=members,
             unread_hosts=tuple(unread),
         )
+
+
+def at_own_listeners(
+    members: Sequence[InstalledMember], seen: Sequence[HostFindings]
+) -> tuple[list[InstalledMember], list[OwnListener]]:
+    by_host = {each.machine.name: each.listeners for each in seen}
+    routed, listeners = list(members), []
+    for place, member in enumerate(members):
+        if own := by_host[member.machine.name].get(member.where):
+            routed[place] = own.as_advertised_by(member)
+            listeners.append(own)
+            route_listener.get()(
+                f"Reaching {member.name} at {own.url}: it advertises {client_url(member)}, "
+                "which is not an address of its host."
+            )
+    return routed, listeners
 
 
 def machines_of(logins: Sequence[SshLogin], thread: SshThread) -> list[RemoteMachine]:
@@ -166,10 +185,17 @@ async def look_at(machine: RemoteMachine) -> HostFindings:
     if not members:
         strays = await asyncio.to_thread(stray_data_advice, machine)
         return HostFindings(machine, (), {}, strays=strays)
-    route = client_route(members[0])
-    host, port = route.inner or route.grpc
-    if await machine.host.why_it_does_not_reach(host, port, scaled(PROBE_SECONDS)) is not None:
-        return HostFindings(machine, members, credentials)
+    routes = [client_route(each) for each in members]
+    probe, seconds = machine.host.why_it_does_not_reach, scaled(PROBE_SECONDS)
+    obstacles = await asyncio.gather(*(probe(*(x.inner or x.grpc), seconds) for x in routes))
+    if obstacles[0] is not None:
+        listeners = {}
+        for member, route, why in zip(members, routes, obstacles, strict=True):
+            if not route.inner and (
+                own := await own_listener(member, machine, is_answered=not why)
+            ):
+                listeners[member.where] = own
+        return HostFindings(machine, members, credentials, listeners=listeners)
     addresses = await addresses_of(machine)
     for member in members:
         if await asyncio.to_thread(is_reached_directly, member, addresses):
@@ -179,7 +205,7 @@ async def look_at(machine: RemoteMachine) -> HostFindings:
 
 async def addresses_of(machine: RemoteMachine) -> HostAddresses:
     peer = (await machine.host.shell.open()).get_extra_info("peername")
-    printed = await machine.run("reading its addresses", OWN_ADDRESSES)
+    printed = await machine.run("reading its addresses", f"{OWN_ADDRESSES}own_addresses")
     own = frozenset(printed.decode(errors="replace").split())
     return HostAddresses(peer[0] if peer else "", own)
 
@@ -271,20 +297,11 @@ def endpoints_for(members: Sequence[InstalledMember]) -> tuple[str, ...]:
     return tuple(dict.fromkeys((*own, *others)))
 
 
-def best_credentials(
-    members: Sequence[InstalledMember], seen: Sequence[HostFindings]
+def credentials_for(
+    members: Sequence[InstalledMember], seen: Sequence[HostFindings], thread: SshThread
 ) -> TlsCredentials | None:
-    """The client certificate that lasts longest: those of some hosts may have expired."""
-    from etcdpilot.pki.certificate_parser import chain
-
-    found = [
-        each.credentials[member.where]
-        for each in seen
-        for member in members
-        if member.machine is each.machine and member.where in each.credentials
-    ]
-    whole = [each for each in found if each.certificate and each.ca]
-    with suppress(SpecError):  # one host may have a certificate or a CA from former times
-        whole = [each for each in whole if chain(each.certificate, each.ca)] or whole
-    best = max(whole, key=lambda each: pem.periods(each.certificate)[0][1], default=None)
-    return best or next(iter(found), None)
+    read = {(x.machine.name, where): own for x in seen for where, own in x.credentials.items()}
+    pairs = [(x, own) for x in members if (own := read.get((x.machine.name, x.where)))]
+    common = common_credentials([own for _, own in pairs])
+    by_address = {address_of(distinct_url(member, members)): own for member, own in pairs}
+    return common and thread.begin(with_exceptions(common, by_address)).result()

@@ -14,6 +14,7 @@ from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.host_addresses import HostAddresses
 from etcdpilot.observing.installed.own_machine import client_url
 from etcdpilot.observing.installed.routes import Address, Route, address_of, routes_to
+from etcdpilot.workflows.context.own_listeners import OwnListener
 
 
 class SshRoutes:
@@ -30,8 +31,15 @@ class SshRoutes:
         members: Sequence[InstalledMember],
         hosts: Mapping[str, RemoteMachine | HostAddresses],
         thread: SshThread,
+        listeners: Sequence[OwnListener] = (),
     ) -> None:
         self._routes = routes_to(members)
+        for listener in listeners:
+            address = address_of(listener.url)
+            named = (listener.certified, address[1])
+            self._routes[address] = Route(
+                self._routes[address].machine, named, named, listener.inner
+            )
         self._first = members[0]
         self._hosts = hosts
         self._thread = thread
