@@ -13,6 +13,8 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.member_state import Standing
 
 NO_QUORUM, NO_LEADER, NEVER_STARTED = "CLU-003", "CLU-026", "CLU-006"
+OTHER_CA = "TLS-021"
+OF_REJECTION = ("CLU-004", "CLU-018", "CLU-037", "TLS-010", "TLS-020", NO_LEADER, NEVER_STARTED)
 OUTAGES = (NO_QUORUM, "CLU-022")
 
 
@@ -50,6 +52,23 @@ def with_causes_first(found: Sequence[Finding], evidence: ClusterEvidence) -> li
         ]
         rest[at:] = [*ordered, *(x for x in rest[at:] if x != consequence and x not in causes)]
     return rest
+
+
+def with_other_ca_first(found: list[Finding]) -> list[Finding]:
+    """Members that reject each other log that nobody answers, and seem to be down."""
+    causes = [each for each in found if each.rule == OTHER_CA]
+    if not causes:
+        return found
+    places = {each.where for each in causes}
+    rest = []
+    for each in (x for x in found if x.rule != OTHER_CA):
+        is_there = each.where.partition(" ")[0] in places
+        if each.rule in OUTAGES or (is_there and each.rule in OF_REJECTION):
+            causes = [as_severe_as(each, cause) for cause in causes]
+            rest.append(each.because_of(causes[0], f"Correct the cause, shown above: {OTHER_CA}."))
+        else:
+            rest.append(each)
+    return [*causes, *rest]
 
 
 def merged(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:

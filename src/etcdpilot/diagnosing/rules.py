@@ -21,7 +21,12 @@ from etcdpilot.diagnosing import (
     speed,
     versions,
 )
-from etcdpilot.diagnosing.causes import merged, with_causes_first, with_certificates
+from etcdpilot.diagnosing.causes import (
+    merged,
+    with_causes_first,
+    with_certificates,
+    with_other_ca_first,
+)
 from etcdpilot.diagnosing.cluster_state import CLUSTER, with_workable_advice
 from etcdpilot.diagnosing.histories import with_histories, without_choosing_starts
 from etcdpilot.diagnosing.pod_rules import with_pod_findings
@@ -117,6 +122,7 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
     found = with_pod_findings(found, evidence)
     if evidence.desired is None or not evidence.desired.restoring:
         found = with_histories(found, evidence)
+    found = with_other_ca_first(found)
     found.sort(key=lambda each: each.rule != "CLU-050")  # it keeps started members apart
     found.sort(key=lambda each: each.rule != "CLU-014")  # `force-new-cluster` separates histories
     found = with_causes_on_hosts(found, evidence)

@@ -1,6 +1,7 @@
 """Reports members that do not start, or crash-loop. That needs access to their hosts."""
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import is_forming, quorum_of
 from etcdpilot.diagnosing.data_remedies import (
@@ -66,7 +67,9 @@ def with_failed_starts(found: list[Finding], evidence: ClusterEvidence) -> list[
     faults.sort(
         key=lambda each: each[1].fault.spoils_data and not can_be_rebuilt(each[0], evidence)
     )
-    causes = [finding(member, crash, failed, evidence) for member, crash in faults]
+    causes = [
+        finding(member, as_observed(crash, evidence), failed, evidence) for member, crash in faults
+    ]
     stopped = [
         only_stopped(x, evidence)
         for x in failed
@@ -84,6 +87,19 @@ def with_failed_starts(found: list[Finding], evidence: ClusterEvidence) -> list[
     at = next((i for i, each in enumerate(found) if each.rule in (DOWN, NO_ANSWER)), len(found))
     rest = [following(each, own, has_fault=bool(causes)) for each in found]
     return [each for each in (*causes, *rest[:at], *stopped, *rest[at:]) if each is not None]
+
+
+def as_observed(crash: Crash, evidence: ClusterEvidence) -> Crash:
+    """Its log says that nobody answers. If others answer us, they need no start."""
+    serving = tuple(each.name for each in evidence.members if isinstance(each.read, Known))
+    if not serving or not crash.entry.endswith("nobody-to-join"):
+        return crash
+    return replace(
+        crash,
+        sentence=f"it tries to join, but cannot connect to the serving cluster of {listed(serving)}",
+        general_todo="Check their URLs in its `initial-cluster`, its peer certificate and CA, and that its host "
+        "reaches their peer ports.",
+    )
 
 
 def following(found: Finding, own: dict[str, Finding], *, has_fault: bool) -> Finding | None:

@@ -305,6 +305,12 @@ FINDINGS: dict[str, Explanation] = {
         "Two members connect only if each has the CA of the other in its `peer-trusted-ca-file`.",
         "Issue its certificates with the CA of the others, give it their `peer-trusted-ca-file`, and restart it.",
     ),
+    "TLS-021": Explanation(
+        "The members do not share one CA",
+        "The files of one host are from another CA than those of the others, or a CA file was replaced while etcd ran.",
+        "The member cannot join, or loses its peers with the next connection.",
+        "Have the CA of the serving members sign its certificates, give it their CA file, and restart it.",
+    ),
     "DNS-001": Explanation(
         "A DNS record is missing or wrong",
         "The SRV or address records that the members need for their first start do not match the cluster file.",

@@ -49,7 +49,7 @@ from etcdpilot.workflows.doctor.diagnose import (
 )
 from etcdpilot.workflows.doctor.earlier_repairs import with_earlier_repairs
 
-BLOCKED = "CLU-011"  # looked for each time, unlike the findings about certificates
+EACH_TIME = ("CLU-011", "TLS-021")  # unlike the other findings about certificates
 
 
 async def diagnose_external_cluster(
@@ -103,7 +103,7 @@ async def diagnose_external_cluster(
     evidence = replace(
         evidence,
         name=name or evidence.name,
-        findings=tuple(each for each in known.findings if each.rule != BLOCKED),
+        findings=tuple(each for each in known.findings if each.rule not in EACH_TIME),
         unseen_certificates=known.unseen_certificates,
         certificates_at=known.certificates_at,
         admission=admission,
@@ -136,12 +136,26 @@ async def diagnose_external_cluster(
         evidence = replace(
             evidence, findings=(*await firewall_findings(installed), *evidence.findings)
         )
+    if hosts:
+        evidence = await with_compared_cas(evidence, config)
     if is_in_doubt(evidence):
         async with open_endpoints(config) as connection:
             evidence = await with_copies(evidence, connection)
     found = diagnosis_of(await with_earlier_repairs(evidence))
     unread = (f"the host {host}: {why}" for host, why in config.unread_hosts)
     return replace(found, unchecked=(*unread, *found.unchecked))
+
+
+async def with_compared_cas(evidence: ClusterEvidence, config: ClientConfig) -> ClusterEvidence:
+    own, all_work = config.credentials, all(isinstance(x.read, Known) for x in evidence.members)
+    if own is None or (all_work and not own.exceptions):
+        return evidence
+    if any(each.engine or not each.manager.allows_repair for each in evidence.installed):
+        return evidence  # their files are not those of the host, or their manager issues them
+    from etcdpilot.observing.certificates.stray_authority import authority_findings
+
+    findings = await authority_findings(evidence, own)
+    return replace(evidence, findings=(*findings, *evidence.findings))
 
 
 def with_known_names(evidence: ClusterEvidence, config: ClientConfig) -> ClusterEvidence:
