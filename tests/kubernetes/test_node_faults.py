@@ -22,11 +22,17 @@ def cluster(settings_before: dict[str, str]) -> Iterator[Kubeadm]:
         yield built
 
 
+def wait_for_option(cluster: Kubeadm, option: str) -> None:
+    search = f"grep -qa {option} /proc/$(pidof -s etcd)/cmdline"
+    until(lambda: cluster.first.run(search, check=False).returncode == 0, PATIENCE, what=option)
+
+
 @only_long
 def test_a_copy_of_the_manifest_is_named_and_no_pod_is_stopped_beside_it(cluster: Kubeadm) -> None:
     node = cluster.first
     edit = f"cp {MANIFEST} {MANIFEST}.backup; sed -i 's/snapshot-count=.*/snapshot-count=7777/' {MANIFEST}"
     node.run(f"systemctl stop kubelet; {edit}; systemctl start kubelet")
+    cluster.wait_for_api()
 
     first, *_ = problems_on(node)
     assert first["rule"] == "CLU-073" and "etcd.yaml.backup" in first["what"], first
@@ -34,10 +40,10 @@ def test_a_copy_of_the_manifest_is_named_and_no_pod_is_stopped_beside_it(cluster
         assert "etcd.yaml.backup" in node.run(f"sh -c {shlex.quote(script)}", check=False).stderr
     repair = node.run("etcdpilot repair --yes", check=False, timeout=PATIENCE)
     assert repair.returncode and first["commands"][0]["line"] in repair.stdout + repair.stderr
-    assert "count=10000" in node.output_of("cat /proc/$(pidof etcd)/cmdline")
+    wait_for_option(cluster, "snapshot-count=10000")  # a new kubelet may briefly run the original
     follow(node, first)
 
-    wait_for_log(node, "snapshot-count=7777")
+    wait_for_option(cluster, "snapshot-count=7777")
     wait_until_well(cluster, node)
 
 

@@ -23,8 +23,8 @@ def new_address(node: MovedNode, evidence: ClusterEvidence) -> Finding:
     member = installed_as(node.member, evidence)
     there = member.machine.name if member else node.member
     remedy = Remedy(
-        f"If the node can get {node.old} back, that is all it needs. Otherwise check that {node.new} is "
-        f"the right address, and will stay. As root on {there}, first keep a copy:",
+        f"The simplest cure is to give the node {node.old} back, with the files that it had then. Otherwise check "
+        f"that {node.new} is the right address, and will stay. As root on {there}, first keep a copy:",
         Command.shell(
             "cp -aH /etc/kubernetes /etc/kubernetes.{}", f"{evidence.now:%Y%m%dT%H%M%SZ}"
         ),

@@ -12,6 +12,8 @@ from etcdpilot.model.errors import Refused
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.state.nodes import CONTROL_PLANE
 from etcdpilot.model.steps.node_steps import StartControlPlane
+from etcdpilot.model.steps.steps import StopAndDisable
+from etcdpilot.planning.checks.general_checks import plan_of
 from etcdpilot.planning.commands.up import start_plan
 from etcdpilot.workflows.members.restart import stop
 from tests.unit.planning.kubeadm_inputs import NAMES, inputs_of, node, steps_of
@@ -37,3 +39,10 @@ def test_a_single_member_is_left_to_its_node():
     with pytest.raises(Refused, match="kubeadm manages n1") as caught:
         asyncio.run(stop(context, "n1"))
     assert [each.verb for each in caught.value.advice.commands] == ["status", "member move-leader"]
+
+
+def test_no_member_is_stopped_if_one_node_has_a_second_manifest():
+    inputs = inputs_of(node(), node(copies=("etcd.yaml.bak",)), node())
+    plan = plan_of(inputs, [StopAndDisable(NAMES, "it was requested")])
+    assert ("CLU-073", ("n2",)) in [(each.invariant, each.members) for each in plan.refusals]
+    assert start_plan(inputs).refusals == ()
