@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from functools import lru_cache
 
 from etcdpilot.etcd.authorities import system_authorities
+from etcdpilot.etcd.auto_tls import is_for_every_address
 
 
 def client_context(
@@ -24,6 +25,7 @@ def client_context(
     if authorities:
         # The comments of the system's file may contain other characters.
         context.load_verify_locations(cadata=authorities.decode("ascii", "ignore"))
+    context.check_hostname = not is_for_every_address(ca or b"")
     if certificate and key:
         with readable(certificate) as chain, readable(key) as private:
             # An encrypted key is an error, not a question on the terminal.

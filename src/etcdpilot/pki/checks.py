@@ -253,7 +253,7 @@ def _link(
 
 def subject(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> Iterator[Finding]:
     """A leaf with the same subject as its authority."""
-    if not leaf.is_self_issued or leaf.is_ca:
+    if not leaf.is_self_issued or leaf.is_ca or use.chain == (leaf,):
         return
     # OpenSSL 3.0: refused as self-signed (error 18) without the identifier, accepted with one that
     # is not its own.

@@ -55,6 +55,15 @@ def test_the_certificate_of_root_is_found_in_a_secret_that_no_pod_mounts(apps: N
     assert "of the Secret kamaji-root-client-certs" in run(apps, "kamaji", "status").stderr
 
 
+@only_long
+def test_pods_with_auto_tls_are_reached(namespace: Namespace) -> None:
+    container = charts.with_flags(namespace, "one", 1, "--auto-tls", scheme="https")
+    namespace.apply(*charts.plain(namespace, "one", 1, **container))
+    namespace.wait_until_ready(1)
+    run(namespace, "one", "backup", "save", "one.db")
+    assert not [rule for rule in findings(namespace, "one") if rule.startswith("TLS")]
+
+
 SURVIVING = """
 import asyncio, subprocess, sys
 from etcdpilot.etcd.cluster_connection import ClusterConnection

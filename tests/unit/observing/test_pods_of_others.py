@@ -90,8 +90,10 @@ def test_the_container_of_etcd_is_told_from_its_sidecars():
     ],
 )
 def test_an_etcd_that_no_forward_reaches_is_refused_with_the_cause(flags, cause):
+    found = settings(args=flags)
+    found.values.api.inside = "--auto-tls" in flags  # there, no port is forwarded
     with pytest.raises(SpecError, match=cause):
-        listener_of(settings(args=flags), KUBECTL)
+        listener_of(found, KUBECTL)
 
 
 @pytest.mark.parametrize(

@@ -193,6 +193,11 @@ class CertificateFacts:
     def is_self_issued(self) -> bool:
         return self.subject == self.issuer
 
+    @property
+    def is_of_auto_tls(self) -> bool:
+        """Tell whether it looks like those that etcd signs for itself."""
+        return self.subject == self.issuer == (("O", "etcd"),) and self.key_size == 521
+
     def days_left(self, now: datetime) -> int:
         """Whole days until it ends; negative once it has ended."""
         return (self.not_after - now) // timedelta(days=1)

@@ -8,6 +8,7 @@ from dataclasses import replace
 from datetime import datetime
 from functools import partial
 
+from etcdpilot.etcd.auto_tls import IN_DATA_DIRECTORY, is_for_every_address
 from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding, Severity
@@ -32,6 +33,15 @@ from etcdpilot.pki.remedies import IssuedBy
 # Members check these themselves, but say only that they refuse a certificate.
 OF_CLIENTS = ("TLS-001", "TLS-016")
 OF_FILES = (*OF_CLIENTS, "TLS-009")
+OF_AUTO_TLS = (LIFETIME, "TLS-003", "TLS-010")
+RENEW_AUTO_TLS = (
+    "It is from auto-tls. Rename fixtures/client in the data directory, and restart the member. "
+    "It then makes a new one for the hosts of its listen-client-urls."
+)
+TRUST_AUTO_TLS = (
+    f"It is from auto-tls. Name the member's host with --host, or add {IN_DATA_DIRECTORY} of its "
+    "data directory to the file of --cacert."
+)
 
 
 def external_report(
@@ -44,6 +54,7 @@ def external_report(
     """Report files before ports, because they say best what to renew."""
     renewal = next((here.renewal for here in machines if here.renewal), "")
     served = [collect_served(port, chain, trusted, renewal) for port, chain in chains.items()]
+    served = without_automatic_peers(served)
     shown = [each.facts for each in served if isinstance(each, CollectedCertificate) and each.facts]
     files = [each for here in machines for each in collect_machine(here, shown, trusted)]
     report = judge_certificates(name, (*files, *served), now)
@@ -51,6 +62,14 @@ def external_report(
         if here.kubeadm_directory:
             report = with_kubeadm_remedy(report, here)
     return report
+
+
+def without_automatic_peers(served: list[Collected]) -> list[Collected]:
+    """If all members have `peer-auto-tls`, none verifies the certificates of the others."""
+    peers = [x for x in served if isinstance(x, CollectedCertificate) and x.purpose == "peer"]
+    if all(each.facts and each.facts.is_of_auto_tls for each in peers):
+        return [each for each in served if each not in peers]
+    return served
 
 
 def collect_machine(
@@ -74,11 +93,14 @@ def collect_served(port: MemberPort, chain: Chain, trusted: bytes, remedy: Advic
     except SpecError:
         return port.member, f"{name} shows a damaged certificate ({url})"
     where = f"{port.member} {url}"
-    use = CertificateContext(where, IssuedBy.OTHER, port.purpose, port.hosts, chain=way_up)
+    hosts = () if is_for_every_address(text) else port.hosts
+    use = CertificateContext(where, IssuedBy.OTHER, port.purpose, hosts, chain=way_up)
     served = CollectedCertificate(
         port.member, url, port.purpose.value, "the listener", leaf, use=use
     )
-    rules = (LIFETIME,) if port.is_guessed else None
+    rules: tuple[str, ...] | None = (LIFETIME,) if port.is_guessed else None
+    if leaf.is_of_auto_tls and port.purpose is Purpose.SERVER:
+        rules, remedy = OF_AUTO_TLS, RENEW_AUTO_TLS if way_up else TRUST_AUTO_TLS
     amend = partial(as_served, leaf=leaf)
     return replace(served, shown=True, title=port.title, rules=rules, amend=amend, remedy=remedy)
 

@@ -58,6 +58,8 @@ def collect_used(
     authorities = [(file, each) for file, way_up in chains for each in way_up[1:]]
     authorities += [(file, each) for file, bundle in bundles for each in signers(bundle, signed)]
     for file, facts in {each[1].fingerprint: each for each in reversed(authorities)}.values():
+        if facts.is_of_auto_tls or (facts in shown and not facts.is_ca):
+            continue  # a member's own certificate, which is trusted without a CA
         title = " ".join(filter(None, ("The CA certificate", facts.common_name, "in", file.path)))
         yield replace(collect(file, facts, None), title=title)
 

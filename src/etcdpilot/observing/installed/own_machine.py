@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from etcdpilot.etcd import dialer
+from etcdpilot.etcd.auto_tls import IN_DATA_DIRECTORY, uses_auto_tls
 from etcdpilot.etcd.cluster_connection import client_hello
 from etcdpilot.etcd.endpoints import DEFAULT_PORT, HTTP2_GREETING, Endpoint, is_endpoint
 from etcdpilot.etcd.probe_deadlines import scaled
@@ -109,6 +110,8 @@ def access_at(endpoints: tuple[str, ...], etcd: InstalledMember) -> ClientAccess
     if not endpoints[0].startswith("https:"):
         return ClientAccess(endpoints)
     authority = etcd.variables.get("ETCDCTL_CACERT") or etcd.path("trusted-ca-file")
+    if uses_auto_tls(etcd.options):
+        authority = posixpath.join(etcd.data, IN_DATA_DIRECTORY)
     certificate, key = client_pair(etcd, authority)
     needed = (authority,) if certificate else (authority, etcd.path("key-file"))
     if authority and any(isinstance(why_unread(etcd.machine, x), PermissionError) for x in needed):

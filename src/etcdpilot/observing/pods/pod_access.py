@@ -214,11 +214,15 @@ def issued_to_clients(
 def certified_name(pod: PodSettings, path: str, host: str) -> str:
     """A name that the certificate has. Many have only that of the Service. The API server has
     already made sure that the connection leads to this pod."""
+    return name_in(pem_at(pod, path), host)
+
+
+def name_in(certificate: bytes, host: str) -> str:
     from etcdpilot.pki.certificate_parser import read_certificate
     from etcdpilot.pki.checks import covers
 
     try:
-        facts = read_certificate(pem_at(pod, path))
+        facts = read_certificate(certificate)
     except SpecError:
         return host
     return host if covers(facts, host) else next(iter(facts.hosts), host).replace("*", "any")

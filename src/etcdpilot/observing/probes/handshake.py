@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from etcdpilot.etcd.auto_tls import is_for_every_address
 from etcdpilot.etcd.dialer import certified_name, opening_seconds
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.tls_context import readable
@@ -100,6 +101,7 @@ def verifying_context(target: HandshakeTarget) -> ssl.SSLContext:
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     try:
         context.load_verify_locations(cadata=pem.certificates(target.trusted).decode())
+        context.check_hostname = not is_for_every_address(target.trusted)
     except (ssl.SSLError, ValueError) as error:
         raise SpecError(
             "The file of trusted CAs does not contain certificates in PEM.", why=str(error)

@@ -3,12 +3,14 @@ ports. Nothing is changed in Kubernetes, and nothing that is read there is writt
 
 import asyncio
 import re
+import ssl
 from collections.abc import Awaitable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 
-from etcdpilot.etcd.cluster_connection import ClientConfig
+from etcdpilot.etcd.auto_tls import uses_auto_tls
+from etcdpilot.etcd.cluster_connection import ClientConfig, TlsCredentials
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.kube import api_factory
 from etcdpilot.kube.client import KubeApi
@@ -20,6 +22,7 @@ from etcdpilot.kube.volumes import is_seen_terminating
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.pods import PodsEvidence
 from etcdpilot.model.selection import PodsAsked
 from etcdpilot.model.sentences import listed
@@ -89,21 +92,38 @@ def reaching(asked: PodsAsked, given: ClientConfig) -> Iterator[FoundPods]:
     )
     notes = tuple(notes_on(api, pods, used))
     with through_pods(api, kubectl.namespace, hosts | {x.name: x.name for x in pods}, names):
+        if endpoints[0].secure and uses_auto_tls(pods[0].options):
+            own = credentials or TlsCredentials(b"", b"", b"", machine=pods[0].name)
+            shown = api.blocking(self_signed_certificates(pods, endpoints))
+            names |= {pod: pod_access.name_in(each, names[pod]) for pod, each in shown.items()}
+            own = replace(own, ca=b"".join(shown.values()), ca_file="")
+            config = replace(config, credentials=own)
         yield FoundPods(api, kubectl, group, pods, config, login, notes)
+
+
+async def self_signed_certificates(
+    pods: Sequence[PodSettings], endpoints: Sequence[Endpoint]
+) -> dict[str, bytes]:
+    """Return what each pod shows. The API server vouches that the connection leads to it."""
+    from etcdpilot.observing.probes.served_certificates import chain_at
+
+    chains = await asyncio.gather(*(chain_at(each, None, within=3.0) for each in endpoints))
+    return {
+        pod.name: ssl.DER_cert_to_PEM_cert(chain.value[0]).encode()
+        for pod, chain in zip(pods, chains, strict=True)
+        if isinstance(chain, Known)
+    }
 
 
 def listener_of(pod: PodSettings, kubectl: Kubectl) -> Endpoint:
     found = pod_access.listener_of(pod)
-    is_self_signed = (
-        pod.options.get("auto-tls") in pod_access.TRUE and "cert-file" not in pod.options
-    )
-    if found and found.secure and is_self_signed:
+    if found and found.secure and uses_auto_tls(pod.options) and pod.values.api.inside:
         etcdctl = kubectl.command.plus("exec {} -c {} -- etcdctl", pod.name, pod.container["name"])
         raise SpecError(
-            f"The etcd of the pod {pod.name} uses auto-tls, which etcdpilot cannot connect to.",
-            why="Its certificates are self-signed, with a curve that gRPC for Python does not accept.",
+            f"The etcd of the pod {pod.name} uses auto-tls, which etcdpilot cannot verify from a pod.",
+            why="Its certificate is self-signed. Only a forwarded port proves that it is that of this pod.",
             remedy=Remedy(
-                "Give it certificates from a Secret. Until then, use etcdctl in the pod:",
+                "Run this outside Kubernetes, give etcd certificates from a Secret, or use etcdctl in its pod:",
                 etcdctl.plus("--endpoints https://127.0.0.1:{}", found.port).plus(
                     "--insecure-skip-tls-verify endpoint status"
                 ),
