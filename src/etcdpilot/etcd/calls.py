@@ -116,6 +116,9 @@ class Calls:
         self._login = login
         self.timeout = timeout
         self._before_change = before_change
+        self._token, self._with_token = "", LEADER_METADATA
+        # Not before `members` has heard of a connection: after a failure, gRPC connects by itself.
+        self._may_skip_preparing = False
         self._preferred = 0
         self._current: Connection | None = None
         self.pinned = False
@@ -191,7 +194,7 @@ class Calls:
         limit = self.timeout if timeout is None else timeout
         deadline = asyncio.get_running_loop().time() + limit
         repeatable = repeat or method.repeatable
-        if self._login is not None:
+        if self._login is not None and self._login.trusted_token is None:
             # A login may take all the time of the call, not only that of one attempt, because a
             # busy member needs a while to check a password.
             await self._login.metadata(self, method, limit)
@@ -267,9 +270,13 @@ class Calls:
         request: Request,
         limit: float,
     ) -> Answer:
-        if connection.is_ready and self._login is None and self._before_change is None:
-            metadata: Any = LEADER_METADATA if method.needs_leader else NO_METADATA
-        else:
+        metadata: Any = None
+        if self._may_skip_preparing and connection.is_ready:
+            if self._login is None:
+                metadata = LEADER_METADATA if method.needs_leader else NO_METADATA
+            elif method.needs_leader and method is not AUTHENTICATE:
+                metadata = self._metadata_with_token(self._login)
+        if metadata is None:
             metadata, limit = await self._prepare(connection, method, limit)
         try:
             answer: Answer = await connection.stub(method)(
@@ -283,6 +290,16 @@ class Calls:
                 self._connections.require_usable()  # the client was closed, and says so
             raise
         return answer
+
+    def _metadata_with_token(self, login: TokenLogin) -> FixedMetadata | None:
+        """Return the metadata of a call that needs a leader. None if a login has to come first."""
+        self._note_lost_connections()
+        token = login.trusted_token
+        if not token:
+            return None
+        if token != self._token:
+            self._token, self._with_token = token, FixedMetadata(("token", token), *WITH_LEADER)
+        return self._with_token
 
     async def _prepare(
         self, connection: Connection, method: RpcMethod[Request, Answer], limit: float
@@ -318,6 +335,7 @@ class Calls:
             self._note_lost_connections()
         if self.members is not None:
             self.members.connected()
+        self._may_skip_preparing = self._before_change is None
         if self._login is not None and self._login.is_doubted and method is not AUTHENTICATE:
             why_not = await self._replace_token(self._login, connection.endpoint, within)
             if why_not and method.needs_leader:  # other calls must work without a quorum, too

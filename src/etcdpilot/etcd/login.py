@@ -71,6 +71,11 @@ class TokenLogin:
     def is_doubted(self) -> bool:
         return bool(self._token) and self._token == self._doubted
 
+    @property
+    def trusted_token(self) -> str | None:
+        """The token, unless a login has to come first. Empty if the cluster needs none."""
+        return None if self.is_doubted else self._token
+
     async def replace_doubted(self, calls: SendsCalls, member: Hashable) -> None:
         async with self._replacing[member]:
             if self.is_doubted:
