@@ -8,6 +8,7 @@ hexadecimal. So these commands and this client wait for each other.
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from contextlib import AsyncExitStack, suppress
 from dataclasses import field
 from types import TracebackType
@@ -15,7 +16,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Compacted, Lost, NotFound, Rejected, Unavailable, UnknownOutcome
-from etcdpilot.etcd.keep_alive import KeptLease
+from etcdpilot.etcd.keep_alive import KeptLease, now
 from etcdpilot.etcd.keys import queue_of
 from etcdpilot.etcd.txn import Get, If, Put, SortBy
 from etcdpilot.etcd.watch import after_read
@@ -171,8 +172,14 @@ class LockClaim:
 
 async def until_deleted(client: CoreClient, key: KeyValue, revision: int) -> None:
     """Wait until this key is deleted. It existed at `revision`."""
+
+    async def existed_at(past: int) -> bool:
+        stored = await client.kv.get(key.key, revision=past)
+        return stored is not None and stored.create_revision == key.create_revision
+
     while True:
-        deletions = after_read(client.watch(key.key, start_revision=revision + 1, puts=False))
+        watch = client.watch(key.key, start_revision=revision + 1, puts=False)
+        deletions = after_read(watch, existed_at, now())
         try:
             await anext(deletions)
             return
@@ -189,8 +196,8 @@ class CancelWhen:
     """`async with CancelWhen(event):` cancels the block when the event is set, and raises
     TimeoutError."""
 
-    def __init__(self, event: asyncio.Event) -> None:
-        self._event = event
+    def __init__(self, event: asyncio.Event, unless: Callable[[], bool] = lambda: False) -> None:
+        self._event, self._unless = event, unless
         self._limit = asyncio.timeout(None)
         self._waiting: asyncio.Task[None] | None = None
 
@@ -200,7 +207,8 @@ class CancelWhen:
 
     async def _wait(self) -> None:
         await self._event.wait()
-        self._limit.reschedule(asyncio.get_running_loop().time())
+        if not self._unless():
+            self._limit.reschedule(asyncio.get_running_loop().time())
 
     async def __aexit__(
         self,

@@ -5,10 +5,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Iterator, Mapping
+from contextlib import aclosing
 
 from etcdpilot.etcd.calls import cancel_and_wait
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Compacted, EtcdError
+from etcdpilot.etcd.keep_alive import now
 from etcdpilot.etcd.keys import queue_of
 from etcdpilot.etcd.watch import Watcher, after_read
 from etcdpilot.libs.key_value import KeyValue
@@ -24,6 +26,7 @@ class PrefixCopy:
         self._client, self._prefix = client, prefix
         self.keys: dict[bytes, KeyValue] = {}
         self.revision = 0
+        self._read_at = 0.0
         self.restores = 0  # how often the revision went back
         self._watch: Watcher[WatchEvent] | None = None
         self._trouble = ""
@@ -39,13 +42,13 @@ class PrefixCopy:
         keys = {each.key: each async for each in kv.scan(self._prefix, revision=revision)}
         if revision < self.revision or (revision == self.revision and keys != self.keys):
             self.restores += 1
-        self.keys, self.revision = keys, revision
+        self.keys, self.revision, self._read_at = keys, revision, now()
 
     async def changes(self) -> AsyncGenerator[None, None]:
         """Follow the cluster after `load`. Yields after each revision that changed something."""
         while True:
             watch = self._client.watch(self._prefix, prefix=True, start_revision=self.revision + 1)
-            self._watch = after_read(watch)
+            self._watch = after_read(watch, self._equals_cluster, self._read_at)
             try:
                 async for events in watch.revisions():
                     self._apply(events)
@@ -56,6 +59,14 @@ class PrefixCopy:
                 await watch.aclose()
             await self._load_again()
             yield
+
+    async def _equals_cluster(self, revision: int) -> bool:
+        unseen = dict(self.keys)
+        async with aclosing(self._client.kv.pages(self._prefix, revision=revision)) as pages:
+            async for page in pages:
+                if any(unseen.pop(each.key, None) != each for each in page):
+                    return False
+        return not unseen
 
     def _apply(self, events: tuple[WatchEvent, ...]) -> None:
         # Other threads may read meanwhile. They must see all of a revision or nothing of it.

@@ -55,11 +55,11 @@ class Worker:
         return cast("list[Held]", self._held.locks)
 
     def run(self, work: Coroutine[Any, Any, Result]) -> Result:
-        for held in self.held:
-            if held.lost:
+        for held in tuple(self.held):
+            if held.lost and held in self.held:
                 work.close()
                 raise lock_lost(held.name)
-            work = _while_held(held, work)
+            work = _while_held(held, self.held, work)
         future = asyncio.run_coroutine_threadsafe(work, shared_loop(os.getpid()))
         try:
             return future.result()
@@ -115,12 +115,13 @@ async def _call(method: Callable[..., Any], *arguments: Any) -> Any:
     return await method(*arguments)
 
 
-async def _while_held(held: Held, work: Coroutine[Any, Any, Result]) -> Result:
+async def _while_held(held: Held, locks: list[Held], work: Coroutine[Any, Any, Result]) -> Result:
+    """Another thread may release the lock meanwhile, and take it from `locks`. That is no loss."""
     try:
-        async with CancelWhen(held._kept.lost):
+        async with CancelWhen(held._kept.lost, unless=lambda: held not in locks):
             return await work
     except TimeoutError:
-        if held.lost:
+        if held.lost and held in locks:
             raise lock_lost(held.name) from None
         raise
 
@@ -226,6 +227,11 @@ class SyncWatcher(Generic[Item]):
 
     def __init__(self, worker: Worker, watcher: Watcher[Item]) -> None:
         self._worker, self._watcher = worker, watcher
+
+    @property
+    def trouble(self) -> str:
+        """Why the watch has no member at the moment; empty while one sends events."""
+        return self._watcher.trouble
 
     def __iter__(self) -> Self:
         return self

@@ -4,37 +4,38 @@ It resumes after the last event that was *delivered*. The revision in an answer'
 suitable: it is the store's present revision, and a member may fail before it has sent all events up
 to it.
 
-Fragments keep answers small, but etcd needs seconds to split a revision that deletes many keys. So
-a watch asks for them only if an answer may be much larger than a request: with previous values, or
-when it is behind, because etcd then sends a thousand revisions at once.
+Fragments keep answers small, but etcd's time for one grows with the square of its events: with
+small events, it needs seconds. So a watch asks for them only with previous values, or when it is
+behind and its events are large, because etcd then sends a thousand revisions at once.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Sequence
 from contextlib import suppress
+from copy import deepcopy
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar
 
 import grpc.aio
 
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.etcd import responses
 from etcdpilot.etcd.calls import Calls, TryFailed, cancel_and_wait
 from etcdpilot.etcd.connections import Connection
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Compacted, EtcdError, Failure, Unavailable
 from etcdpilot.etcd.failures import FailureMeaning, classify_failure, error_of
-from etcdpilot.etcd.methods import RANGE, WATCH
+from etcdpilot.etcd.methods import RANGE_LOCAL, WATCH
+from etcdpilot.etcd.watch_backlog import WatchBacklog
+from etcdpilot.etcd.watch_history import READ_AGAIN, Recheck, WatchedHistory
 from etcdpilot.model.etcd.answers import WatchEvent, WatchProgress
 
-# If this many answers wait for the consumer, the watch stops reading. A fragment has at most one
-# and a half megabytes.
-WAITING_ANSWERS = 16
 FAR_BEHIND = 100  # revisions
-LARGE_EVENT = 4096  # bytes; a thousand of them are worth splitting
+LARGE_EVENT = 1024  # bytes; a thousand of them are worth splitting
+SAMPLE = 8  # keys
+LARGE_ANSWER = 1024 * 1024  # bytes
 Item = TypeVar("Item", bound=WatchEvent | WatchProgress, covariant=True)
 FIRST_PAUSE, LONGEST_PAUSE = 0.05, 1.0
 
@@ -68,14 +69,6 @@ class Interest:
             fragment=fragments,
         )
         return pb.WatchRequest(create=create)
-
-
-@dataclass(frozen=True, slots=True)
-class Delivery:
-    """The contents of one answer. `complete`: no more events of its last revision will follow."""
-
-    items: tuple[WatchEvent | WatchProgress, ...] = ()
-    complete: bool = True
 
 
 class Watcher(Generic[Item]):
@@ -123,35 +116,43 @@ class Watcher(Generic[Item]):
 
     async def __anext__(self) -> Item:
         while not self.received:
-            self.received.extend(cast("tuple[Item, ...]", (await self._next()).items))
+            backlog = self._reader.backlog
+            if backlog.answers:
+                self.received.extend(backlog.take())
+            else:
+                await self._arrival()
         return self.received.popleft()
 
     async def revisions(self) -> AsyncGenerator[tuple[WatchEvent, ...], None]:
         """All events of one revision at a time, such as those of a transaction. Use either this or
         the watch itself."""
         gathered: list[WatchEvent] = []
+        backlog = self._reader.backlog
         while True:
             try:
-                delivery = await self._next()
+                while not backlog.answers:
+                    await self._arrival()
             except StopAsyncIteration:
                 return
-            for item in delivery.items:
+            items = backlog.take()
+            is_complete = not backlog.is_within_revision
+            for item in items:
                 if not isinstance(item, WatchEvent):
                     continue
                 if gathered and item.revision != gathered[0].revision:
                     yield tuple(gathered)
                     gathered = []
                 gathered.append(item)
-            if gathered and delivery.complete:
+            if gathered and is_complete:
                 yield tuple(gathered)
                 gathered = []
 
-    async def _next(self) -> Delivery:
+    def _arrival(self) -> asyncio.Future[None]:
+        """Return what to wait for while the backlog is empty, or raise what ended the watch."""
+        if self._reader.ended_by is not None:
+            raise self._reader.ended_by
         self._start()
-        reader = self._reader
-        if reader.ended_by is not None and reader.answers.empty():
-            raise reader.ended_by
-        return await reader.answers.get()
+        return self._reader.backlog.arrival()
 
     async def __aenter__(self) -> Self:
         self._start()
@@ -178,6 +179,7 @@ class Watcher(Generic[Item]):
         """End the watch. Reading from it afterwards returns what was already received, then
         ends."""
         self._reader.ended_by = self._reader.ended_by or StopAsyncIteration()
+        self._reader.backlog.wake()
         await cancel_and_wait(self._reading)
 
     async def request_progress(self) -> None:
@@ -201,10 +203,12 @@ class Watcher(Generic[Item]):
             self._reading = self._calls.spawn(self._reader.run())
 
 
-def after_read(watcher: Watcher[Item]) -> Watcher[Item]:
-    """Tell a new watch that the revision before its first one was read from the cluster. It then
-    also notices a restore before it has begun. Other watches may begin in the future."""
-    watcher._reader.highest_revision = watcher.next_revision - 1
+def after_read(watcher: Watcher[Item], recheck: Recheck, read_at: float) -> Watcher[Item]:
+    """Tell a new watch that the revision before its first one was read from the cluster. It
+    then also notices a restore before it has begun. Other watches may begin in the future.
+
+    Whenever it resumes, it raises Compacted unless `recheck` confirms what its reader knows."""
+    watcher._reader.history.begin_after_read(watcher.next_revision - 1, recheck, read_at)
     return watcher
 
 
@@ -219,16 +223,17 @@ class WatchReader:
     def __init__(self, calls: Calls, interest: Interest, start_revision: int) -> None:
         self._calls, self._interest = calls, interest
         self.point = ResumePoint(start_revision)
-        self.answers: asyncio.Queue[Delivery] = asyncio.Queue(WAITING_ANSWERS)
+        self.backlog = WatchBacklog(previous=interest.previous)
+        self.history = WatchedHistory(calls, interest.key, interest.range_end)
         self.begun = asyncio.Event()
         self.ended_by: BaseException | None = None
         self.stream: Any = None
         self.endpoint: Endpoint | None = None
         self._watch_id = 0
-        self.highest_revision = 0  # that any member has reported
         # One key has one event in a revision, so its fragments cost nothing.
         self._always_fragments = interest.previous or not interest.range_end
         self._fragments = self._always_fragments
+        self._has_large_events = False
         self._logged_in = False
         self._pause = FIRST_PAUSE
         self.trouble = ""
@@ -244,9 +249,7 @@ class WatchReader:
         finally:
             self.ended_by = self.ended_by or StopAsyncIteration()
             self.begun.set()
-            if not self.answers.full():
-                # Wakes a consumer that waits. With a full queue, none waits.
-                self.answers.put_nowait(Delivery(complete=False))
+            self.backlog.wake()
 
     async def _follow_a_member(self) -> None:
         connection = self._calls.current
@@ -286,48 +289,74 @@ class WatchReader:
             async with self._calls.stream(connection, WATCH) as self.stream:
                 await self.stream.write(request)
                 while (answer := await self.stream.read()) is not grpc.aio.EOF:
-                    await self._handle(connection, answer)
+                    if not self._keep_events(answer):
+                        await self._handle_notice(connection, answer)
+                    del answer  # it may be large, and the next one may take a while
+                    if self.backlog.is_full:
+                        await self._wait_for_reader()
         finally:
             self.stream = self.endpoint = None
 
-    async def _handle(self, connection: Connection, answer: pb.WatchResponse) -> None:
+    def _keep_events(self, answer: pb.WatchResponse) -> bool:
+        """Add the events of this answer to the backlog. False if it has none."""
+        events = answer.events
+        if not events:
+            return False
+        last, size = events[-1], answer.ByteSize()
+        # Also if no event is new, because the answer may complete a revision.
+        self.backlog.add(self.point.take_new(answer), size, answer.fragment)
+        # An event keeps its whole answer in memory.
+        self.history.witness = last if size < LARGE_ANSWER else deepcopy(last)
+        self._has_large_events = size > LARGE_EVENT * len(events)
+        return True
+
+    async def _wait_for_reader(self) -> None:
+        await self.backlog.wait_for_room()
+        if self._has_large_events and not self._fragments:
+            raise NeedsFragments
+
+    async def _handle_notice(self, connection: Connection, answer: pb.WatchResponse) -> None:
         if answer.canceled:
             raise self._cancellation_error(connection, answer)
-        self.highest_revision = max(self.highest_revision, answer.header.revision)
         if answer.created:
-            if answer.header.revision < self.highest_revision:
-                await self._require_same_history()
-            self.point.anchor(answer.header.revision)
-            if not self._fragments and answer.header.revision - self.point.revision > FAR_BEHIND:
-                raise NeedsFragments
-            self._watch_id, self.endpoint = answer.watch_id, connection.endpoint
-            self._pause, self.trouble, self._logged_in = FIRST_PAUSE, "", False
-            self.begun.set()
-        elif answer.events:
-            falls_behind = not self._fragments and self.answers.full()
-            # Also if no event is new, because the answer may complete a revision.
-            await self.answers.put(Delivery(self.point.new_events(answer), not answer.fragment))
-            self.point.pass_by(answer)
-            if falls_behind and answer.ByteSize() > LARGE_EVENT * len(answer.events):
-                raise NeedsFragments
-        else:
-            self.point.progress(answer, self._watch_id)
-            if self._interest.progress:
-                await self.answers.put(Delivery((WatchProgress(answer.header.revision),)))
+            await self._begin(connection, answer)
+            return
+        before, interest = self.point.revision, self._interest
+        self.point.progress(answer, self._watch_id)
+        if interest.progress:
+            self.backlog.add(WatchProgress(answer.header.revision), 0, False)
+        if self.point.revision > before:
+            is_filtered = not (interest.puts and interest.deletes)
+            await self.history.pass_quietly(answer.header.revision, is_filtered=is_filtered)
 
-    async def _require_same_history(self) -> None:
-        """Raise Compacted if the revision of the cluster went back, as after a restore by etcdutl.
+    async def _begin(self, connection: Connection, answer: pb.WatchResponse) -> None:
+        self.point.anchor(answer.header.revision)
+        is_behind = answer.header.revision - self.point.revision > FAR_BEHIND
+        if is_behind and not self._fragments and await self._expects_large_events():
+            raise NeedsFragments
+        await self.history.join(answer.header, self.point.revision)
+        self._watch_id, self.endpoint = answer.watch_id, connection.endpoint
+        self._pause, self.trouble, self._logged_in = FIRST_PAUSE, "", False
+        self.begun.set()
 
-        etcd would silently wait until it reaches the old revision again. A member that only lags
-        looks the same, so a linearizable read decides."""
-        request = pb.RangeRequest(key=self._interest.key, count_only=True)
-        present = (await self._calls.unary(RANGE, request)).header.revision
-        if present < self.highest_revision:
-            raise Compacted(
-                WATCH.name,
-                f"The cluster was restored: its revision went back from {self.highest_revision} to {present}.",
-                remedy="Read the present state, and watch from the revision after it.",
-            )
+    async def _expects_large_events(self) -> bool:
+        """Judge by a few keys at both ends of what was missed. True if there are none."""
+        if self._has_large_events:
+            return True
+        request = pb.RangeRequest(
+            key=self._interest.key,
+            range_end=self._interest.range_end,
+            limit=SAMPLE,
+            serializable=True,
+        )
+        sizes: list[int] = []
+        with suppress(EtcdError, TimeoutError):
+            async with asyncio.timeout(self._calls.timeout / 4):
+                for revision in (0, self.point.revision + FAR_BEHIND):
+                    request.revision = revision
+                    answer = await self._calls.unary(RANGE_LOCAL, request)
+                    sizes += [each.ByteSize() for each in answer.kvs]
+        return sum(sizes) >= LARGE_EVENT * len(sizes)
 
     def _cancellation_error(self, connection: Connection, answer: pb.WatchResponse) -> Exception:
         failure = Failure(str(connection.endpoint), "OUT_OF_RANGE", answer.cancel_reason)
@@ -338,7 +367,7 @@ class WatchReader:
             f"Revision {self.point.revision} was compacted; the oldest available one is {answer.compact_revision}.",
             failure,
             revision=answer.compact_revision,
-            remedy="Read the present state, and watch from the revision after it.",
+            remedy=READ_AGAIN,
         )
 
     async def _renew_token(self, failure: Failure) -> bool:
@@ -377,17 +406,18 @@ class ResumePoint:
         any member."""
         self.revision = self.revision or present + 1
 
-    def new_events(self, answer: pb.WatchResponse) -> tuple[WatchEvent, ...]:
-        """The events of this answer that were not received before."""
-        return tuple(responses.event(event) for event in answer.events if self._is_new(event))
-
-    def pass_by(self, answer: pb.WatchResponse) -> None:
-        """Resume after the events of this answer."""
-        last = answer.events[-1].kv.mod_revision
+    def take_new(self, answer: pb.WatchResponse) -> Sequence[pb.Event]:
+        """Return the events of this answer that were not received before, and resume after them."""
+        events: Sequence[pb.Event] = answer.events
+        last = events[-1].kv.mod_revision
+        first = last if len(events) == 1 else events[0].kv.mod_revision
+        if self.received or first < self.revision:
+            events = [event for event in events if self._is_new(event)]
         if answer.fragment:
             self._stop_within(last, answer)
         else:
             self._move_to(last + 1)
+        return events
 
     def _is_new(self, event: pb.Event) -> bool:
         at = event.kv.mod_revision

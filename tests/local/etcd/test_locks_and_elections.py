@@ -6,11 +6,13 @@ from __future__ import annotations
 import asyncio
 import os
 import subprocess
+from typing import Any
 
 import pytest
 
-from etcdpilot import Client, Lost, Put
+from etcdpilot import Client, Lost, Put, SyncClient
 from etcdpilot.etcd import keep_alive
+from etcdpilot.etcd.claims import LockClaim
 from lab.support.local.etcd_clients import eventually, newest_release, restart_member, tls_of, value
 from lab.support.local.raw_etcd import RawCluster
 
@@ -195,3 +197,42 @@ async def test_errors_and_cancellation_of_the_work_stay_what_they_are(client: Cl
             await asyncio.sleep(10)
     async with client.lock("errors", wait=0):
         pass
+
+
+@pytest.mark.parametrize("after", ["Lease/LeaseGrant", "KV/Txn", "KV/Range"])
+async def test_a_lock_that_is_released_at_any_step_of_acquire_is_taken_and_not_lost(
+    client: Client, after: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    owner, unary = LockClaim(client, "handed", "", 30), client._calls.unary
+    first = await owner.acquire(None)
+
+    async def releasing(method: Any, *given: Any, **named: Any) -> Any:
+        answer = await unary(method, *given, **named)
+        if method.name == after:
+            await owner.release()
+        return answer
+
+    monkeypatch.setattr(client._calls, "unary", releasing)
+    async with client.lock("handed", wait=30) as held:
+        assert (await client.txn([held.condition], [Put("work", "done")])).succeeded
+        assert held.revision > first.revision and not held.lost
+
+
+async def test_a_lock_that_another_thread_releases_during_acquire_is_not_reported_as_lost(
+    cluster: RawCluster, client: Client
+) -> None:
+    with SyncClient(cluster.endpoints, tls_of(cluster), timeout=10) as blocking:
+        first = blocking.lock("passed")
+
+        def lock_twice() -> bool:
+            first.__enter__()
+            with blocking.lock("passed", wait=30) as second:
+                return second.lost
+
+        async def is_queued() -> bool:
+            return (await client.range("passed/", prefix=True)).count == 2
+
+        is_lost = asyncio.ensure_future(asyncio.to_thread(lock_twice))
+        await eventually(is_queued)
+        await asyncio.to_thread(first.__exit__, None, None, None)
+        assert not await is_lost

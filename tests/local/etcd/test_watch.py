@@ -10,7 +10,7 @@ import pytest
 from etcdpilot import Client
 from etcdpilot.etcd.errors import Compacted, Unavailable
 from etcdpilot.etcd.txn import Delete, Put
-from etcdpilot.etcd.watch import FAR_BEHIND, Interest, Watcher
+from etcdpilot.etcd.watch import FAR_BEHIND, LARGE_EVENT, Interest, Watcher
 from etcdpilot.model.etcd.answers import EventType, WatchEvent, WatchProgress
 from lab.support.local.raw_etcd import RawCluster
 
@@ -188,17 +188,18 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> list[bool]:
     return found
 
 
-async def test_only_a_watch_that_is_far_behind_asks_for_fragments(
-    client: Client, asked: list[bool]
+@pytest.mark.parametrize("size", [1, LARGE_EVENT])
+async def test_only_a_watch_that_is_far_behind_large_events_asks_for_fragments(
+    client: Client, asked: list[bool], size: int
 ) -> None:
     count = FAR_BEHIND + 10
     async with client.watch("far/", prefix=True) as events:
-        await asyncio.gather(*(client.put(f"far/{number}", "x") for number in range(count)))
-        live = await take(events, count)
+        puts = (client.put(f"far/{number}", "x" * size) for number in range(count))
+        live, *_ = await asyncio.gather(take(events, count), *puts)
     assert asked == [False]
     async with client.watch("far/", prefix=True, start_revision=live[0].revision) as events:
         assert await take(events, count) == live
-    assert asked == [False, False, True]
+    assert asked == ([False, False] if size == 1 else [False, False, True])
 
 
 async def test_a_slow_reader_of_large_values_changes_to_fragments_and_loses_nothing(

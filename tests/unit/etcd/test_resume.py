@@ -13,8 +13,10 @@ from hypothesis import strategies as st
 
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.errors import Compacted
-from etcdpilot.etcd.watch import WAITING_ANSWERS, Interest, ResumePoint, Watcher
-from etcdpilot.model.etcd.answers import WatchEvent
+from etcdpilot.etcd.watch import Interest, ResumePoint, Watcher
+from etcdpilot.etcd.watch_backlog import PORTION, WAITING_ANSWERS, WAITING_BYTES
+from etcdpilot.libs.key_value import KeyValue
+from etcdpilot.model.etcd.answers import EventType, WatchEvent
 
 Event = tuple[int, bytes]
 
@@ -58,8 +60,7 @@ def test_a_watch_delivers_every_event_exactly_once_after_interruptions(
     point, got = ResumePoint(2), []
     for count, sizes in [*cuts, (10**6, [])]:
         for message in stream(history, point.revision, sizes)[:count]:
-            got += [(event.revision, event.kv.key) for event in point.new_events(message)]
-            point.pass_by(message)
+            got += [(event.kv.mod_revision, event.kv.key) for event in point.take_new(message)]
     assert got == history
 
 
@@ -112,7 +113,7 @@ async def test_half_of_a_transaction_is_not_shown_if_the_rest_was_compacted() ->
 
 
 async def test_a_closed_watch_tells_at_which_revision_to_continue() -> None:
-    """The reader is slow, so that one answer has no place in the queue when the watch is closed."""
+    """The reader is slow, so that the backlog is full when the watch is closed."""
     watch = watch_of([answer([(revision, b"a")]) for revision in range(2, 100)])
     await anext(watch)
     for _ in range(3 * WAITING_ANSWERS):
@@ -120,3 +121,41 @@ async def test_a_closed_watch_tells_at_which_revision_to_continue() -> None:
     await watch.aclose()
     *_, last = [event.revision async for event in watch]
     assert watch.next_revision == last + 1 < 100
+
+
+@pytest.mark.parametrize(
+    ("keys", "key_bytes", "most"), [(1, 1, WAITING_ANSWERS), (1024, WAITING_BYTES // 2048, 2)]
+)
+async def test_a_watch_reads_only_a_little_ahead_of_a_slow_reader_and_drops_nothing(
+    keys: int, key_bytes: int, most: int
+) -> None:
+    revisions = range(2, 2 + 3 * most)
+    names = [b"%0*d" % (key_bytes, number) for number in range(keys)]
+    unsent = [answer([(revision, name) for name in names]) for revision in revisions]
+    watch = watch_of(unsent)
+    for begun, revision in enumerate(revisions, start=1):
+        for name in names:
+            event = await anext(watch)
+            assert (event.revision, event.kv.key) == (revision, name)
+            await asyncio.sleep(0)
+            assert len(revisions) - len(unsent) <= begun + most
+            assert len(watch.received) < PORTION
+    await watch.aclose()
+
+
+async def test_a_revision_that_is_converted_in_portions_is_shown_whole() -> None:
+    sizes = {2: PORTION, 3: 2 * PORTION + 1, 4: 1}
+    events = [(at, b"%d" % key) for at, size in sizes.items() for key in range(size)]
+    watch = watch_of([answer(events)])
+    groups = watch.revisions()
+    assert [len(await anext(groups)) for _ in sizes] == list(sizes.values())
+    await watch.aclose()
+
+
+async def test_an_event_is_like_any_other_frozen_value() -> None:
+    watch = watch_of([answer([(2, b"a")])])
+    event = await anext(watch)
+    assert {event} == {WatchEvent(EventType.PUT, KeyValue(b"a", b"", 0, 2, 0, 0))}
+    with pytest.raises(AttributeError):
+        event.kv.key = b"b"
+    await watch.aclose()
