@@ -1,166 +1,157 @@
-"""Measures etcdpilot's Python client and others, with the same cluster.
+"""Measures the calls and watches of etcdpilot's Python client and of others, with one cluster.
 
-    python -m bench.clients [--rounds 60]
+    python -m bench.clients [--rounds 200] [--only events]
 
 Each client has its own process. They take turns, and all send their requests to the leader. The
 rounds are short, and the median counts, so other work on the machine affects all clients alike.
+The budget refers to the rival that is faster at each kind of work. A bare gRPC stub is the floor.
 """
 
 from __future__ import annotations
 
-import argparse
 import asyncio
 import importlib.util
 import subprocess
 import sys
-import time
-from collections.abc import Awaitable, Callable
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, contextmanager
 from functools import partial
-from typing import Any
+from statistics import median
+from typing import NamedTuple
 from urllib.parse import urlsplit
 
+import grpc
+
 from bench.budgets import Budget
+from bench.client_workers import ASYNCIO, CALLS, KEY, STUB, THREADS, VALUE, WATCHES, watched_by
 from bench.harness import Report, command_line, in_turns, scratch
-from etcdpilot import Client, SyncClient
+from etcdpilot import Client, Put, Txn
+from etcdpilot.etcd.methods import TXN
+from etcdpilot.etcd.txn import request_of
 from lab.support.local.etcd_clients import leader_of
 from lab.support.local.raw_etcd import RawCluster, found_binaries
 
 BUDGET = Budget(1.05, "the same requests, plus noise")
-VALUE = b"x" * 100
-# For each kind of work: how many calls in a round, and how many at the same time.
-WORK = {"put": (10, 1), "get": (20, 1), "put ×64": (128, 64), "get ×64": (256, 64)}
-ASYNCIO, THREADS = ("etcdpilot", "etcd3aio", "aetcd"), ("etcdpilot sync", "etcd3gw")
-Ask = Callable[[], Awaitable[Any]]
+RIVALS = ("etcd3aio", "aetcd", "etcd3gw")
+WORK = CALLS | WATCHES
+STEADY_LEADER = ("--election-timeout=3000",)
+
+
+class TurnSeconds(NamedTuple):
+    clock: float
+    processor: float
 
 
 def main() -> int:
-    parser = command_line(__doc__, rounds=60)
-    parser.add_argument("--serve", nargs=2, help=argparse.SUPPRESS)
+    parser = command_line(__doc__, rounds=200)
+    parser.add_argument("--only", default="", help="the work whose name begins with this")
     options = parser.parse_args()
-    if options.serve:
-        serve(*options.serve)
-        return 0
-    missing = [name for name in (*ASYNCIO[1:], *THREADS[1:]) if not importlib.util.find_spec(name)]
+    missing = [name for name in RIVALS if not importlib.util.find_spec(name)]
     if missing:
-        print(f"not installed: {', '.join(missing)}. `make bench` installs them", file=sys.stderr)
+        print(f"not installed: {', '.join(missing)}. Run: make bench-setup", file=sys.stderr)
         return 2
     report = Report()
-    asyncio.run(measure(report, options.rounds))
+    selected = [work for work in WORK if work.startswith(options.only)]
+    asyncio.run(measure(report, selected, options.rounds))
     return report.exit_code
 
 
-async def measure(report: Report, rounds: int) -> None:
+async def measure(report: Report, selected: list[str], rounds: int) -> None:
     binaries = found_binaries()[-1]
     with scratch() as folder:
-        async with RawCluster(binaries, folder / "etcd", tls=False) as cluster:
+        async with RawCluster(binaries, folder / "etcd", tls=False, extra=STEADY_LEADER) as cluster:
             async with Client(cluster.endpoints, timeout=30) as client:
-                await client.put("bench", VALUE)
+                await client.put(KEY, VALUE, repeat=True)
                 leader = cluster.members[await leader_of(client, cluster)].client_url
             report.figure("etcd", str(binaries))
-            compare(report, ASYNCIO, rounds, leader)
-            compare(report, THREADS, (rounds + 2) // 3, leader)
+            calls = [work for work in selected if work in CALLS]
+            compare(report, ASYNCIO, selected, rounds, leader)
+            compare(report, THREADS, calls, max(1, rounds // 10), leader)
 
 
-def compare(report: Report, names: tuple[str, ...], rounds: int, url: str) -> None:
-    """The first client is etcdpilot's."""
-    workers = {name: start(name, url) for name in names}
-    ours, *others = names
-    for work, (count, _) in WORK.items():
-        ways = {name: partial(ask, worker, work) for name, worker in workers.items()}
-        times = in_turns(rounds, ways, warm_up=True)
-        for other in others:
-            title = f"{ours}, {count} calls of {work}"
-            report.ratio(
-                title,
-                times[ours],
-                times[other],
-                other,
-                BUDGET.for_all(f"{ours}, put and get"),
-                paired=True,
-            )
-    for worker in workers.values():
-        worker.communicate()
+def compare(
+    report: Report, names: Iterable[str], selected: list[str], rounds: int, url: str
+) -> None:
+    with ExitStack() as stack:
+        writer = stack.enter_context(grpc.insecure_channel(urlsplit(url).netloc))
+        workers = {name: stack.enter_context(started(name, url)) for name in names}
+        for work in selected:
+            ways = {
+                name: partial(take_turn, worker, work, writer, writes_for(name, work))
+                for name, worker in workers.items()
+            }
+            judge(report, work, in_turns(rounds, ways, warm_up=True))
 
 
-def start(name: str, url: str) -> subprocess.Popen[str]:
-    words = [sys.executable, "-m", "bench.clients", "--serve", name, url]
-    return subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+def judge(report: Report, work: str, turns: dict[str, list[TurnSeconds]]) -> None:
+    """Compare the first client with the others, in seconds for one call or event."""
+    count = WORK[work].count
+    times = {name: [turn.clock / count for turn in own] for name, own in turns.items()}
+    ours, *others = times
+    title = f"{ours}, {work}"
+
+    def ratio_to(other: str) -> float:
+        return median(mine / theirs for mine, theirs in zip(times[ours], times[other], strict=True))
+
+    fastest = max((name for name in others if name != STUB), key=ratio_to)
+    budget = BUDGET.for_all(f"{ours}, put and get") if ours in THREADS else BUDGET
+    report.ratio(title, times[ours], times[fastest], fastest, budget, paired=True)
+    for other in others:
+        if other != fastest:
+            report.ratio(title, times[ours], times[other], other, paired=True)
+    costs = [
+        f"{name} {median(turn.processor for turn in own) / count * 1e6:.1f} µs"
+        for name, own in turns.items()
+    ]
+    report.detail(f"processor time for each of {count * len(times[ours]):,}", ", ".join(costs))
 
 
-def ask(worker: subprocess.Popen[str], work: str) -> float:
-    """The seconds that the client needs for the work."""
-    assert worker.stdin is not None and worker.stdout is not None
-    worker.stdin.write(f"{work}\n")
-    worker.stdin.flush()
-    return float(worker.stdout.readline())
+@contextmanager
+def started(name: str, url: str) -> Iterator[subprocess.Popen[str]]:
+    words = [sys.executable, "-m", "bench.client_workers", name, url]
+    pipe = subprocess.PIPE
+    with subprocess.Popen(words, stdin=pipe, stdout=pipe, text=True) as worker:
+        try:
+            next_line(worker)
+            yield worker
+        finally:
+            worker.kill()
 
 
-# The process of a client. It reads the kind of work, does it, and prints how long that took.
+def next_line(worker: subprocess.Popen[str]) -> str:
+    assert worker.stdout is not None
+    line = worker.stdout.readline()
+    if not line:
+        raise ChildProcessError(f"{worker.args} has crashed")
+    return line
 
 
-def serve(name: str, url: str) -> None:
-    if name in THREADS:
-        serve_threads(name, url)
-    else:
-        asyncio.run(serve_asyncio(name, url))
+def writes_for(name: str, work: str) -> list[bytes]:
+    """Prepare the requests that cause the events of one turn."""
+    if work not in WATCHES:
+        return []
+    keys = [watched_by(name) + b"%d" % number for number in range(WATCHES[work].keys)]
+    request = request_of(Txn((), tuple(Put(key, VALUE) for key in keys), ()))
+    return [request.SerializeToString()] * WATCHES[work].revisions
 
 
-async def serve_asyncio(name: str, url: str) -> None:
-    calls = await open_client(name, url)
-    for line in sys.stdin:
-        work = line.strip()
-        count, at_once = WORK[work]
-        call = calls[work[:3]]
-
-        async def some(number: int, call: Ask = call) -> None:
-            for _ in range(number):
-                await call()
-
-        await some(2)
-        began = time.perf_counter()
-        await asyncio.gather(*(some(count // at_once) for _ in range(at_once)))
-        print(time.perf_counter() - began, flush=True)
+def take_turn(
+    worker: subprocess.Popen[str], work: str, writer: grpc.Channel, writes: list[bytes]
+) -> TurnSeconds:
+    has_backlog = work in WATCHES and WATCHES[work].backlog
+    if has_backlog:
+        write(writer, writes)
+    print(work, file=worker.stdin, flush=True)
+    next_line(worker)
+    if not has_backlog:
+        write(writer, writes)
+    return TurnSeconds(*map(float, next_line(worker).split()))
 
 
-async def open_client(name: str, url: str) -> dict[str, Ask]:
-    address = urlsplit(url)
-    client: Any
-    if name == "etcdpilot":
-        client = Client(url)
-        return {"put": lambda: client.put("bench", VALUE), "get": lambda: client.get("bench")}
-    if name == "etcd3aio":
-        client = importlib.import_module(name).Etcd3Client([address.netloc])
-        await client.connect()
-        kv = client.kv
-        return {"put": lambda: kv.put("bench", VALUE), "get": lambda: kv.get("bench")}
-    client = importlib.import_module(name).Client(host=address.hostname, port=address.port)
-    await client.connect()
-    return {"put": lambda: client.put(b"bench", VALUE), "get": lambda: client.get(b"bench")}
-
-
-def serve_threads(name: str, url: str) -> None:
-    address = urlsplit(url)
-    client: Any
-    if name == "etcd3gw":
-        client = importlib.import_module("etcd3gw").client(address.hostname, address.port)
-    else:
-        client = SyncClient(url)
-    calls = {"put": lambda: client.put("bench", VALUE), "get": lambda: client.get("bench")}
-    with ThreadPoolExecutor(64) as pool:
-        for line in sys.stdin:
-            work = line.strip()
-            count, at_once = WORK[work]
-            call = calls[work[:3]]
-
-            def some(number: int, call: Callable[[], Any] = call) -> None:
-                for _ in range(number):
-                    call()
-
-            some(2)
-            began = time.perf_counter()
-            list(pool.map(some, [count // at_once] * at_once))
-            print(time.perf_counter() - began, flush=True)
+def write(writer: grpc.Channel, requests: list[bytes]) -> None:
+    send = writer.unary_unary(TXN.path)
+    for answer in [send.future(request, timeout=60) for request in requests]:
+        answer.result()
 
 
 if __name__ == "__main__":
