@@ -4,7 +4,7 @@ from etcdpilot.console.advice import shown
 from etcdpilot.console.text import clean, columns, mark, marked, wrapped
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.edits import FileEdit
+from etcdpilot.model.edits import FileEdit, Rejoin
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import (
     ManualTask,
@@ -120,7 +120,9 @@ def left_to_do(finding: Finding, step: NextStep | None, manager: Manager) -> Rem
     if step is None or manager.owns_members or not covers(step, finding):
         return Remedy(finding.remedy)
     notes = notes_in(finding.remedy)
-    diffs = (each for each in notes.edits if isinstance(each, FileEdit))  # they show the cause
+    diffs = [each for each in notes.edits if isinstance(each, FileEdit)]  # they show the cause
+    if any(isinstance(each, Rejoin) for each in notes.edits):  # it needs fewer than a person does
+        diffs = [each for each in diffs if each in step.remedy.edits]
     return Remedy(None if finding.remedy == step.remedy else notes, *diffs, edits=notes.edits)
 
 

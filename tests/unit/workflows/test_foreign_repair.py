@@ -77,7 +77,7 @@ async def test_a_cause_outside_the_data_is_left_to_a_person(installed, code):
 
 
 @pytest.mark.parametrize("damaged", [0, 1, 2])
-async def test_a_stopped_cluster_is_adopted_only_if_too_few_members_can_start(installed, damaged):
+async def test_a_stopped_cluster_is_rebuilt_only_if_too_few_members_can_start(installed, damaged):
     starts = [start_of(each, data={"damage": BAD_WAL}) for each in installed[:damaged]]
     starts += map(start_of, installed[damaged:])
     (step,) = await steps_for(all_down(*starts, installed=installed))

@@ -41,8 +41,9 @@ from etcdpilot.workflows.repair.other_hosts import add_hosts, unnamed_hosts
 from etcdpilot.workflows.repair.rebuild import Rebuild
 from etcdpilot.workflows.repair.service_rebuild import ServiceRebuild
 from etcdpilot.workflows.repair.service_supervisor import ServiceSupervisor
-from etcdpilot.workflows.repair.symptoms import DISK_FAULT, INTERRUPTED, cause_of
+from etcdpilot.workflows.repair.symptoms import DISK_FAULT, INTERRUPTED, NO_LOGIN, cause_of
 from etcdpilot.workflows.repair.volume_change import volumes_locked
+from etcdpilot.workflows.repair.without_manager import steps_around_data_dir
 
 LOOK_FURTHER = Remedy("Look at the hosts of the other members too, and repair them:", REPAIR)
 
@@ -161,10 +162,22 @@ class ServiceMembers(ForeignMembers):
         """Yield what a person must settle before any member is stopped."""
         if any(each.unmounted for each in self.diagnosis.evidence.starts):
             yield self.task(next((x for x in self.faults if x.rule == DISK_FAULT), cause))
+        if not all(each.manager.can_start for each in self.founders):
+            yield self.task(cause)
         for member in self.founders:
             if obstacle := why_not_rebuilt(member, self.founders):
                 what = f"{member.name} on {member.machine.name} cannot be rebuilt: {obstacle}"
                 yield ManualTask(cause, Remedy(what, "Then run this again."))
+
+    def task(self, fault: Finding) -> ManualTask:
+        picture, evidence = self.picture, self.diagnosis.evidence
+        is_unmanaged = any(not each.manager.can_start for each in evidence.installed)
+        has_other_cause = picture.histories or picture.is_expired or fault.rule == NO_LOGIN
+        task = super().task(fault)
+        if picture.has_quorum or has_other_cause or not is_unmanaged:
+            return task
+        steps = steps_around_data_dir(self.members, evidence)
+        return replace(task, remedy=Remedy(task.remedy, steps))
 
     def old_members(self) -> dict[str, InstalledMember]:
         """Return those whose hosts were read, by the names of their copies."""
@@ -222,7 +235,7 @@ def why_not_rebuilt(member: InstalledMember, everyone: Sequence[InstalledMember]
     if member.is_data_guessed or member.shares_data:
         return f"its data directory is not certain. Give it its own `data-dir` in {member.where}."
     if not manager.allows_repair:
-        return "etcdpilot cannot stop and start it safely. Run it as a service."
+        return "its data may not survive a stop. Put it on a volume."
     if isinstance(manager, Kubeadm) and manager.parked == Kubeadm.LOST:
         return "its manifest is missing. Put it back as /etc/kubernetes/etcd.yaml."
     if member.founds_cluster and not edits_before_start(member):

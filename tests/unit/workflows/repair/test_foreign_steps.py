@@ -153,7 +153,7 @@ async def test_no_guess_is_made_along_with_a_certain_edit(start, certain, guess)
 
 
 @cases("findings, expected", {"logged in": ([], "REBUILD"), "no login": ([NO_LOGIN], "a person")})
-async def test_yes_adopts_no_cluster_that_may_only_hide_its_quorum(findings, expected):
+async def test_yes_rebuilds_no_cluster_that_may_only_hide_its_quorum(findings, expected):
     evidence = all_down(seen(1), BROKEN, seen(3, data=DAMAGED))
     assert outcome(await step_for(evidence, fault(), *findings)) == expected
 

@@ -1,0 +1,131 @@
+"""`repair` changes only the data of other people's members, whatever starts them."""
+
+import json
+import signal
+
+import pytest
+
+from lab.hosts.installations import field_layouts
+from lab.support.extent import only_long
+from lab.support.waits import until
+from tests.hosts.broken_cluster import USUAL, WIPE, Broken, files_of
+from tests.hosts.host_option import problems, selecting
+from tests.hosts.printed_remedies import SETTINGS
+
+pytestmark = [pytest.mark.timeout(1200), only_long]
+LOST = ("--lost", "etcd-2", "--lost", "etcd-3")
+LAYOUTS = (
+    "DEBIAN_PACKAGE",
+    "RPM_WITH_FLAGS",
+    "WRAPPER_WITHOUT_EXEC",
+    "SUPERVISORD",
+    "DATA_BEHIND_LINK",
+    "DATA_IS_HOME",
+    "DATA_IS_WORKING_DIRECTORY",
+)
+
+
+@pytest.fixture
+def site(three_hosts, tmp_path):
+    return Broken(three_hosts, tmp_path, USUAL)
+
+
+def lose_data(site, *hosts):
+    """Delete the whole directory, unless it is a link."""
+    site.stop(*hosts)
+    for host in hosts:
+        host.run(f"d={site.layout.data}; rm -r $d/member; [ -L $d ] || rm -r $d")
+
+
+@pytest.mark.parametrize("layout", LAYOUTS)
+def test_a_lost_member_and_a_lost_majority_leave_the_installation_alone(
+    three_hosts, tmp_path, layout
+):
+    site = Broken(three_hosts, tmp_path, getattr(field_layouts, layout))
+
+    def installations():
+        return [(files_of(x), x.output_of(f"readlink -m {site.layout.data}")) for x in site.hosts]
+
+    before = installations()
+    lose_data(site, site.hosts[0])
+    until(lambda: site.etcdctl("put two x", at=site.hosts[1]), 60)
+    site.repair()
+    lose_data(site, *site.hosts[1:])
+    site.repair("--rebuild")
+    site.assert_whole(adopted=False)
+    assert installations() == before
+
+
+@pytest.mark.parametrize("has_late_write", [False, True])
+def test_old_members_that_return_are_stopped_and_rejoin(site, has_late_write):
+    gone = site.hosts[1:]
+    for host in gone:
+        host.power_cut()
+    assert "rebuilt without etcd-2 and etcd-3" in site.repair(*LOST, code=1)
+    assert site.etcdctl("put new x")
+    for host in gone:
+        host.power_on()
+    site.start(*gone)
+    until(lambda: site.etcdctl("put late x" if has_late_write else "get a", at=gone[0]), 90)
+
+    found = problems(site.run("doctor", *selecting(site.hosts), "-o", "json", code=1).stdout)
+    assert (found[0]["rule"], found[0]["severity"]) == ("CLU-027", "critical")
+    if has_late_write:
+        assert "--member etcd-1" in site.repair(code=3)
+        assert not any(host.runs("etcd") for host in gone)
+    site.repair(*(("--member", "etcd-1") if has_late_write else ()))
+    assert site.etcdctl("get new | grep -qx x", at=gone[1])
+    site.assert_whole(adopted=False)
+
+
+def test_one_host_leads_to_the_others_and_v2_keys_can_be_written_back(site):
+    site.restart_after(f"echo ETCD_ENABLE_V2=true >>{SETTINGS}")
+    first, v2 = site.hosts[0], "ETCDCTL_API=2 /usr/sbin/etcdctl --endpoints http://{}:2379 "
+    v2 = v2.format(first.address)
+    until(lambda: first.run(v2 + "set /old kept", check=False).returncode == 0, 60)
+    lose_data(site, *site.hosts[1:])
+    words = ("repair", "--yes", "--rebuild", *selecting([first]))
+    assert "--accept-data-loss" in site.run(*words, code=3).stderr
+    report = json.loads(site.run(*words, "--accept-data-loss", "-o", "json").stdout)
+    site.run(*report["afterwards"][0]["commands"][0]["argv"][1:])
+    assert first.output_of(v2 + "get /old").strip() == "kept"
+    site.assert_whole(adopted=False)
+
+
+@pytest.mark.parametrize("moment", ["after:2", "after:6", "after:7+0.1", "after:10"])
+def test_a_killed_rebuild_is_finished_also_after_a_reboot(site, moment):
+    lose_data(site, *site.hosts[1:])
+    killed = site.run_and_kill(moment, "repair", "--yes", "--rebuild", *selecting(site.hosts))
+    assert killed.returncode == -signal.SIGKILL, killed
+    site.hosts[0].power_cut()
+    site.hosts[0].power_on()
+    site.expire_locks()
+    site.repair("--rebuild")
+    site.assert_whole(adopted=False)
+
+
+@pytest.mark.parametrize("moment", ["after:6", "after:8", "after:10"])
+def test_a_killed_rejoin_is_finished_up_to_its_promotion(site, moment):
+    lose_data(site, site.hosts[2])
+    until(lambda: site.etcdctl("put two x"), 60)
+    killed = site.run_and_kill(moment, "repair", "--yes", *selecting(site.hosts))
+    assert killed.returncode == -signal.SIGKILL, killed
+    site.start(site.hosts[2])
+    site.repair()
+    assert site.etcdctl("member list | grep -c 'false$' | grep -qx 3")
+    site.assert_whole(adopted=False)
+
+
+def test_emptied_members_that_tried_to_start_are_no_further_loss(site):
+    lost = site.hosts[1:]
+    site.restart_after(WIPE, *lost)
+    site.wait_for_failure(*lost)
+    site.repair("--rebuild")
+    site.assert_whole(adopted=False)
+
+
+def test_a_survivor_whose_files_were_deleted_gives_a_snapshot(site):
+    lose_data(site, *site.hosts[1:])
+    site.hosts[0].run(f"rm {USUAL.data}/member/snap/db {USUAL.data}/member/wal/*.wal")
+    assert "-rescued" in site.repair("--rebuild", "--accept-data-loss")
+    site.assert_whole(adopted=False)

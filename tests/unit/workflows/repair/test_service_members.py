@@ -1,0 +1,133 @@
+"""When other people's services are rebuilt, and what happens to members from before that."""
+
+from dataclasses import replace
+from unittest.mock import AsyncMock
+
+import pytest
+
+from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.sightings import Sightings
+from etcdpilot.model.spec.managers import Kubeadm
+from etcdpilot.model.spec.other_managers import Supervisord, Unmanaged
+from etcdpilot.model.state.rebuild_record import RebuildRecord
+from etcdpilot.workflows.doctor import earlier_repairs
+from etcdpilot.workflows.doctor.diagnose import diagnosis_of
+from etcdpilot.workflows.repair.external import foreign_step
+from etcdpilot.workflows.repair.foreign_members import ForeignMembers
+from etcdpilot.workflows.repair.interface import Attempts
+from etcdpilot.workflows.repair.services import LOOK_FURTHER
+from tests.unit.doctor_evidence import cluster_evidence, entry
+from tests.unit.start_evidence import all_down, seen
+from tests.unit.tables import cases
+from tests.unit.workflows.repair.broken_clusters import (
+    DAMAGED,
+    cluster_of,
+    diagnosed,
+    fault,
+    installed,
+    outcome,
+    three,
+)
+from tests.unit.workflows.repair.runs import unattended
+
+TWO_LOST = (seen(1), seen(2, data=DAMAGED), seen(3, data=DAMAGED))
+
+
+@pytest.fixture(autouse=True)
+def probe(monkeypatch):
+    monkeypatch.setattr(ForeignMembers, "would_help", AsyncMock(return_value=True))
+    probe = AsyncMock(return_value=Sightings())
+    monkeypatch.setattr("etcdpilot.workflows.repair.lost_hosts.look_from", probe)
+    return probe
+
+
+async def look(evidence, *findings, run=None):
+    diagnosis = diagnosed(evidence, *findings) if findings else diagnosis_of(evidence)
+    return await foreign_step(cluster_of(evidence), diagnosis, Attempts(), run)
+
+
+@cases(
+    "third, expected",
+    {
+        "a unit": (installed(3), "REBUILD"),
+        "supervisord": (installed(3, Supervisord()), "REBUILD"),
+        "a static pod": (installed(3, Kubeadm()), "REBUILD"),
+        "its manifest is lost": (installed(3, Kubeadm(parked=Kubeadm.LOST)), "a person"),
+        "nothing starts it": (installed(3, Unmanaged()), "a person"),
+        "its data may be elsewhere": (replace(installed(3), is_data_guessed=True), "a person"),
+        "it has the name of another": (installed(3, options={"name": "m1"}), "a person"),
+        "it would go on alone": (installed(3, options={"force-new-cluster": "true"}), "a person"),
+    },
+)
+async def test_a_rebuild_adopts_nothing_and_needs_members_that_it_can_start(third, expected):
+    platform, step = await look(all_down(*TWO_LOST, installed=(*three()[:2], third)), fault())
+    assert outcome(step) == expected
+    assert expected == "a person" or not platform.adopts(step)
+
+
+async def test_a_disk_that_is_not_mounted_may_have_the_newest_data():
+    starts = (seen(1, unmounted="/var/lib/etcd"), *TWO_LOST[1:])
+    _, step = await look(all_down(*starts, installed=three()))
+    assert outcome(step) == "a person" and step.cause.rule == "DATA-021"
+
+
+@cases(
+    "finding, options",
+    {"certificates": (fault("TLS-001", stops=True), ""), "a new host": (fault(), "--new-host h4")},
+)
+async def test_only_what_needs_more_than_data_is_adopted(finding, options):
+    evidence = all_down(*TWO_LOST, installed=three())
+    platform, step = await look(evidence, finding, run=unattended(options))
+    assert platform.adopts(step)
+
+
+async def test_unnamed_hosts_are_tried_and_probed_before_they_can_be_given_up(probe):
+    evidence, run = all_down(seen(1), installed=three()[:1]), unattended()
+    assert (await look(evidence, fault(), run=run))[1].remedy == LOOK_FURTHER
+    run.has_tried_other_hosts = True
+    assert outcome((await look(evidence, fault(), run=run))[1]) == "--lost m2 --lost m3"
+    assert probe.call_args.args[1] == {f"m{x}": entry(x).peer_urls for x in (2, 3)}
+    probe.return_value = Sightings({"m3": ("h1", entry(3).peer_urls[0])})
+    assert outcome((await look(evidence, fault(), run=run))[1]) == "a person"
+
+
+async def test_without_a_manager_the_steps_lead_to_the_newest_data_directory():
+    starts = (seen(1, data={"logged": 5, "applied": 5}), seen(2))
+    _, step = await look(all_down(*starts, installed=three(Unmanaged(pid=7))[:2]), fault())
+    commands = [str(each) for each in step.remedy.commands]
+    assert commands[:2] == ["kill 7"] * 2 and "On h2, which has the newest" in str(step.remedy)
+    assert "repair --data-dir /var/lib/etcd --rebuild" in commands[2]
+
+
+async def after_rebuild(monkeypatch, old, *, is_settled=False, recorded="new"):
+    """m1 was rebuilt alone, and m2 has the `old` data."""
+    record = RebuildRecord(recorded, ("old",), ("m2", "m3"))
+    monkeypatch.setattr(earlier_repairs, "rebuild_record_of", lambda _: record)
+    monkeypatch.setattr(earlier_repairs, "is_in_old_data", AsyncMock(return_value=is_settled))
+    copies = (
+        DataCopy("m1", "new", revision=10**9, url="u", leader=1, place=seen(1).asked, runs=True),
+        DataCopy("m2", "old", revision=9, place=seen(2).asked, **old),
+    )
+    evidence = cluster_evidence(installed=three(), copies=copies)
+    return await earlier_repairs.with_earlier_repairs(evidence)
+
+
+@cases(
+    "old, is_settled, expected",
+    {
+        "it runs": ({"runs": True}, True, "SET_ASIDE m2"),
+        "the rebuild has seen its writes": ({}, True, "SET_ASIDE m2"),
+        "it has later writes": ({}, False, "--member m1 or --member m2"),
+    },
+)
+async def test_old_members_are_stopped_and_lose_no_write_unasked(
+    monkeypatch, old, is_settled, expected
+):
+    platform, step = await look(await after_rebuild(monkeypatch, old, is_settled=is_settled))
+    assert "CLU-027" in [each.rule for each in platform.faults] and outcome(step) == expected
+    assert platform.end_of_old_members(unattended()).may_have_run == bool(old)
+
+
+async def test_neither_an_empty_member_nor_a_stale_record_makes_an_old_member(monkeypatch):
+    assert not (await after_rebuild(monkeypatch, {"has_no_write": True})).returned
+    assert not (await after_rebuild(monkeypatch, {}, recorded="other")).returned
