@@ -1,26 +1,33 @@
 """An address that is meant for a host never leads to an etcd on this machine, or on a third one."""
 
 from dataclasses import replace
-from unittest.mock import AsyncMock
+from datetime import UTC, datetime
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from etcdpilot.clusterfile.load import load
 from etcdpilot.etcd import dialer
+from etcdpilot.etcd.channels import tls_for
+from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.etcd.dialer import NOWHERE
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts import cluster_hosts, route_hints
 from etcdpilot.hosts.member_routes import needs_tunnels
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec
 from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.spec.managers import PLAIN
 from etcdpilot.model.state.installed import InstalledMember, LogSource
 from etcdpilot.observing.installed import host_addresses
 from etcdpilot.observing.installed.containers import port_bindings
 from etcdpilot.observing.installed.host_addresses import HostAddresses
+from etcdpilot.pki.authority import issue, make_authority
 from etcdpilot.workflows.clients.etcdctl import tunnelled_url
+from etcdpilot.workflows.context.host_credentials import common_credentials, with_exceptions
 from etcdpilot.workflows.context.over_ssh import HostFindings, require_routes
+from etcdpilot.workflows.context.own_listeners import own_listener
 from etcdpilot.workflows.context.ssh_routes import SshRoutes
 
 HOST, SECOND, CONTROLLER, THIRD = "192.0.2.1", "192.0.2.2", "192.0.2.8", "192.0.2.9"
@@ -149,3 +156,28 @@ async def test_a_member_on_this_machine_needs_no_login_to_be_reached_by_its_name
     await hosts.routes.open(may_run=False)
 
     assert not hosts.routes.tunnels and not await needs_tunnels(wanted, probes=False)
+
+
+@pytest.mark.parametrize(("advertised", "expected"), [(THIRD, (HOST, 2379)), (SECOND, None)])
+async def test_a_member_that_advertises_another_machine_is_asked_on_its_own(advertised, expected):
+    machine = AsyncMock()
+    machine.host.shell.open.return_value = Mock(get_extra_info=lambda _: (HOST, 22))
+    machine.run.return_value = f"own\0{HOST} {SECOND}\0meant\0{advertised}\0".encode()
+    listener = await own_listener(member(f"http://{advertised}"), machine, is_answered=True)
+    assert (listener and listener.inner) == expected
+
+
+async def test_the_newest_ca_serves_only_for_the_host_that_has_it(monkeypatch):
+    def issued(day):
+        now = datetime(2026, 1, day, tzinfo=UTC)
+        ca = make_authority(AuthoritySpec("ca", "ca"), now)
+        leaf = issue(ca, CertificateSpec.of_client("root"), now)
+        return TlsCredentials(ca.certificate_pem, leaf.certificate_pem, leaf.key_pem)
+
+    monkeypatch.setattr(dialer, "connect", AsyncMock(side_effect=ConnectionRefusedError))
+    sound, stray = issued(1), issued(2)
+    of_hosts = {(HOST, 2379): stray, (SECOND, 2379): sound, (THIRD, 2379): sound}
+    chosen = await with_exceptions(common_credentials(list(of_hosts.values())), of_hosts)
+    assert chosen.key == sound.key
+    for address, own in of_hosts.items():
+        assert tls_for(Endpoint(*address, secure=True), chosen.as_tls()).key == own.key
