@@ -13,6 +13,7 @@ from random import Random
 from etcdpilot.clusterfile.load import load
 from etcdpilot.features.lint.command import as_text
 from etcdpilot.files import user_files
+from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.libs import pem
 from etcdpilot.libs.gotemplate import Limits, Template, TemplateError, string_map, strings
 from etcdpilot.libs.kubernetes import read_stored, without_secrets
@@ -24,7 +25,9 @@ from etcdpilot.lint.starts import read
 from etcdpilot.lint.texts import Document
 from etcdpilot.lint.unparsed_lines import unchecked
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.observing.installed.etcd_units import unit_options
+from etcdpilot.observing.installed.launches import Launch
+from etcdpilot.observing.installed.wrappers import unwrap
+from etcdpilot.rendering.process_options import configured_options
 from lab.generators.fuzz import data_files
 from lab.generators.fuzz.mutating import mutated_bytes, mutated_text
 from lab.support.oracle.gotemplate import table
@@ -81,6 +84,19 @@ def of_lint(name, *suffixes):
 
 
 @cache
+def follow(words, variables):
+    without_files = LocalMachine("/dev/null")
+    launch = unwrap(without_files, Launch(tuple(words), variables))
+    return launch and launch.options
+
+
+def read_unit(data):
+    variables = file_variables(data.decode())
+    options = follow(ServiceUnit([data.decode()]).command(variables), variables)
+    if options and "config-file" in options:
+        configured_options(data.decode())
+
+
 def templates():
     texts = [case.template.encode(errors="replace") for case in table.read()]
     return [text for text in texts if len(text) < 300]
@@ -129,11 +145,14 @@ TARGETS = {
     "Markdown": of_lint("guide.md", ".md"),
     "units on hosts": Target(
         partial(lint_samples, ".service"),
-        lambda data: unit_options(
-            ServiceUnit([data.decode()]), file_variables(data.decode()), lambda _: data.decode()
-        ),
+        read_unit,
         (ValueError,),
         weight=3,
+    ),
+    "scripts on hosts": Target(
+        partial(lint_samples, ".sh"),
+        lambda data: follow(("sh", "-c", data.decode()), {}),
+        (ValueError,),
     ),
     "cluster files": Target(cluster_files, lambda data: load(data.decode()), (EtcdpilotError,)),
     "Go templates": Target(templates, render, (TemplateError,), weight=10),

@@ -149,6 +149,7 @@ def of_etcdpilot(stage):
         consumers.files_here: lambda: iter(()),
         consumers.is_here: lambda host: False,
         own_machine.find_own_etcds: lambda: (),
+        own_machine.find_own_members: lambda: (),
     }
 
 

@@ -15,7 +15,8 @@ from etcdpilot.model.etcd.etcd_options import available
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.sentences import quoted
 from etcdpilot.model.spec.logins import HostArgument
-from etcdpilot.model.state.found import AdoptedCluster, FoundMember
+from etcdpilot.model.state.found import AdoptedCluster
+from etcdpilot.model.state.installed import InstalledMember
 
 DEFAULT_TOKEN = "etcd-cluster"
 # Keys of the section `tls-files`, and the options that name these files.
@@ -126,7 +127,7 @@ def split(each: Sequence[Mapping[str, str]]) -> tuple[dict[str, str], list[dict[
     ]
 
 
-def options_of(member: FoundMember, version: str) -> dict[str, str]:
+def options_of(member: InstalledMember, version: str) -> dict[str, str]:
     """Options that the cluster file has no other key for, in their present order. etcd ignores
     variables that its release does not know."""
     release = Version.parse(version)
@@ -137,7 +138,7 @@ def options_of(member: FoundMember, version: str) -> dict[str, str]:
     }
 
 
-def place_of(member: FoundMember) -> dict[str, str]:
+def place_of(member: InstalledMember) -> dict[str, str]:
     """Settings of `hosts`, by section and key."""
     unit = member.unit or "etcd"  # one that was started by hand becomes a service
     paths = {"paths.data": member.data, **({"paths.wal": member.wal} if member.wal else {})}
@@ -184,16 +185,19 @@ def with_settings(sections: dict[str, Any], settings: Mapping[str, str]) -> dict
     return sections | {"service": sections.get("service", {}) | {"settings": settings}}
 
 
-def capabilities_of(member: FoundMember) -> dict[str, str]:
+def capabilities_of(member: InstalledMember) -> dict[str, str]:
     """Let root go on using the files of other users. The rest of the sandbox stays."""
     if not member.uses_files_of_others:
         return {}
-    urls = (*member.urls("listen-client-urls"), *member.urls("listen-peer-urls"))
+    urls = (
+        *member.urls_or_default("listen-client-urls"),
+        *member.urls_or_default("listen-peer-urls"),
+    )
     binds = " CAP_NET_BIND_SERVICE" if any(MemberUrl.parse(x).port < 1024 for x in urls) else ""
     return {"CapabilityBoundingSet": f"CAP_DAC_OVERRIDE{binds}"}
 
 
-def files_of(member: FoundMember) -> dict[str, str]:
+def files_of(member: InstalledMember) -> dict[str, str]:
     """Its certificates. Peers without their own use those of the server."""
     found = {}
     for role, name in FILE_OPTIONS.items():
@@ -215,7 +219,7 @@ def login_of(member: str, login: HostArgument) -> dict[str, Any]:
     return {"name": member, "host": login.host, **({"ssh": ssh} if ssh else {})}
 
 
-def consumers_of(api_servers: Sequence[FoundMember]) -> list[dict[str, Any]]:
+def consumers_of(api_servers: Sequence[InstalledMember]) -> list[dict[str, Any]]:
     """One entry for all hosts with the same login."""
     entries: list[dict[str, Any]] = []
     for member in api_servers:
@@ -229,10 +233,10 @@ def consumers_of(api_servers: Sequence[FoundMember]) -> list[dict[str, Any]]:
     return entries
 
 
-def urls_of(member: FoundMember, *, encrypted: bool) -> dict[str, Any]:
+def urls_of(member: InstalledMember, *, encrypted: bool) -> dict[str, Any]:
     """Only those that differ from what `address` means."""
     scheme = "https" if encrypted else "http"
-    peer = member.urls("initial-advertise-peer-urls")
+    peer = member.urls_or_default("initial-advertise-peer-urls")
     address = MemberUrl.parse(peer[0]).host
     own = f"{scheme}://{bracketed(address)}"
     near = [] if address in ("127.0.0.1", "localhost", "::1") else [f"{scheme}://127.0.0.1:2379"]
@@ -242,13 +246,13 @@ def urls_of(member: FoundMember, *, encrypted: bool) -> dict[str, Any]:
         "listen-peer-urls": [f"{own}:2380"],
         "advertise-peer-urls": [f"{own}:2380"],
     }
-    found = {key: member.urls(key) for key in expected} | {"advertise-peer-urls": peer}
+    found = {key: member.urls_or_default(key) for key in expected} | {"advertise-peer-urls": peer}
     written: dict[str, Any] = {} if address == member.login.host else {"address": address}
     differ = {key: urls for key, urls in found.items() if urls != expected[key]}
     return written | differ
 
 
-def require_manageable(member: FoundMember) -> None:
+def require_manageable(member: InstalledMember) -> None:
     """Refused with the first reason why etcdpilot could not restart this member as it is."""
     has_auto_tls = member.options.get("auto-tls", "").lower() in ("true", "t", "1")
     if has_auto_tls and "cert-file" not in member.options:

@@ -11,7 +11,8 @@ from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.sentences import quoted
 from etcdpilot.model.spec import kubeadm
-from etcdpilot.model.state.found import AdoptedCluster, FoundMember
+from etcdpilot.model.state.found import AdoptedCluster
+from etcdpilot.model.state.installed import InstalledMember
 
 USUAL_DATA = "/var/lib/etcd"
 
@@ -40,13 +41,13 @@ def pods_file(cluster: AdoptedCluster) -> str:
     return f"{SCHEMA_LINE}\n# Written by {mention('adopt')}. {note}\n{body}"
 
 
-def advertised(member: FoundMember) -> dict[str, Any]:
+def advertised(member: InstalledMember) -> dict[str, Any]:
     """kubeadm lists the loopback address first among those on which it listens."""
     urls = urls_of(member, encrypted=True)
     return {key: value for key, value in urls.items() if not key.startswith("listen-")}
 
 
-def require_kubeadm(member: FoundMember, directory: str, cluster: AdoptedCluster) -> None:
+def require_kubeadm(member: InstalledMember, directory: str, cluster: AdoptedCluster) -> None:
     files = {
         "cert-file": kubeadm.SERVER,
         "peer-cert-file": kubeadm.PEER,

@@ -40,9 +40,9 @@ def warnings(adoption: Adoption) -> Iterator[str]:
     yield from (f"{what}: {listed(tuple(names))}." for what, names in ended.items())
     if unread := tuple(each.name for each in adoption.cluster.members if not each.is_read):
         yield f"The paths and options of {listed(unread)} are taken from {adoption.cluster.members[0].name}."
-    for member in (each for each in adoption.cluster.members if each.is_script):
+    for member in (each for each in adoption.cluster.members if each.wrapper):
         yield (
-            f"{member.name} is started by the script {member.program}. "
+            f"{member.name} is started by the script {member.wrapper}. "
             "After a repair, etcd runs without it and outside any container."
         )
     if adoption.doubt:

@@ -317,15 +317,16 @@ def on_this_machine(missing: cluster_selection.NoClusterFile) -> ExternalCluster
     from etcdpilot.observing.installed.own_machine import (
         access_to,
         choosing_url,
-        find_own_containers,
-        find_own_etcds,
+        find_own_members,
+        has_engine,
+        is_of_stranger,
         one_of_each_cluster,
-        or_containers,
     )
 
-    members = or_containers(find_own_etcds(), find_own_containers)
+    members = find_own_members()
     found = one_of_each_cluster(members)
-    access = access_to(found[0]) if len(found) == 1 else None
+    is_clear = len(found) == 1 and not is_of_stranger(found[0])
+    access = access_to(found[0]) if is_clear else None
     if access is not None:
         with_pair = f", with {access.cert}" if access.cert else ""
         if access.cacert and not access.cert:
@@ -339,18 +340,21 @@ def on_this_machine(missing: cluster_selection.NoClusterFile) -> ExternalCluster
             click.get_current_context().with_resource(by_way_of(DirectRoutes(found)))
         own = ExternalCluster(access.endpoints, access.cacert, access.cert, access.key)
         return in_containers(own, members) if found[0].engine else own
-    if len(found) == 1:
+    if is_clear:
         missing.advice = Remedy(
             f"There is an etcd on this machine ({found[0].where}). To use it, run this as root, or pass --endpoints,\n"
             "--cacert, --cert and --key."
         )
     elif not found:
         from etcdpilot.hosts.this_machine import LocalMachine
-        from etcdpilot.observing.installed.stray_data import stray_data_advice
+        from etcdpilot.observing.installed.finder import explain_empty_search
 
-        missing.advice = Remedy(stray_data_advice(LocalMachine(), str(Path.cwd())), missing.advice)
+        search = explain_empty_search(LocalMachine(), str(Path.cwd()), has_engine=has_engine())
+        missing.advice = Remedy(search.advice, missing.advice)
         missing.advice += f"\nOr {other_selections()}, to use a cluster that something else built."
         missing.advice += "\nAfter `docker compose down`, bring its containers up first."
+        if selection().verb in ("doctor", "repair"):
+            missing.advice = Remedy(missing.advice, search.last_resort)
     else:
         ways = (f"    --endpoints {choosing_url(x)}    # {x.where}" for x in found[:MOST_SHOWN])
         choice = "Choose one of the clusters that have members on this machine:"

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import errno
 import os
+import re
 import threading
 from collections.abc import Callable, Coroutine, Iterable, Sequence
 from concurrent.futures import Future
@@ -16,7 +17,7 @@ from typing import Any, TypeVar
 
 from etcdpilot.hosts.login import SSH_PORT, SshLogin
 from etcdpilot.hosts.ssh import LOOK_SECONDS, SshHost
-from etcdpilot.hosts.this_machine import LARGEST, UNITS
+from etcdpilot.hosts.this_machine import ANCESTORS, LARGEST, PROCESS_NAMES, UNITS, VARIABLES
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.logins import HostArgument
 
@@ -25,29 +26,68 @@ MOST_ROUNDS = 100
 
 # $1 a mark that no file contains, $2 a pattern for the units to send, or nothing, then the paths.
 # Each part is: the mark, the path, NUL, the content. A folder has its names, each ended by NUL.
+# A link has LINK after its path. Of a binary, only the first bytes are sent.
+# The processes come with the units. The shell reads what it can itself: that starts no program.
+LINK, PROCESS, CONTAINED = " ->", "/process", "/contained"
 SEND = rf"""
 mark=$1 pattern=$2
 shift 2
+begin() {{ printf '%s%s\0' "$mark" "$1"; }}
 send() {{
     case $1 in
+    */proc/[0-9]*{PROCESS}) send_process "${{1%/*}}" 2>/dev/null ;;
     */) [ -d "$1" ] || return 0
-        printf '%s%s\0' "$mark" "$1"
+        begin "$1"
         for each in "$1"* "$1".[!.]*; do [ -e "$each" ] && printf '%s\0' "${{each##*/}}"; done ;;
     *) [ -f "$1" ] || return 0
-        printf '%s%s\0' "$mark" "$1"
-        head -c {LARGEST} -- "$1" ;;
+        begin "$1"
+        size={LARGEST}
+        [ ! -x "$1" ] || case $(head -c 4 -- "$1") in [![:print:]]ELF) size=4 ;; esac
+        head -c $size -- "$1" ;;
     esac
 }}
+send_process() {{
+    begin "$1{PROCESS}"
+    begin "$1/cmdline" && cat "$1/cmdline"
+    begin "$1/environ" && grep -azE '{VARIABLES}' "$1/environ"
+    find "$1/exe" "$1/cwd" "$1/fd" -maxdepth 1 -lname '/*' -printf "$mark%p{LINK}\\0%l"
+    begin "$1/status"
+    while read -r line; do case $line in Uid:*) echo "$line" && break ;; esac; done <"$1/status"
+    begin "$1/cgroup"
+    while read -r line; do
+        printf '%s\n' "$line"
+        case $line in *.service) service=${{line##*/}} ;; esac
+    done <"$1/cgroup"
+    services="$services $service" ancestor=$1
+    for _ in {"- " * ANCESTORS}; do
+        read -r line <"$ancestor/stat" || break
+        begin "$ancestor/stat" && printf %s "$line"
+        line=${{line##*) ? }}
+        ancestor=${{1%/*}}/${{line%% *}}
+    done
+}}
+service='' services='' sent=''
 for path; do send "$path"; done
 [ -n "$pattern" ] || exit 0
+for path in $(grep -lsxE '{PROCESS_NAMES}' /proc/[0-9]*/comm); do
+    path=${{path%/*}}
+    if [ "$path/root" -ef / ]; then send "$path{PROCESS}"; else begin "$path{CONTAINED}"; fi
+done
 set -- {" ".join(UNITS[:-1])}
 [ {UNITS[-1]} -ef {UNITS[-2]} ] || set -- "$@" {UNITS[-1]}
-for folder; do grep -lsE -- "$pattern" "$folder"/*.service "$folder"/*.service.d/*.conf; done |
+for folder; do
+    [ -d "$folder" ] || continue
+    grep -lsE -- "$pattern" "$folder"/*.service "$folder"/*.service.d/*.conf
+    printf '%s\n' "$folder"/*etcd*.service "$folder"/*.wants/*etcd*@*.service $services
+done |
     while IFS= read -r path; do
         case $path in *.conf) path=${{path%.d/*}} ;; esac
+        case $sent in *"/${{path##*/}}/"*) continue ;; esac
+        sent=$sent/${{path##*/}}/
         for folder; do
             unit=$folder/${{path##*/}}
-            [ -c "$unit" ] && printf '%s%s\0' "$mark" "$unit"
+            [ -c "$unit" ] && begin "$unit"
+            [ -L "$unit" ] && begin "$unit{LINK}" && readlink -n -- "$unit"
             for file in "$unit" "$unit".d/*.conf; do send "$file"; done
         done
     done
@@ -73,6 +113,10 @@ class NotSent(Exception):
     """Its arguments are paths that must be fetched first."""
 
 
+class NotAsked(Exception):
+    """Its arguments are those of a script that must be run first."""
+
+
 class SentFiles:
     """The files that a host has sent. `units`: a pattern for the services that matter. They come
     with the first files."""
@@ -83,6 +127,7 @@ class SentFiles:
     def __init__(self, host: SshHost, units: str, name: str) -> None:
         self.host, self._units, self.name = host, units, name
         self._files: dict[str, bytes | None] = {}
+        self.answers: dict[tuple[str, ...], bytes] = {}
 
     def expect(self, paths: Iterable[str]) -> None:
         wanted = [x for x in dict.fromkeys(paths) if x.startswith("/") and x not in self._files]
@@ -117,6 +162,27 @@ class SentFiles:
         listed = (self._files.get(f"{folder}/") or b"").decode(errors="surrogateescape")
         return frozenset(filter(None, listed.split("\0")))
 
+    def links(self, folder: str) -> dict[str, str]:
+        process = re.match(r"/proc/\d+", folder)
+        self.expect((process[0] + PROCESS,) if process else ())
+        sent = ((*path.rpartition("/"), target) for path, target in tuple(self._files.items()))
+        return {
+            name.removesuffix(LINK): target.decode(errors="replace")
+            for parent, _, name, target in sent
+            if parent == folder and name.endswith(LINK) and target
+        }
+
+    def processes(self) -> dict[int, bool]:
+        self.expect(())
+        pids = re.findall(rf"\0/proc/(\d+)(?:{PROCESS}|{CONTAINED})", "\0".join(("", *self._files)))
+        return {int(pid): f"/proc/{pid}{CONTAINED}" in self._files for pid in pids}
+
+    def ask(self, doing: str, script: str, *arguments: str) -> bytes:
+        question = (doing, script, *arguments)
+        if question not in self.answers:
+            raise NotAsked(*question)
+        return self.answers[question]
+
     def unit_files(self) -> list[str]:
         self.expect(())
         sent = [path for path, content in self._files.items() if content is not None]
@@ -150,6 +216,8 @@ async def read_from(host: SshHost, units: str, reader: Callable[[SentFiles], Val
             return reader(files)
         except NotSent as needed:
             await files.fetch(needed.args)
+        except NotAsked as needed:
+            files.answers[needed.args] = await files.run(*needed.args)
     raise HostFailed(host.name, f"The units on {host.name} refer to too many files.")
 
 
@@ -164,6 +232,9 @@ class RemoteMachine(SentFiles):
 
     def _require(self, paths: list[str]) -> None:
         self._thread.begin(self.fetch(paths)).result()
+
+    def ask(self, doing: str, script: str, *arguments: str) -> bytes:
+        return self._thread.begin(self._script(doing, script, *arguments)).result()
 
     async def run(self, doing: str, script: str, *arguments: str, **options: Any) -> bytes:
         running = super().run(doing, script, *arguments, **options)

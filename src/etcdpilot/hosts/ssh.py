@@ -27,7 +27,6 @@ from etcdpilot.hosts.lock import ACQUIRE, RELEASE, RENEW, STALE_SECONDS, HostLoc
 from etcdpilot.hosts.login import SshLogin
 from etcdpilot.hosts.programs import REQUIRE
 from etcdpilot.hosts.shell import Shell
-from etcdpilot.hosts.survey import SURVEY, FoundEtcd, found_etcds
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.reports.progress import DownloadProgress, reported
 from etcdpilot.model.spec.cluster import MemberSpec
@@ -176,14 +175,6 @@ class SshHost:
             raise self._failed("its answer could not be read", f"{error}.") from error
         self._architecture = seen.machine.architecture
         return seen
-
-    async def survey(self) -> tuple[FoundEtcd, ...]:
-        """Every etcd that runs on it."""
-        printed = await self._ask("looking for etcd", SURVEY)
-        try:
-            return found_etcds(printed)
-        except (ValueError, LookupError) as error:
-            raise self._failed("its answer could not be read", f"{error}.") from error
 
     async def write(self, files: Sequence[FileToWrite], *, user: str, data: str = "") -> None:
         if files:

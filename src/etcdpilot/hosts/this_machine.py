@@ -2,9 +2,12 @@
 
 import errno
 import os
+import re
 import stat
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from functools import cached_property
+from pathlib import Path
 
 from etcdpilot.files.environment import child_environment
 from etcdpilot.hosts.old_systems import portable
@@ -19,6 +22,11 @@ UNITS = (
     "/usr/lib/systemd/system",
     "/lib/systemd/system",
 )
+# These patterns are also for grep -E. Programs such as `etcd-backup.sh` are not etcd.
+ETCD_NAME = "etcd([-.]?v?[0-9][^/ ]*)?"
+PROCESS_NAMES = f"{ETCD_NAME}|supervisord"
+VARIABLES = "^(ETCD_|SUPERVISOR_PROCESS_NAME=)"  # no others are read from a process
+ANCESTORS = 6  # of a process, among which its starter is looked for
 LARGEST = 4 << 20
 SCRIPT_SECONDS = 30.0
 CLEANUP_SECONDS = 5.0
@@ -43,7 +51,7 @@ class LocalMachine:
             found = os.fstat(file)
             if not stat.S_ISREG(found.st_mode):
                 raise FileNotFoundError(errno.ENOENT, "It is not a file", path)
-            return os.read(file, min(found.st_size or 4096, LARGEST))  # 0 below /proc
+            return os.read(file, min(found.st_size or 1 << 17, LARGEST))  # 0 below /proc
         finally:
             os.close(file)
 
@@ -61,6 +69,37 @@ class LocalMachine:
                 elif name.endswith(".service.d"):
                     parts = self.names(f"{folder}/{name}")
                     yield from (f"{folder}/{name}/{x}" for x in parts if x.endswith(".conf"))
+
+    def links(self, folder: str) -> dict[str, str]:
+        targets = {}
+        with suppress(OSError), os.scandir(self._root + folder) as entries:
+            for entry in entries:
+                with suppress(OSError):  # a descriptor may be closed meanwhile
+                    if entry.is_symlink():
+                        targets[entry.name] = os.readlink(entry)  # noqa: PTH115
+        return targets
+
+    def processes(self) -> dict[int, bool]:
+        return self._processes
+
+    @cached_property
+    def _processes(self) -> dict[int, bool]:
+        pattern, is_contained = re.compile(PROCESS_NAMES.encode()), {}
+        for pid in sorted(map(int, filter(str.isdecimal, self.names("/proc")))):
+            with suppress(OSError):  # it has ended, or belongs to another user
+                if pattern.fullmatch(self.read(f"/proc/{pid}/comm").strip()):
+                    is_contained[pid] = not Path(f"{self._root}/proc/{pid}/root").samefile("/")
+        return is_contained
+
+    def ask(self, doing: str, script: str, *arguments: str) -> bytes:
+        """Use a thread, as the caller may be in an event loop. No script runs below a `root`."""
+        import asyncio
+        from concurrent.futures import ThreadPoolExecutor
+
+        if self._root:
+            return b""
+        with ThreadPoolExecutor(1) as thread:
+            return thread.submit(asyncio.run, self.run(doing, script, *arguments)).result()
 
     async def run(
         self,

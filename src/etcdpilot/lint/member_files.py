@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
@@ -12,12 +13,14 @@ from etcdpilot.lint.manifests import config_key, config_value
 from etcdpilot.lint.settings import REFERENCE, EtcdStart, Setting, SettingSource
 from etcdpilot.lint.starts import read_service_files
 from etcdpilot.lint.texts import Document, Edit, Place, edited
+from etcdpilot.lint.wrapped_starts import read_program, read_wrapped_start
 from etcdpilot.model.state.installed import FileRole, StartFile
 from etcdpilot.rendering.env_file import env_quoted
 from etcdpilot.rendering.options import variable
 from etcdpilot.rendering.unit_quoting import CONTROL, PLAIN, command_word
 
 Changes = Mapping[str, str | None]  # by option; None removes it
+WRAPPING = (FileRole.SHELL, FileRole.SUPERVISOR)
 
 
 class MemberFiles:
@@ -27,9 +30,15 @@ class MemberFiles:
     def __init__(self, files: Sequence[StartFile]) -> None:
         self.files = files
         documents = [Document(each.path, each.text) for each in files]
-        kinds = {each.path: FragmentKind[each.role.name] for each in files}
-        self.texts = read_service_files(documents, kinds)
-        services = {each.service for each in files}
+        by_role = [(file.role, x) for file, x in zip(files, documents, strict=True)]
+        kinds = {x.name: FragmentKind[role.name] for role, x in by_role if role not in WRAPPING}
+        self.texts = read_service_files([x for x in documents if x.name in kinds], kinds)
+        self.texts.documents = tuple(documents)
+        if files and files[0].role is FileRole.SUPERVISOR:
+            read_program(self.texts, documents[0], files[0].service)
+        if any(each.role in WRAPPING for each in files):
+            read_wrapped_start(self.texts, [x for role, x in by_role if role is FileRole.SHELL])
+        services = {x.service if x.role is FileRole.COMPOSE else "" for x in files}
         self.texts.starts = [each for each in self.texts.starts if each.service in services]
         starts = {each.is_configuration_file: each for each in self.texts.starts}
         self.launch = starts.get(False)
@@ -64,6 +73,9 @@ class MemberFiles:
             uses = sum(each.text.count(passed_on[0]) for each in self.files)
             if uses == 1:
                 setting = variables.get(passed_on[1] or passed_on[2], setting)
+        roles = {each.path: each.role for each in self.files}
+        if roles.get(setting.place.document.name) in WRAPPING:
+            return [_shell_replacement(setting, value)]
         return [_replacement(start, setting, value)]
 
     def _addition(self, start: EtcdStart, name: str, value: str) -> Sequence[Edit]:
@@ -71,6 +83,8 @@ class MemberFiles:
         flags = [each for each in start.settings if each.source is SettingSource.FLAG]
         if start.service and start.settings and not start.adding(name, value):
             return [_beside((flags or start.settings)[-1], name, value)]
+        if start.fragment.kind is FragmentKind.SHELL:
+            return start.adding(name, shlex.quote(value))
         if start.fragment.kind in IN_YAML or 2 * len(flags) > len(start.settings):
             return start.adding(name, command_word(value))
         pairs = zip(self.files, self.texts.documents, strict=True)
@@ -108,6 +122,17 @@ def _replacement(start: EtcdStart, setting: Setting, value: str) -> Edit:
     if start.fragment.kind in IN_YAML:
         return Edit(setting.place, json.dumps(word))
     return Edit(setting.place, command_word(word, first=setting.statement is not None))
+
+
+def _shell_replacement(setting: Setting, value: str) -> Edit:
+    """supervisord separates its variables with commas, unless they are in quotes."""
+    is_literal = setting.value and setting.value_place.text == setting.value
+    is_quoted = setting.source is SettingSource.FLAG or setting.place.text.endswith(("'", '"'))
+    is_plain = shlex.quote(value) == value
+    if is_literal and is_plain and (is_quoted or "," not in value):
+        return setting.with_value(value)
+    quoted = f'"{value}"' if is_plain else shlex.quote(value)
+    return Edit(setting.place, f"{setting.name}={quoted}")
 
 
 def _config_edits(start: EtcdStart, setting: Setting | None, name: str, value: str) -> list[Edit]:

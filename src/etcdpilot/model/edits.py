@@ -14,6 +14,9 @@ from typing import Any, Protocol
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import INDENT, Advice, Command, Remedy
 
+SECRET_VARIABLE = re.compile(  # of another program, in the same line as an option of etcd
+    r"""\b((?!ETCD)\w*(?:SECRET|TOKEN|PASS|KEY|CREDENTIAL)\w*=)("[^"]*"|'[^']*'|[^\s"',]+)"""
+)
 SECRET = re.compile(
     r"""(?i)(password["']?[=: ]+|ETCDCTL_USER=[^:]*:|etcdctl .*?--user[= ][^: ]*:)("[^"]*"|'[^']*'|\S+)"""
 )
@@ -152,7 +155,7 @@ def split_lines(text: str) -> tuple[str, ...]:
 
 
 def shown_line(line: str) -> str:
-    return SECRET.sub(r"\1…", line.rstrip("\r\n"))
+    return SECRET.sub(r"\1…", SECRET_VARIABLE.sub(r"\1…", line.rstrip("\r\n")))
 
 
 @dataclass(frozen=True, slots=True)

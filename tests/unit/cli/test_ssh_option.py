@@ -16,7 +16,7 @@ COMMANDS["member remove a"] = "--host"
 def test_an_error_names_the_option_for_ssh(monkeypatch, tmp_path, command, option, mistake):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(own_machine, "find_own_etcds", tuple)
-    monkeypatch.setattr(own_machine, "find_own_containers", tuple)
+    monkeypatch.setattr(own_machine, "find_own_members", tuple)
     result = CliRunner().invoke(main, f"{command} {mistake.format(option)}")
     said = f"{result.output} {result.exception} {getattr(result.exception, 'remedy', '')}"
     assert result.exit_code != 0

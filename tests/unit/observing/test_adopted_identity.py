@@ -14,16 +14,17 @@ from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import Damage, DataReport, StartEvidence, StartFault
 from etcdpilot.model.spec.logins import HostArgument
-from etcdpilot.model.state.found import FoundMember
+from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.adoptable_members import question_of
 from etcdpilot.observing.starts.stored_members import logged_members
 from etcdpilot.planning.commands.adoption import MemberReading, MissingHost, first_members, identify
 from etcdpilot.planning.commands.after_adoption import advice_after
+from tests.unit.observing.fake_machine import adoptable
 
 FIRST = ",".join(f"n{each}=http://10.0.0.{each}:2380" for each in (1, 2, 3))
 
 
-def found(number: int) -> FoundMember:
+def found(number: int) -> InstalledMember:
     options = {
         "name": f"n{number}",
         "initial-cluster": FIRST,
@@ -32,7 +33,7 @@ def found(number: int) -> FoundMember:
         "advertise-client-urls": f"http://10.0.0.{number}:2379",
     }
     login = HostArgument("", "admin", f"10.0.0.{number}", 2222)
-    return FoundMember(login, "etcd", "etcd", f"/srv/n{number}.etcd", options, runs=False)
+    return adoptable(login, "etcd", "etcd", f"/srv/n{number}.etcd", options, runs=False)
 
 
 MEMBERS = first_members(found(1))

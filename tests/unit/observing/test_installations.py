@@ -24,6 +24,7 @@ from etcdpilot.observing.installed.installations import MENTIONS, find_etcds
 from etcdpilot.observing.installed.own_machine import client_url, endpoints_of
 from etcdpilot.observing.installed.routes import distinct_url, routes_to
 from etcdpilot.workflows.context.over_ssh import machines_of
+from tests.unit.observing.fake_machine import FakeMachine
 from tests.unit.observing.kubeadm_node import KUBEADM
 from tests.unit.observing.sample_services import RANCHER, service
 from tests.unit.project.command_parser import problem
@@ -42,7 +43,7 @@ class ScriptBelow(RemoteMachine):
         asyncio.run(self.fetch(paths))
 
     async def _script(self, doing, script, mark, pattern, *paths):
-        for top in (" /etc/", " /usr/", " /lib/"):
+        for top in (" /etc/", " /usr/", " /lib/", " /proc/"):
             script = script.replace(top, f" {self.root}{top[1:]}")
         words = ["sh", "-c", script, "sh", mark, pattern, *(self.root + each for each in paths)]
         printed = subprocess.run(words, capture_output=True, check=True, timeout=60).stdout
@@ -307,3 +308,24 @@ def test_the_steps_of_kubeadm_put_a_moved_manifest_back_from_where_it_is():
 def test_the_repairs_of_kubeadm_begin_with_adopt_once():
     advice = Kubeadm().corrected(Kubeadm().corrected(Remedy(Command("recover quorum"))))
     assert [each.verb for each in advice.commands] == ["adopt", "recover quorum"]
+
+
+def test_an_alias_is_the_same_unit(found_in, tmp_path):
+    unit = "/lib/systemd/system/etcd.service"
+    alias = tmp_path / "etc/systemd/system/etcd2.service"
+    alias.parent.mkdir(parents=True)
+    alias.symlink_to(f"{tmp_path}{unit}")
+    text = "[Service]\nEnvironmentFile=-/etc/default/%p\nExecStart=/usr/bin/etcd\n"
+    (etcd,) = found_in({unit: text, "/etc/default/etcd": "ETCD_NAME=a\n"})
+    assert (etcd.where, etcd.name) == ("etcd.service", "a")
+
+
+@pytest.mark.parametrize("command", ["/bin/etcd", '/bin/bash -c "GOMAXPROCS=$(nproc) /bin/etcd"'])
+def test_a_running_member_costs_no_further_round_trip(tmp_path, command):
+    machine = FakeMachine(tmp_path)
+    machine.unit("etcd", command)
+    machine.start(["/bin/etcd"], unit="etcd.service", data="/d", variables={"TOKEN": "hush"})
+    host = ScriptBelow(tmp_path)
+    (etcd,) = find_etcds(host)
+    assert (etcd.process.data, host.scripts) == ("/d", 1)
+    assert b"hush" not in host.read("/proc/70/environ")

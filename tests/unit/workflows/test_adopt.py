@@ -3,11 +3,13 @@ first plan for this file is empty."""
 
 from __future__ import annotations
 
+import json
 import re
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import pytest
 from click.testing import CliRunner
@@ -18,7 +20,6 @@ from etcdpilot.clusterfile.edit import add_member
 from etcdpilot.clusterfile.load import load
 from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.hosts.cluster_hosts import hosts_of
-from etcdpilot.hosts.survey import found_etcds
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known, Unknown
@@ -27,7 +28,8 @@ from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec
 from etcdpilot.model.spec.cluster import Adopted, ClusterSpec
 from etcdpilot.model.spec.issuers import installed_issuer
 from etcdpilot.model.spec.logins import HostArgument
-from etcdpilot.model.state.found import AdoptedCluster, FoundMember
+from etcdpilot.model.state.found import AdoptedCluster
+from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.state.observation import (
     EtcdObservation,
@@ -47,7 +49,7 @@ from etcdpilot.model.steps.steps import (
     StopMembers,
     WriteFiles,
 )
-from etcdpilot.observing.installed.adoptable_members import of_process
+from etcdpilot.observing.installed.adoptable_members import for_adoption, members_in_force
 from etcdpilot.pki.authority import issue, make_authority
 from etcdpilot.planning.checks.adopted import comparable
 from etcdpilot.planning.commands.apply import plan
@@ -70,21 +72,28 @@ from tests.support.doubles.scenario import Scenario
 from tests.support.doubles.simulated_certificates import simulated_facts
 from tests.support.states import writing
 from tests.unit.clusters import SERVICE, member
+from tests.unit.observing.fake_machine import FakeMachine, adoptable
 from tests.unit.planning.formed_cluster import formed
 
-# The output of `hosts.survey.SURVEY` on hosts that other tools have set up. It has newlines instead
-# of NUL characters.
+# What /proc shows of etcd on hosts that other tools have set up.
 RECORDED = TESTS / "data" / "adopting"
-LAYOUTS = sorted(path.stem for path in RECORDED.glob("*.survey"))
+LAYOUTS = sorted(path.stem for path in RECORDED.glob("*.json"))
 
 
-def recorded(layout: str) -> FoundMember:
-    printed = (RECORDED / f"{layout}.survey").read_text().replace("\n", "\0").encode()
-    (found,) = found_etcds(printed)
-    return of_process(HostArgument("", "", "10.77.0.11", 0), found)
+def recorded(layout: str) -> InstalledMember:
+    process = json.loads((RECORDED / f"{layout}.json").read_text())
+    config, unit = process.pop("config"), process.pop("unit")
+    with TemporaryDirectory() as folder:
+        machine = FakeMachine(Path(folder))
+        machine.start(**process, unit=f"{unit or 'ssh'}.service")
+        machine.write("/etc/etcd/etcd.yaml", config)
+        if unit:
+            machine.unit(unit, process["words"][0])
+        (found,) = members_in_force(machine)
+    return for_adoption(found, HostArgument("", "", "10.77.0.11", 0))
 
 
-def described(member: FoundMember, ca_key: str = "") -> ClusterSpec:
+def described(member: InstalledMember, ca_key: str = "") -> ClusterSpec:
     text = adopted_file(AdoptedCluster("prod", "c1", "3.5.30", (member,), ca_key))
     return load(text).spec
 
@@ -152,7 +161,7 @@ def test_a_member_that_cannot_be_managed_is_refused_with_the_reason(
 ) -> None:
     login = HostArgument("", "", "10.0.0.11", 0)
     with pytest.raises(Refused) as refused:
-        described(FoundMember(login, "etcd", "etcd", "/var/lib/etcd", options))
+        described(adoptable(login, "etcd", "etcd", "/var/lib/etcd", options))
     assert why in refused.value.why
 
 
@@ -346,8 +355,8 @@ async def test_a_process_whose_options_cannot_be_read_is_not_adopted(
 ) -> None:
     options = {"name": "a", "advertise-client-urls": "://;"}
 
-    async def read_hosts_of(hosts: adopt.Hosts) -> tuple[list[FoundMember], list]:
-        return [FoundMember(login, "", "nobody", "/tmp/x", options) for login in hosts], []
+    async def read_hosts_of(hosts: adopt.Hosts) -> tuple[list[InstalledMember], list]:
+        return [adoptable(login, "", "nobody", "/tmp/x", options) for login in hosts], []
 
     monkeypatch.setattr(adopt, "read_hosts_of", read_hosts_of)
     with pytest.raises(Refused, match="options that cannot be read"):

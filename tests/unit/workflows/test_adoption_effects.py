@@ -11,7 +11,7 @@ from etcdpilot.clusterfile.load import load
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec, Purpose
 from etcdpilot.model.spec.logins import HostArgument
-from etcdpilot.model.state.found import AdoptedCluster, FoundMember
+from etcdpilot.model.state.found import AdoptedCluster
 from etcdpilot.model.state.used_certificates import UsedCertificate
 from etcdpilot.pki.authority import issue, make_authority
 from etcdpilot.planning.commands.adoption import MemberReading
@@ -19,6 +19,7 @@ from etcdpilot.rendering.certificate_files import peer_certificate, server_certi
 from etcdpilot.rendering.unit import unit
 from etcdpilot.workflows.members.adoption_effects import certificate_notices, with_certificate_names
 from tests.support.doubles.clock import EPOCH
+from tests.unit.observing.fake_machine import adoptable
 
 CA = make_authority(AuthoritySpec("ca", "installer"), EPOCH)
 UNIT = """[Unit]
@@ -45,7 +46,7 @@ def reading(number: int, days: int = 3000, **more: str) -> MemberReading:
     names = (f"{name}.example.com", "*.lb.example.com")
     spec = CertificateSpec("ca", Purpose.PEER, "etcd", (), names, (address,), timedelta(days))
     content = Known(issue(CA, spec, EPOCH).certificate_pem)
-    member = FoundMember(HostArgument("", "", address, 0), "etcd", "etcd", "/srv/etcd", options)
+    member = adoptable(HostArgument("", "", address, 0), "etcd", "etcd", "/srv/etcd", options)
     return MemberReading(member, certificates=(UsedCertificate("/a", Purpose.PEER, name, content),))
 
 

@@ -14,12 +14,12 @@ from etcdpilot.model.errors import Refused
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import DataReport, StartEvidence
 from etcdpilot.model.spec.logins import HostArgument
-from etcdpilot.model.state.found import FoundMember
 from etcdpilot.observing.installed.adoptable_members import question_of
 from etcdpilot.planning.commands.adoption import MemberReading, identify
 from etcdpilot.workflows.context import kubeadm_members
 from etcdpilot.workflows.context.kubeadm_members import KnownPeers, listed_by
 from etcdpilot.workflows.members import adopt
+from tests.unit.observing.fake_machine import adoptable
 from tests.unit.planning.kubeadm_inputs import FILE, entry
 
 ALL = (entry(1), entry(2), entry(3))
@@ -28,7 +28,7 @@ ALL = (entry(1), entry(2), entry(3))
 def found(number):
     options = {"name": f"n{number}", "initial-advertise-peer-urls": entry(number).peer_urls[0]}
     login = HostArgument("", "", f"10.0.0.{number}", 0)
-    return FoundMember(login, "etcd", "etcd", "/var/lib/etcd", options)
+    return adoptable(login, "etcd", "etcd", "/var/lib/etcd", options)
 
 
 def status(number, cluster=0xC1):

@@ -13,11 +13,10 @@ from etcdpilot.hosts.connection_errors import unreachable
 from etcdpilot.hosts.failed_start_scripts import EXAMINE, GLANCE, READ_BLOCKS
 from etcdpilot.hosts.interface import HostFacts
 from etcdpilot.hosts.lock import STALE_SECONDS, lock_state
-from etcdpilot.hosts.remote_machine import SEND
+from etcdpilot.hosts.remote_machine import LINK, PROCESS, SEND
 from etcdpilot.hosts.service_trial import CLOSED_DIRECTORIES, TRY_SERVICE
 from etcdpilot.hosts.shell import lock_lost_on
 from etcdpilot.hosts.stand_in import IN_PLACE_OF_UNIT
-from etcdpilot.hosts.survey import FoundEtcd
 from etcdpilot.hosts.write import KEEP_ORIGINALS, REPLACED_UNIT_FILES
 from etcdpilot.libs.identifiers import cluster_id
 from etcdpilot.model.errors import HostFailed
@@ -27,7 +26,7 @@ from etcdpilot.model.reports.starts import DataReport, StartEvidence
 from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.state import observation
 from etcdpilot.observing.certificates.key_modes import KEY_MODES
-from etcdpilot.observing.installed.adoptable_members import ASK_RELEASE, FIRST_BYTES, OF_OTHERS
+from etcdpilot.observing.installed.adoptable_members import ASK_RELEASE, OF_OTHERS
 from etcdpilot.observing.probes.from_hosts import KNOCK
 from lab.generators.simulate.world import raft
 from lab.generators.simulate.world.machine import (
@@ -131,7 +130,6 @@ class MemoryHost:
             GLANCE: b"",
             RECENT_JOURNAL: b"",
             ACTIVITY: b"0",
-            FIRST_BYTES: b"\x7fE",
             v2_store.CHECK_AS_ROOT: b"none",
         }
         if script not in answers:
@@ -193,15 +191,6 @@ class MemoryHost:
             ),
             installed=bool(release) and directory in machine.links.values() and question.etcd != f"{directory}/etcd",
         )  # fmt: skip
-
-    async def survey(self):
-        return tuple(
-            FoundEtcd(
-                process_of(process), process.unit.user, name, process.options["data-dir"], False
-            )
-            for name, service in self.machine.services.items()
-            if (process := service.process)
-        )
 
     async def architecture(self):
         await self.open()
@@ -416,7 +405,27 @@ def restored_data(world, snapshot, arguments):
 def sent_files(machine, mark, with_units, *paths):
     units = [path for path in machine.files if with_units and path.startswith(UNITS)]
     sent = (path for path in (*paths, *units) if path in machine.files)
-    return b"".join(f"{mark}{path}\0".encode() + machine.read(path) for path in sent)
+    files = {path: machine.read(path) for path in sent}
+    files |= {path: text.encode() for path, text in process_files(machine) if with_units}
+    return b"".join(f"{mark}{path}\0".encode() + content for path, content in files.items())
+
+
+def process_files(machine):
+    running = {name: each.process for name, each in machine.services.items() if each.process}
+    users = ["root", *(each.unit.user for each in running.values())]
+    yield "/etc/passwd", "".join(f"{name}:x:{uid}:\n" for uid, name in enumerate(users))
+    for name, process in running.items():
+        files = {
+            PROCESS: "",
+            "/cmdline": "\0".join((process.executable, *process.unit.arguments, "")),
+            "/environ": "".join(f"{key}={value}\0" for key, value in process.environment),
+            "/cgroup": f"0::/system.slice/{name}.service",
+            "/status": f"Uid: {users.index(process.unit.user)}",
+            f"/exe{LINK}": process.executable,
+            f"/cwd{LINK}": "/",
+            f"/fd/9{LINK}": f"{process.options['data-dir']}/member/snap/db",
+        }
+        yield from ((f"/proc/{process.pid}{path}", text) for path, text in files.items())
 
 
 def start_evidence_of(machine, asked):

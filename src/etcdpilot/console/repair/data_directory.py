@@ -36,7 +36,7 @@ def repair_directory(
     folder = Path(re.sub(r"/member(/snap|/wal)?$", "", path))
     if not all(os.access(x, os.W_OK) for x in (folder, *folder.glob("member"))):
         raise Refused(f"You may not change {folder}.", remedy="Run this as root.", code="REF-048")
-    installed = (*find_own_etcds(), *find_own_containers())
+    installed = (*find_own_containers(), *find_own_etcds())
     found = tuple(x for x in installed if os.path.realpath(x.data) == str(folder))
     if is_ours(ClientConfig((), installed=found)):
         raise SpecError("--data-dir is for members that something else manages.", remedy=OWN_FILE)

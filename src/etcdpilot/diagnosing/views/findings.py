@@ -21,6 +21,7 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import clean, listed
+from etcdpilot.model.spec.other_managers import Supervisord, Unmanaged
 
 ABOUT_VALUES = ("LINT-002", "LINT-004", "LINT-006")
 OF_CLUSTER = ("CLU-003", "CLU-022")
@@ -105,12 +106,12 @@ def container_mistake(member: MemberViews, of_options: Sequence[Mistake]) -> Mis
 
 
 def views_of(evidence: ClusterEvidence) -> list[MemberViews]:
-    """Leave out those behind a wrapper or in a container, whose options may mean something else."""
+    """Leave out those whose options are not all known, or are meant for an unknown container."""
     failed = {id(installed_as(each.asked, evidence)): each for each in failed_members(evidence)}
     members = [
         MemberViews(each, failed.get(id(each)), evidence)
         for each in evidence.installed
-        if each.files and (not each.program or each.program.endswith("/etcd"))
+        if each.files and not each.has_unknown_options and "etcd" in (each.program or "etcd")
     ]
     for member in members:
         member.others = [each for each in members if each is not member]
@@ -177,6 +178,8 @@ def remedy_for(member: MemberViews, mistakes: Sequence[Mistake]) -> Remedy:
     if installed.engine:
         lead = "Then, one member at a time:" if remedy else "Recreate one member at a time:"
         return Remedy(remedy, lead, installed.engine.with_changes)
+    if isinstance(installed.manager, Supervisord | Unmanaged):
+        return Remedy(remedy, "Restart one member at a time:", installed.manager.with_changes)
     if not installed.log.unit or not (edits or mistakes[0].rule == comparisons.NOT_IN_FORCE):
         return remedy or Remedy("Correct the file, and restart the member.")
     careful = (

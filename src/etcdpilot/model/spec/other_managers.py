@@ -6,6 +6,8 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Placeholder, Remedy
 from etcdpilot.model.spec.managers import Manager
 
+OWN_START = Command.shell("START-COMMAND", remark="# your own, with its usual user")
+
 
 @dataclass(frozen=True, slots=True)
 class Supervisord(Manager):
@@ -56,6 +58,7 @@ class Unmanaged(Manager):
 
     unit: str = ""
     pid: int = 0  # while it runs
+    command: Command | None = None  # that starts it as before, if that is known
 
     @property
     def name(self) -> str:
@@ -71,12 +74,18 @@ class Unmanaged(Manager):
 
     @property
     def start(self) -> Command:
-        return Command.shell("START-COMMAND", remark="# your own, with its usual user and options")
+        return self.command or OWN_START
+
+    @property
+    def with_changes(self) -> Remedy:
+        return Remedy(self.stop if self.pid else None, OWN_START)
 
     @property
     def stop(self) -> Command:
-        return Command.shell("kill {}", self.pid or Placeholder("PID"))
+        if not self.pid:
+            return Command.shell("kill PID", remark="# only if it runs")
+        return Command.shell("kill {} && tail --pid {} -f /dev/null", self.pid, self.pid)
 
     @property
     def restart(self) -> Remedy:
-        return Remedy(self.stop, self.start)
+        return Remedy(self.stop if self.pid or not self.command else None, self.start)

@@ -1,17 +1,23 @@
-"""A member of etcd that something else has installed on a machine, as the files there describe
-it. It need not run."""
+"""A member of etcd that something else has installed on a machine, as its process and the files
+there describe it. It need not run."""
+
+from __future__ import annotations
 
 import posixpath
 from collections.abc import Iterable, Mapping
 from dataclasses import field
 from enum import Enum, auto
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, ShellSyntax
 from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.spec.logins import HostArgument
-from etcdpilot.model.spec.managers import PLAIN, Manager
+from etcdpilot.model.spec.managers import MANIFEST, PLAIN, Kubeadm, Manager
+
+if TYPE_CHECKING:
+    from etcdpilot.model.etcd.versions import Version
+    from etcdpilot.model.state.observation import Process
 
 THIS_MACHINE = "this machine"
 
@@ -35,6 +41,15 @@ class MachineAccess(Protocol):
     def unit_files(self) -> Iterable[str]:
         """The files and drop-ins of systemd's services, at least of those that may start etcd. Of
         two with one name, the one that counts comes first."""
+
+    def links(self, folder: str) -> Mapping[str, str]:
+        """Return the targets of its links by name: at least for `unit_files` and below /proc."""
+
+    def processes(self) -> Mapping[int, bool]:
+        """Tell by the ID of each etcd and supervisord whether it is in a container."""
+
+    def ask(self, doing: str, script: str, *arguments: str) -> bytes:
+        """Wait for the output of a script that changes nothing. Raises HostFailed."""
 
     async def run(
         self, doing: str, script: str, *arguments: str, stdin: bytes = b"", seconds: float = ...
@@ -77,6 +92,8 @@ class FileRole(Enum):
     CONFIG = auto()
     POD = auto()
     COMPOSE = auto()
+    SHELL = auto()  # a script, or a file that one sources
+    SUPERVISOR = auto()
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +103,7 @@ class StartFile:
     path: str
     role: FileRole
     text: str = field(repr=False)
-    service: str = ""  # of a Compose file
+    service: str = ""  # of a Compose file, or the program of supervisord
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,7 +138,7 @@ class InstalledMember:
     is_hidden: bool = False  # only root can read its options
     obstacle: str = ""  # why nothing starts it, if the files show that
     user: str = ""  # of its service; empty for root
-    program: str = ""  # the first word of its unit's command
+    program: str = ""  # etcd or a container engine, also behind a wrapper; empty if unknown
     directory: str = "/"  # in which it runs
     is_data_guessed: bool = False  # its files do not say for certain where its data is
     files: tuple[StartFile, ...] = ()  # in the order of reading; none that its manager rewrites
@@ -129,6 +146,14 @@ class InstalledMember:
     unset_variables: tuple[str, ...] = ()  # that its unit's command uses
     safe_place: str = ""  # for the files of a repair, if its script may empty the data directory
     data_on_host: tuple[str, ...] = ()  # of all etcds on its machine, also of other clusters
+    wrapper: str = ""  # the script or the shell between its manager and its program
+    process: Process | None = field(default=None, repr=False, compare=False)  # if seen running
+    has_unknown_options: bool = False  # so one that is missing need not have its default
+    # The rest is known only for an adoption.
+    login: HostArgument = HostArgument("", "", "", 0)
+    signed_by: str = ""  # the CA of its server certificate, if no option names it
+    is_read: bool = True  # False: its host is missing, and it is modelled on another member
+    uses_files_of_others: bool = False  # as root, which a sandbox would not let it do
 
     @property
     def engine(self) -> Engine | None:
@@ -175,6 +200,51 @@ class InstalledMember:
 
     def urls(self, option: str) -> tuple[str, ...]:
         return tuple(filter(None, map(str.strip, self.options.get(option, "").split(","))))
+
+    def urls_or_default(self, option: str) -> list[str]:
+        port = 2379 if "client" in option else 2380
+        return [*self.urls(option)] or [f"http://localhost:{port}"]
+
+    @property
+    def peer_urls(self) -> tuple[str, ...]:
+        return tuple(self.urls_or_default("initial-advertise-peer-urls"))
+
+    @property
+    def is_static_pod(self) -> bool:
+        return isinstance(self.manager, Kubeadm)
+
+    @property
+    def unit(self) -> str:
+        """Return its manifest, or its systemd service without the ending. Empty if it has none."""
+        return MANIFEST if self.is_static_pod else self.log.unit.removesuffix(".service")
+
+    @property
+    def is_encrypted(self) -> bool:
+        urls = (
+            *self.urls_or_default("listen-client-urls"),
+            *self.urls_or_default("listen-peer-urls"),
+        )
+        return any(url.startswith("https:") for url in urls)
+
+    @property
+    def authority(self) -> str:
+        """The file with which clients check it; empty if there is none."""
+        return self.options.get("trusted-ca-file") or self.signed_by
+
+    def needs_client_certificates(self, release: Version) -> bool:
+        """Since 3.4, `trusted-ca-file` alone makes etcd ask for them."""
+        is_implied = "trusted-ca-file" in self.options and release.line >= (3, 4)
+        return is_implied or self.takes_users_from_certificates
+
+    @property
+    def takes_users_from_certificates(self) -> bool:
+        return self.options.get("client-cert-auth", "").lower() in ("true", "t", "1")
+
+    @property
+    def wal(self) -> str:
+        """Empty if its WAL is in the usual place."""
+        path = posixpath.normpath(self.options.get("wal-dir") or f"{self.data}/member/wal")
+        return "" if path == f"{self.data}/member/wal" else path
 
 
 def manager_of(installed: Iterable[InstalledMember], member: str = "") -> Manager:

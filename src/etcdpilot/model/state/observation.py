@@ -61,6 +61,11 @@ class Process:
     config: str = ""  # the text of its configuration file, which replaces all other options
     is_suspended: bool = False  # by a signal, such as SIGSTOP
     has_deleted_data: bool = False  # or data that was moved away under it; not known of pods
+    # The rest is read only for members that something else has installed.
+    uid: int = 0
+    unit: str = ""  # the service of its control group; for one started by hand, that of sshd
+    data: str = ""  # the directory of the database that it has open
+    output: str = ""  # the file that gets its log
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,8 +4,7 @@ from its unit or manifest if it does not run. Changes nothing."""
 from __future__ import annotations
 
 import posixpath
-import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -15,20 +14,27 @@ from etcdpilot.hosts.programs import OF_ROOT, VERSION_OF
 from etcdpilot.hosts.remote_machine import read_from
 from etcdpilot.hosts.script_output import answers
 from etcdpilot.hosts.ssh import LOOK_SECONDS, SshHost
-from etcdpilot.hosts.survey import FoundEtcd
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.versions import PATTERN as RELEASE
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.starts import StartEvidence, StartQuestion
+from etcdpilot.model.spec.containers import Engine
+from etcdpilot.model.spec.embedded_etcd import Embedded
 from etcdpilot.model.spec.logins import HostArgument
-from etcdpilot.model.spec.managers import MANIFEST, Kubeadm
-from etcdpilot.model.state.found import FoundMember
-from etcdpilot.model.state.installed import POD_LOG, InstalledMember, LogSource
+from etcdpilot.model.state.installed import (
+    FileRole,
+    InstalledMember,
+    MachineAccess,
+)
+from etcdpilot.model.state.locks import printable
+from etcdpilot.model.state.observation import Process
 from etcdpilot.model.state.used_certificates import UsedCertificate, certificates_in, named_files
 from etcdpilot.observing.installed.installations import MENTIONS, find_etcds
+from etcdpilot.observing.installed.machine_files import user_name
+from etcdpilot.observing.installed.running import options_of_process, running_etcds
+from etcdpilot.observing.installed.unmanaged import of_process
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.rendering.manifests import image_release
-from etcdpilot.rendering.process_options import running_options
 
 LARGEST = 1 << 20
 SYSTEM_AUTHORITIES = ("/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt")
@@ -59,70 +65,64 @@ for path; do
     done
 done
 """
-FIRST_BYTES = 'head -c 2 -- "$1" || :'
 
 
-async def members_on(host: SshHost, login: HostArgument) -> tuple[FoundMember, ...]:
-    """Those that run. If none has opened its database, as in a crash loop, those that are
-    installed. ValueError for options that cannot be read."""
-    processes = await host.survey()
-    opened = tuple(of_process(login, each) for each in processes if each.data)
-    if opened and not any(each.in_container for each in processes):
-        return opened
-    installed = await read_from(host, MENTIONS.pattern, find_etcds)
-    if opened:
-        return static_pods_among(opened, installed) or opened
-    stopped = []
-    for each in installed:
-        start = await runner(host)("reading its program", FIRST_BYTES, each.program)
-        stopped.append(replace(of_files(login, each), is_script=start == b"#!"))
-    return tuple(stopped) or tuple(of_process(login, each) for each in processes)
+async def members_on(host: SshHost, login: HostArgument) -> tuple[InstalledMember, ...]:
+    """Return them with absolute paths. ValueError for options that cannot be read."""
+    members = await read_from(host, MENTIONS.pattern, members_in_force)
+    return tuple(for_adoption(each, login) for each in members)
 
 
-def static_pods_among(
-    running: tuple[FoundMember, ...], installed: tuple[InstalledMember, ...]
-) -> tuple[FoundMember, ...]:
-    """Only a manifest has the paths of the host. It also tells kubeadm's etcd from that of
-    any other pod on the node. Empty if a service runs one."""
-    if any(each.program for each in running):
-        return ()
-    pods = (of_files(running[0].login, x) for x in installed if isinstance(x.manager, Kubeadm))
-    return tuple(replace(x, runs=any(x.name == each.name for each in running)) for x in pods)
+def members_in_force(machine: MachineAccess) -> Sequence[InstalledMember]:
+    """Return those that run. If none has opened its database, as in a crash loop, those that are
+    installed. Only a manifest has the paths of a pod's host."""
+    installed = find_etcds(machine)
+    if embedded := [each for each in installed if isinstance(each.manager, Embedded)]:
+        return embedded
+    if opened := [each for each in running_etcds(machine) if each.data]:
+        return [as_it_runs(machine, each, installed) for each in opened]
+    contained = [of_process(machine, x) for x in running_etcds(machine, in_containers=True)]
+    processes = {x.name: x.process for x in contained if x.process and x.process.data}
+    if installed and not processes:
+        return [replace(each, process=None) for each in installed]
+    pods = [replace(x, process=processes.get(x.name)) for x in installed if x.is_static_pod]
+    return pods or [replace(each, manager=Engine("")) for each in contained]
 
 
-def of_process(login: HostArgument, found: FoundEtcd) -> FoundMember:
-    """Static pods have their data directory at the same path as the host."""
-    directory = found.process.directory or "/"
-    options = with_absolute_paths(running_options(found.process), directory)
-    named = options.get("data-dir") or f"{directory}/{options.get('name', 'default')}.etcd"
-    data = found.data if found.data and not found.in_container else posixpath.normpath(named)
-    is_pod = found.unit.startswith("/")
-    return FoundMember(
-        *(login, found.unit, found.user, data, options),
-        program="" if found.in_container else found.process.executable,
-        log=POD_LOG if is_pod else LogSource(unit=found.unit and f"{found.unit}.service"),
-        foreign_start="in a container" if found.in_container and not is_pod else "",
+def as_it_runs(
+    machine: MachineAccess, process: Process, installed: Sequence[InstalledMember]
+) -> InstalledMember:
+    """Take the options of its process, also if its files have changed since."""
+    member = next((each for each in installed if each.process == process), None)
+    return replace(
+        member or of_process(machine, process),
+        options=options_of_process(machine, process) | {"data-dir": printable(process.data)},
+        user=user_name(machine, process.uid),
+        program=printable(process.executable),
+        directory=printable(process.directory),
+        has_unknown_options=False,
     )
 
 
-def of_files(login: HostArgument, etcd: InstalledMember) -> FoundMember:
-    is_pod = isinstance(etcd.manager, Kubeadm)
-    is_plain = etcd.manager.name == "systemd"
-    options = with_absolute_paths(etcd.options, etcd.directory)
-    foreign_start = "" if is_pod or is_plain else f"as a part of {etcd.manager.name}"
-    if is_plain and not re.search(r"etcd[^/]*$", etcd.program):
-        foreign_start = f"through {etcd.program}"
-    return FoundMember(
-        login,
-        MANIFEST if is_pod else etcd.manager.unit,
-        etcd.user or "root",
-        posixpath.normpath(etcd.data),
-        options,
-        runs=False,
-        program=etcd.program,
-        log=etcd.log,
-        foreign_start=foreign_start,
-    )
+def for_adoption(member: InstalledMember, login: HostArgument) -> InstalledMember:
+    options = with_absolute_paths({**member.options, "data-dir": member.data}, member.directory)
+    return replace(member, login=login, options=options, user=member.user or "root")
+
+
+def foreign_start(member: InstalledMember) -> str:
+    """Say how it is started, if a unit of etcdpilot cannot take the place of that."""
+    if member.engine:
+        return "in a container"
+    if any(each.role is FileRole.SUPERVISOR for each in member.files):
+        return "under supervisord"
+    if member.has_unknown_options:
+        return "with options that its files do not show"
+    if member.is_static_pod or not member.manager.can_start:
+        return ""
+    if not member.manager.can_be_adopted:
+        return f"as a part of {member.manager.name}"
+    outer = member.wrapper or member.program
+    return "" if member.process or "etcd" in posixpath.basename(outer) else f"through {outer}"
 
 
 def with_absolute_paths(options: Mapping[str, str], directory: str) -> dict[str, str]:
@@ -140,12 +140,12 @@ def runner(host: SshHost) -> RunScript:
     return partial(host.shell.run, patience=LOOK_SECONDS, changes=False)
 
 
-async def start_evidence(host: SshHost, member: FoundMember) -> StartEvidence:
+async def start_evidence(host: SshHost, member: InstalledMember) -> StartEvidence:
     """Its log and its data."""
     return await examine(runner(host), question_of(member))
 
 
-def question_of(member: FoundMember) -> StartQuestion:
+def question_of(member: InstalledMember) -> StartQuestion:
     return StartQuestion(
         *(member.name, member.options, member.data, member.log),
         host=member.login.host,
@@ -154,10 +154,10 @@ def question_of(member: FoundMember) -> StartQuestion:
     )
 
 
-async def release_of(host: SshHost, member: FoundMember, start: StartEvidence) -> str:
+async def release_of(host: SshHost, member: InstalledMember, start: StartEvidence) -> str:
     """Of a member that does not answer; empty if it is not known."""
     said = ""
-    if member.program:
+    if "etcd" in member.program:
         said = await program_release(runner(host), member.program)
     elif member.is_static_pod:
         printed = await runner(host)("reading its manifest", static_pods.LOOK, "", "")
@@ -171,7 +171,7 @@ async def program_release(run: RunScript, program: str) -> str:
     return printed.decode(errors="replace").removeprefix("etcd Version:").strip()
 
 
-async def certificates_of(host: SshHost, member: FoundMember) -> tuple[UsedCertificate, ...]:
+async def certificates_of(host: SshHost, member: InstalledMember) -> tuple[UsedCertificate, ...]:
     """The files that it uses and that can be read."""
     found = []
     for path, purpose in named_files({**member.options, "trusted-ca-file": member.authority}):
@@ -180,7 +180,7 @@ async def certificates_of(host: SshHost, member: FoundMember) -> tuple[UsedCerti
     return tuple(found)
 
 
-async def with_authority(host: SshHost, member: FoundMember) -> FoundMember:
+async def with_authority(host: SshHost, member: InstalledMember) -> InstalledMember:
     """If its clients need no certificates, no option names the CA of its server certificate. It is
     looked for in the usual places."""
     from etcdpilot.pki.certificate_parser import chain
@@ -200,7 +200,7 @@ async def with_authority(host: SshHost, member: FoundMember) -> FoundMember:
     return member
 
 
-async def with_file_owners(host: SshHost, member: FoundMember) -> FoundMember:
+async def with_file_owners(host: SshHost, member: InstalledMember) -> InstalledMember:
     """Find out whether the member needs root's power to use the files of other users."""
     if member.user != "root" or member.is_static_pod:
         return member

@@ -1,4 +1,4 @@
-"""Reads the systemd units that run a container, by a quadlet or by a command of its engine."""
+"""Reads the systemd units that run a container, by a quadlet, a command, or a script."""
 
 import posixpath
 import re
@@ -10,11 +10,13 @@ from typing import Any, NamedTuple
 
 from etcdpilot.libs.systemd_files import ServiceUnit, unit_settings
 from etcdpilot.model.state.installed import MachineAccess
-from etcdpilot.observing.installed.etcd_units import unit_environment
-from etcdpilot.observing.installed.installations import host_name, text_of, text_or_nothing
+from etcdpilot.observing.installed.launches import UNKNOWN, Launch, known
+from etcdpilot.observing.installed.machine_files import host_name, text_of, text_or_nothing
+from etcdpilot.observing.installed.unit_members import unit_launch
+from etcdpilot.observing.installed.wrappers import unwrap
 
 SHORT = {"-v": "--volume", "-e": "--env", "-u": "--user", "-w": "--workdir", "-p": "--publish"}
-SHORT |= {"--net": "--network", "-a": "--attach", "-d": "--detach"}
+SHORT |= {"--net": "--network", "-a": "--attach", "-d": "--detach", "-m": "--memory"}
 WITHOUT_VALUE = re.compile(
     r"-[aditP]+|--(attach|detach|init|interactive|no-\w+|privileged|read-only|replace|rm|tty)"
 )
@@ -26,10 +28,11 @@ class ContainerUnit(NamedTuple):
     program: str
     options: Mapping[str, list[str]]  # of the engine
     arguments: list[str]  # the image and its command, or the container
+    launch: Launch
 
     @property
     def container(self) -> str:
-        return "".join(self.options["--name"][-1:]) if self.file else self.arguments[0]
+        return known("".join(self.options["--name"][-1:]) if self.file else self.arguments[0])
 
 
 def container_units(paths: Iterable[str], machine: MachineAccess) -> Iterator[ContainerUnit]:
@@ -43,13 +46,18 @@ def container_units(paths: Iterable[str], machine: MachineAccess) -> Iterator[Co
                 f"{folder}/{x}" for x in sorted(machine.names(folder)) if x.endswith(".conf")
             )
             unit = ServiceUnit([text, *map(read, drop_ins)], name, host_name(machine))
-            program, verb, *words = unit.command(unit_environment(unit, read, machine.names))
+            outer = unit_launch(machine, unit)
+            launch = outer if outer.runs_container else unwrap(machine, outer) or outer
+            program, verb, *words = launch.words
+            script = next((x.path for x in launch.files if x.path == launch.wrapper), "")
             settings = {line["name"]: line["value"].strip() for _, line in unit_settings(text)}
             options, arguments = split_command(words, settings.get("Image", ""))
-            file = settings.get("SourcePath", path) if verb == "run" else ""
+            file = script or settings.get("SourcePath", path) if verb == "run" else ""
             is_attached = not options["--detach"] if file else options["--attach"]
             if arguments and (is_attached or options["--sdnotify"]):
-                yield ContainerUnit(name, file, posixpath.basename(program), options, arguments)
+                yield ContainerUnit(
+                    name, file, posixpath.basename(program), options, arguments, launch
+                )
 
 
 def split_command(words: list[str], image: str) -> tuple[Mapping[str, list[str]], list[str]]:
@@ -75,6 +83,8 @@ def planned_container(
     given, (image, *command) = unit.options, unit.arguments
     if given["--volumes-from"] or not unit.file:
         raise ValueError("its mounts are those of another container")
+    if UNKNOWN in "".join(unit.launch.words):
+        raise ValueError("its script computes a part of the command")
     config = image_config(image)
     program = given["--entrypoint"] or config.get("Entrypoint") or []
     path, *arguments = program + (command or config.get("Cmd") or [])

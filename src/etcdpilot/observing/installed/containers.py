@@ -3,13 +3,11 @@
 Only root's engines are asked, and only if nothing else explains the cluster: it takes a round trip.
 """
 
-import asyncio
 import json
 import posixpath
 import re
 import shlex
-from collections.abc import Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -33,7 +31,8 @@ from etcdpilot.observing.installed.container_units import (
     container_units,
     planned_container,
 )
-from etcdpilot.observing.installed.installations import start_file, text_or_nothing
+from etcdpilot.observing.installed.launches import OF_CLIENTS
+from etcdpilot.observing.installed.machine_files import start_file, text_or_nothing
 from etcdpilot.rendering.process_options import (
     configured_options,
     environment_options,
@@ -54,6 +53,14 @@ grep -lsE '^ExecStart=\S*(docker|podman) +(run|start)' /run/systemd/generator/*.
     xargs -r grep -il etcd | xargs -r printf 'unit\0%s\0'
 exit 0
 """
+SILENT = r"""
+[ "$(id -u)" = 0 ] || exit 0
+if command -v dockerd >/dev/null || [ -d /var/lib/docker/containers ]; then
+    [ ! -e /run/docker.pid ] && systemctl -q is-active docker.socket ||
+        ! timeout 5 docker ps -q >/dev/null && echo docker
+fi
+! command -v podman >/dev/null || timeout 5 podman ps -q >/dev/null || echo podman
+"""
 IMAGE = 'timeout 10 "$1" image inspect -- "$2" || :'
 UNIT_LABEL = "PODMAN_SYSTEMD_UNIT"
 IS_ACTIVE = 'systemctl is-active -- "$1" || :'
@@ -67,14 +74,18 @@ ANONYMOUS = re.compile(r"[0-9a-f]{64}")
 BEFORE_PROGRAM = re.compile(r"|exec|--|&&|.*;|.*\.sh")
 
 
-def find_containers(machine: MachineAccess) -> tuple[InstalledMember, ...]:
-    """Of several with the same data, each member that is up counts, or else the newest."""
+def find_containers(
+    machine: MachineAccess, wrapped: Sequence[str] = ()
+) -> tuple[InstalledMember, ...]:
+    """Of several with the same data, each member that is up counts, or else the newest.
+    `wrapped`: the files of further units that may run one."""
     found: list[InstalledMember] = []
     with suppress(HostFailed, ValueError):
         said = answers(ask(machine, INSPECT))
         for program in filter(said.get, ("docker", "podman")):
             containers, volumes = (json.loads(each or "[]") for each in said[program])
-            own = (x for x in container_units(said["unit"], machine) if x.program == program)
+            paths = dict.fromkeys((*said["unit"], *wrapped))
+            own = (x for x in container_units(paths, machine) if x.program == program)
             units = {each.container: each for each in own if each.container}
             for name in units.keys() - {each["Name"].lstrip("/") for each in containers}:
                 with suppress(ValueError):
@@ -92,9 +103,39 @@ def find_containers(machine: MachineAccess) -> tuple[InstalledMember, ...]:
 
 
 def ask(machine: MachineAccess, script: str, *arguments: str) -> bytes:
-    asking = machine.run("looking for containers", OWN_ENGINE + script, *arguments)
-    with ThreadPoolExecutor(1) as thread:
-        return thread.submit(asyncio.run, asking).result()
+    return machine.ask("looking for containers", OWN_ENGINE + script, *arguments)
+
+
+def silent_engines(machine: MachineAccess) -> list[str]:
+    """Name the engines that are installed, but do not list their containers to root."""
+    try:
+        return ask(machine, SILENT).decode(errors="replace").split()
+    except HostFailed:
+        return []
+
+
+def embedded_data(machine: MachineAccess) -> Iterator[tuple[Engine, str]]:
+    """Yield the containers that have a data directory of etcd on a mount, and its host's path."""
+    with suppress(HostFailed, ValueError):
+        said = answers(ask(machine, INSPECT))
+        for program in filter(said.get, ("docker", "podman")):
+            containers, volumes = (json.loads(each or "[]") for each in said[program])
+            for container in containers:
+                for data in data_in(container, {x["Name"]: x for x in volumes}, machine):
+                    engine = engine_of(container, program)
+                    yield with_creator(engine, None, container, machine), data
+
+
+def data_in(
+    container: Inspected, volumes: Mapping[str, Inspected], machine: MachineAccess
+) -> list[str]:
+    variables = dict(each.partition("=")[::2] for each in container["Config"].get("Env") or ())
+    targets = [each["Destination"] for each in container["Mounts"] if each.get("RW", True)]
+    inner = (variables.get("ETCD_DATA_DIR"), *targets, *(f"{each}/etcd" for each in targets))
+    paths = {locate(each, container, volumes).on_host for each in inner if each}
+    lasting = sorted(each for each in paths if not each.startswith("/proc/"))
+    machine.expect(f"{each}/member/" for each in lasting)
+    return [each for each in lasting if machine.names(f"{each}/member") & {"wal", "snap"}]
 
 
 def image_config(machine: MachineAccess, program: str, image: str) -> dict[str, Any]:
@@ -153,6 +194,7 @@ def member_in(
         if is_known
         else replace(engine, signs=frozenset(), is_reproduced=False)
     )
+    env_files = only_env_file(unit, machine) if unit and engine.unit_file and not words[1:] else ()
     yield InstalledMember(
         f"container {engine.unit}",
         options,
@@ -161,9 +203,20 @@ def member_in(
         machine,
         user=engine.user if engine.user.isdecimal() else "",  # only its image knows a name
         is_data_guessed=not is_known or any(x.on_host.startswith("/proc/") for x in folders),
-        files=() if configured else tuple(files_of(container, engine, machine)),
+        files=() if configured else tuple(env_files or files_of(container, engine, machine)),
+        variables={x: place(variables[x]).on_host for x in OF_CLIENTS if variables.get(x) and unit},
+        wrapper=unit.launch.wrapper if unit and engine.systemd_unit else "",
         safe_place=options["data-dir"] + ".repairs" if is_bitnami else "",
     )
+
+
+def only_env_file(unit: ContainerUnit, machine: MachineAccess) -> tuple[StartFile, ...]:
+    """Return the file from which each start of the unit takes all variables, if there is one."""
+    with suppress(OSError, ValueError):
+        (path,) = unit.options["--env-file"]
+        if not any(each.startswith("ETCD_") for each in unit.options["--env"]):
+            return (start_file(machine, path, FileRole.ENVIRONMENT),)
+    return ()
 
 
 def files_of(container: Inspected, engine: Engine, machine: MachineAccess) -> Iterator[StartFile]:

@@ -13,14 +13,16 @@ from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.state.installed import HostView, InstalledMember
 from etcdpilot.observing.installed.container_views import with_container, with_inner_view
+from etcdpilot.observing.installed.running import is_etcd
 from etcdpilot.rendering.process_options import environment_options, flag_options
 
 ENDINGS = (".crt", ".key", ".pem", "-key.pem")
-# Prints pairs of a word and a value. $1 data, $2 working directory, $3 unit; then host names.
+# Prints pairs of a word and a value. $1 data, $2 working directory, $3 unit, $4 process; then
+# host names.
 SCRIPT = r"""
 say() { printf '%s\0' "$@"; }
-data=$1 directory=$2 unit=$3
-shift 3
+data=$1 directory=$2 unit=$3 pid=$4
+shift 4
 free=$(stat -f -c '%a*%S' -- "$data") && say free "$(($free))"
 for each in "$data"/member/wal/*.wal "$data"/member/snap/*.snap; do [ -e "$each" ] && say log 1; done
 say addresses "$(hostname -I)"
@@ -32,7 +34,8 @@ for name; do
     answer=$(timeout 1 getent ahosts "$name")
     [ $? = 2 ] && say unresolved "$name" || say name "$name" answer "$answer"
 done
-[ -n "$unit" ] && cd "/proc/$(systemctl show --value -p MainPID -- "$unit")" &&
+[ -d "/proc/$pid" ] || [ -z "$unit" ] || pid=$(systemctl show --value -p MainPID -- "$unit")
+cd "/proc/$pid" &&
     sed -zn '/^ETCD_/s/^/variable\x00/p' environ && sed -z 's/^/word\x00/' cmdline
 exit 0
 """
@@ -44,14 +47,15 @@ async def with_host_view(member: InstalledMember) -> InstalledMember:
         return member
     urls = urls_in(*(value.replace("=", ",") for value in member.options.values()))
     names = {url.host for url in urls if not (is_address(url.host) or member.engine)}
-    arguments = (member.data.rstrip("/"), member.directory, member.log.unit, *names)
+    pid = str(member.process.pid if member.process else 0)
+    arguments = (member.data.rstrip("/"), member.directory, member.log.unit, pid, *names)
     try:
         said = answers(await member.machine.run("looking at its etcd", SCRIPT, *arguments))
     except HostFailed:
         return member
     variables = dict(each.partition("=")[::2] for each in said["variable"])
     options = environment_options(variables) | flag_options(tuple(said["word"][1:]))
-    is_comparable = said["word"][:1] == [member.program] and "config-file" not in options
+    is_comparable = is_etcd(said.first("word")) and "config-file" not in options
     view = HostView(
         free_bytes=int(said["free"][0]) if said["free"] else None,
         addresses=frozenset(" ".join(said["addresses"]).split()),

@@ -1,15 +1,14 @@
 """Finds the members of etcd that are installed on a machine, whether they run or not.
 
-They are found in what root has configured: systemd units, and the files of kubeadm, k3s, RKE2 and
-k0s. A process proves nothing: any user can start one that is called etcd, even in the name of root,
-with an address at which it waits for a password.
+A process says what runs, and who has started it. The files of that manager say what the next start
+will use: systemd's, supervisord's, and those of kubeadm, k3s, RKE2 and k0s.
 """
 
 from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -24,21 +23,28 @@ from etcdpilot.model.state.installed import (
     InstalledMember,
     LogSource,
     MachineAccess,
-    StartFile,
 )
 from etcdpilot.model.state.nodes import CONTROL_PLANE
 from etcdpilot.observing.installed.kubelet_manifests import manifests_by_member
+from etcdpilot.observing.installed.machine_files import (
+    HOSTNAME,
+    host_name,
+    start_file,
+    text_of,
+    text_or_nothing,
+)
+from etcdpilot.observing.installed.running import has_supervisord, running_etcds
 
 if TYPE_CHECKING:
     from etcdpilot.libs.systemd_files import ServiceUnit
     from etcdpilot.model.spec.certificates import CertificateFacts
+    from etcdpilot.model.state.observation import Process
 
-STARTS_ETCD = re.compile(r'/etcd([-.]?v?\d[^/" ]*)?(["\s]|$)')
-IN_CONTAINER = re.compile(r"(\S*/)?(docker|podman|nerdctl|ctr|rkt)\s")
 PROGRAMS = ("etcd", "k3s", "rke2", "k0s")
-MENTIONS = re.compile("/(" + "|".join(PROGRAMS) + ")")
+MENTIONS = re.compile("/(" + "|".join(PROGRAMS) + ")|ETCD_NAME")
 USUAL_PATH = ("/usr/local/bin", "/usr/bin", "/bin")
-HOSTNAME = "/proc/sys/kernel/hostname"
+ENABLED_UNITS = "/etc/systemd/system/multi-user.target.wants"
+OF_SUPERVISORD = ("/etc/supervisord.conf", "/etc/supervisor/supervisord.conf")
 
 # Where guides tell people to move it. Not /tmp: every user can write a manifest there.
 PARKED = ("/etc/kubernetes/etcd.yaml", "/etc/kubernetes/etcd.yaml.bak", "/root/etcd.yaml")
@@ -57,6 +63,7 @@ USUAL_FILES = (
     *(f"/var/lib/rancher/{each}/{RANCHER_CONFIG}" for each in ("k3s", "rke2")),
     *(f"/etc/rancher/{each}/config.yaml{end}" for each in ("k3s", "rke2") for end in ("", ".d/")),
     *("/etc/default/etcd", "/etc/etcd/etcd.conf", "/etc/etcd/etcd.env", "/etc/etcd.env"),
+    *(f"{ENABLED_UNITS}/", *OF_SUPERVISORD),
 )
 
 # Of a server of k3s or RKE2, advice prints only these values. Any other may be a secret, also that
@@ -72,55 +79,66 @@ LONG_NAMES = {"c": "config", "d": "data-dir", "i": "node-ip", "s": "server", "t"
 
 
 def find_etcds(machine: MachineAccess) -> tuple[InstalledMember, ...]:
-    """Each member once, although a unit may have several names."""
+    """Return each member once. `find_members` also asks engines, and searches the disks."""
     machine.expect(USUAL_FILES)
-    units = units_of(machine)
+    running = tuple(running_etcds(machine))
+    units = units_of(machine, running)
     found = [
         *static_pods(machine),
-        *(each for name, unit in units.items() for each in of_unit(machine, name, unit)),
+        *of_units(machine, units, running),
         *of_rancher(machine, units, K3s),
         *of_rancher(machine, units, Rke2),
         *of_k0s(machine, units),
-    ] or [*without_manifest(machine)]
+    ]
+    # Any user can start a process called etcd. It never counts beside a configured member.
+    if all(map(is_unused_package, found)):
+        found = without_unit(machine, running, found) or found or [*without_manifest(machine)]
     if not found and machine.is_remote:  # here, people mask the package to run their own etcd
-        masked = units_of(machine, behind_masks=True)
-        found = [each for name, unit in masked.items() for each in of_unit(machine, name, unit)]
+        found = [*of_units(machine, units_of(machine, behind_masks=True), ())]
+    found.sort(key=lambda each: each.process is None)
     once = {(x.name, x.data, x.is_hidden and x.where): x for x in reversed(found)}
     members = [each for each in found if any(each is kept for kept in once.values())]
     data = tuple(each.data.rstrip("/") for each in members)
     return tuple(replace(each, data_on_host=data) for each in members)
 
 
-def text_of(machine: MachineAccess, path: str) -> str:
-    """As editors save it: perhaps with a byte-order mark, and with CRLF."""
-    data = machine.read(posixpath.join("/", path))
-    return data.decode(errors="replace").removeprefix("\ufeff").replace("\r\n", "\n")
+def is_unused_package(member: InstalledMember) -> bool:
+    """Tell whether it is a unit that does not run, and that nobody has configured."""
+    is_bare = member.options.keys() <= {"name", "data-dir"} and not member.has_unknown_options
+    return is_bare and member.program.endswith("etcd") and member.process is None
 
 
-def text_or_nothing(machine: MachineAccess, path: str) -> str:
-    try:
-        return text_of(machine, path)
-    except OSError:
-        return ""
+def without_unit(
+    machine: MachineAccess, running: Sequence[Process], packages: Sequence[InstalledMember]
+) -> list[InstalledMember]:
+    """Return the members of supervisord, or else those that were started in any other way."""
+    configs = [each for each in OF_SUPERVISORD if text_or_nothing(machine, each)]
+    if configs or running or has_supervisord(machine):
+        from etcdpilot.observing.installed.supervised import supervised_members
 
+        if supervised := list(supervised_members(machine, running, configs)):
+            return supervised
+    # Only the etcd of root is believed before it has opened a database, or in place of a unit.
+    believed = [each for each in running if each.uid == 0]
+    believed = believed or [each for each in running if each.data and not packages]
+    if not believed or {x.data for x in believed} & {x.data for x in packages}:
+        return []
+    from etcdpilot.observing.installed.unmanaged import of_process
 
-def start_file(machine: MachineAccess, path: str, role: FileRole) -> StartFile:
-    return StartFile(path, role, text_of(machine, path))
-
-
-def host_name(machine: MachineAccess) -> str:
-    return text_or_nothing(machine, HOSTNAME).strip()
+    return [of_process(machine, each) for each in believed]
 
 
 def hidden(machine: MachineAccess, where: str, manager: Manager, log: LogSource) -> InstalledMember:
-    return InstalledMember(where, {}, manager, log, machine, is_hidden=True)
+    return InstalledMember(where, {}, manager, log, machine, is_hidden=True, is_data_guessed=True)
 
 
 # systemd
 
 
-def units_of(machine: MachineAccess, *, behind_masks: bool = False) -> dict[str, ServiceUnit]:
-    """By name, the services that mention one of the programs, each with its drop-ins."""
+def units_of(
+    machine: MachineAccess, running: Sequence[Process] = (), *, behind_masks: bool = False
+) -> dict[str, ServiceUnit]:
+    """By name, the services that mention or run one of the programs, each with its drop-ins."""
     files: dict[str, str] = {}
     drop_ins: dict[str, dict[str, str]] = {}
     for path in machine.unit_files():
@@ -129,65 +147,46 @@ def units_of(machine: MachineAccess, *, behind_masks: bool = False) -> dict[str,
             drop_ins.setdefault(folder.rpartition("/")[2][:-2], {}).setdefault(name, path)
         elif name not in files or (behind_masks and not text_or_nothing(machine, files[name])):
             files[name] = path
+    for alias, name in aliases_among(machine, files).items():
+        del files[alias]
+        drop_ins[name] = drop_ins.get(alias, {}) | drop_ins.get(name, {})
+    active = {each.unit for each in running}
+    templates = {x: re.sub(r"@.+\.", "@.", x) for x in (*active, *machine.names(ENABLED_UNITS))}
+    templates = {x: template for x, template in templates.items() if x != template in files}
+    for instance, template in templates.items():
+        files.setdefault(instance, files[template])
+        drop_ins[instance] = drop_ins.get(template, {}) | drop_ins.get(instance, {})
     units = {}
-    for name in sorted(files):
+    for name in sorted(files.keys() - templates.values()):
         parts = (files[name], *(path for _, path in sorted(drop_ins.get(name, {}).items())))
         with suppress(OSError):
             texts = [text_of(machine, each) for each in parts]
-            if any(map(MENTIONS.search, texts)):
+            if name in active or "etcd" in name or any(map(MENTIONS.search, texts)):
                 from etcdpilot.libs.systemd_files import ServiceUnit
 
                 units[name] = ServiceUnit(texts, name, host_name(machine), parts)
     return units
 
 
-def of_unit(machine: MachineAccess, name: str, unit: ServiceUnit) -> Iterator[InstalledMember]:
-    """If it starts etcd, whatever it is called."""
-    from etcdpilot.observing.installed.etcd_units import unit_environment, unit_options
-
-    files = {path: start_file(machine, path, FileRole.UNIT) for path in unit.paths}
-
-    def read(role: FileRole, path: str) -> str:
-        files[path] = start_file(machine, path, role)
-        return machine.read(path).decode(errors="replace")
-
-    setting = unit.setting
-    command = unit.command({})
-    ends_by_itself = setting("Type") == "oneshot"  # such as a backup
-    if ends_by_itself or not any(map(STARTS_ETCD.search, command)):
-        return
-    short = name.removesuffix(".service")
-    output = setting("StandardError").replace("inherit", "") or setting("StandardOutput")
-    kind, _, file = output.partition(":")
-    log = LogSource(unit=name, file=file if kind in ("append", "file", "truncate") else "")
-    machine.expect(unit.environment_files)
-    try:
-        variables = unit_environment(unit, partial(read, FileRole.ENVIRONMENT), machine.names)
-        options = unit_options(unit, variables, partial(read, FileRole.CONFIG))
-    except PermissionError:
-        yield hidden(machine, name, Manager(short), log)
-    except (OSError, ValueError):
-        return
-    else:
-        directory = setting("WorkingDirectory").removeprefix("-")
-        yield InstalledMember(
-            *(name, options, Manager(short), log, machine, variables),
-            user=setting("User"),
-            program=command[0],
-            unset_variables=tuple(sorted(unit.used_variables - variables.keys())),
-            directory=directory if directory.startswith("/") else "/",
-            is_data_guessed=not names_its_data(options, " ".join(command), unit),
-            files=tuple(files.values()),
-        )
+def aliases_among(machine: MachineAccess, files: Mapping[str, str]) -> dict[str, str]:
+    """Return the unit for each further name of it, such as Debian's etcd2.service."""
+    aliases = {}
+    for folder in {path.rpartition("/")[0] for path in files.values()}:
+        for name, target in machine.links(folder).items():
+            unit = posixpath.basename(target)
+            is_other = unit != name and unit in files and not unit.endswith("@.service")
+            if is_other and files.get(name) == f"{folder}/{name}":
+                aliases[name] = unit
+    return aliases
 
 
-def names_its_data(options: Mapping[str, str], command: str, unit: ServiceUnit) -> bool:
-    """Not if its options could not be read, if its paths are those of a container, or if only
-    systemd knows a value. A flag whose value is missing counts as `true`."""
-    data = options.get("data-dir", options.get("name", ""))
-    bound = tuple(each.split(":")[1] for each in unit.words("BindPaths") if ":" in each)
-    is_apart = IN_CONTAINER.match(command) or unit.setting("RootImage") or data.startswith(bound)
-    return not (data in ("", "true") or "%" in data or is_apart or unit.setting("RootDirectory"))
+def of_units(
+    machine: MachineAccess, units: Mapping[str, ServiceUnit], running: Sequence[Process]
+) -> Iterator[InstalledMember]:
+    for name, unit in units.items():
+        from etcdpilot.observing.installed.unit_members import of_unit
+
+        yield from of_unit(machine, name, unit, running)
 
 
 def service_of(

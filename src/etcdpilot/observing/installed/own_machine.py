@@ -5,7 +5,7 @@ import posixpath
 import re
 import shutil
 import socket
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
@@ -46,22 +46,29 @@ def has_engine() -> bool:
     return any(map(shutil.which, ("docker", "podman")))
 
 
+def find_own_members() -> tuple[InstalledMember, ...]:
+    """The same, or else its containers."""
+    from etcdpilot.observing.installed.finder import find_members
+
+    return find_members(LocalMachine(), has_engine=has_engine())
+
+
+def is_of_stranger(member: InstalledMember) -> bool:
+    """Tell whether another user has started it by hand. It may only wait for a password."""
+    from etcdpilot.files.permissions import trusted_users
+
+    if member.manager.can_start or member.process is None or member.user == "etcd":
+        return False
+    return member.process.uid not in trusted_users()
+
+
 def find_own_containers() -> tuple[InstalledMember, ...]:
     if not has_engine():
         return ()
     from etcdpilot.observing.installed.containers import find_containers
 
-    return find_containers(LocalMachine())
-
-
-def or_containers(
-    units: tuple[InstalledMember, ...], find: Callable[[], tuple[InstalledMember, ...]]
-) -> tuple[InstalledMember, ...]:
-    """Take the containers if these units only run them: a unit does not show where the data is."""
-    if not all(each.program.endswith(("docker", "podman")) for each in units):
-        return units
-    containers = find()
-    return containers if {x.where for x in units} <= {x.log.unit for x in containers} else units
+    wrapped = [x.files[0].path for x in find_own_etcds() if x.wrapper and x.log.unit]
+    return find_containers(LocalMachine(), wrapped)
 
 
 def silent_containers(urls: Sequence[str]) -> tuple[InstalledMember, ...]:

@@ -1,15 +1,47 @@
 """Finds the data of an etcd that has no service, such as one that was started by hand."""
 
 import posixpath
+from contextlib import suppress
+from typing import NamedTuple
 
+from etcdpilot.hosts.script_output import answers
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.state.installed import MachineAccess
 
 PLACES = ("/", "/root", "/opt", "/opt/etcd", "/data", "/srv", "/var/lib", "/var/lib/etcd")
+# Prints data directories and logs on local disks. The shallow search ends in time on any of them.
+SEARCH = r"""
+disks=$(findmnt -rn -o TARGET -t ext2,ext3,ext4,xfs,btrfs,zfs,f2fs | grep -vE '^/(run/|var/lib/(docker|kubelet)|$)')
+for depth in 5 8; do
+    timeout 3 find / $disks -xdev -maxdepth $depth \( -path '/usr/*' ! -path '/usr/local*' -o -name '.?*' \
+        -o -path '/var/lib/container*' -o -name overlay2 -o -path /var/log/pods \) -prune \
+        -o -type d -path '*/member/wal' -printf 'data\0%U %h\0' \
+        -o -type f \( -name nohup.out -o -path '*etcd*.log' -o -path '*etcd*.out' \) ! -perm -002 \
+        -printf 'log\0%Ts %U %p\0' || [ $? != 124 ] || break
+done 2>/dev/null
+exit 0
+"""
 
 
-def stray_data_advice(machine: MachineAccess, *folders: str) -> Remedy:
-    """Return nothing if there is no such data. Without options, etcd writes ./default.etcd."""
+class DiskTraces(NamedTuple):
+    data: dict[str, int]  # directories, and their owners
+    logs: list[tuple[str, int]]  # the same for files; the newest comes first
+
+
+def search_disks(machine: MachineAccess) -> DiskTraces:
+    traces = DiskTraces({}, [])
+    with suppress(HostFailed, ValueError):
+        said = answers(machine.ask("looking for data of etcd", SEARCH))
+        for uid, member in (each.split(" ", 1) for each in said["data"]):
+            traces.data[posixpath.dirname(member)] = int(uid)
+        for _, uid, path in (each.split(" ", 2) for each in sorted({*said["log"]}, reverse=True)):
+            traces.logs.append((path, int(uid)))
+    return traces
+
+
+def in_usual_places(machine: MachineAccess, folders: tuple[str, ...]) -> list[str]:
+    """Without options, etcd writes ./default.etcd."""
     homes = (f"/home/{name}" for name in sorted(machine.names("/home"))[:20])
     candidates = (
         posixpath.join(folder, name)
@@ -17,12 +49,19 @@ def stray_data_advice(machine: MachineAccess, *folders: str) -> Remedy:
         for name in sorted(machine.names(folder))[:500]
         if "etcd" in folder + name or name == "data" or folder in folders
     )
-    paths = [each for each in candidates if machine.names(f"{each}/member/wal")]
+    return [each for each in candidates if machine.names(f"{each}/member/wal")]
+
+
+def stray_data_advice(machine: MachineAccess, *folders: str) -> Remedy:
+    """Return nothing if there is no such data. Only a host that the user has named is searched."""
+    paths = (
+        [*search_disks(machine).data] if machine.is_remote else in_usual_places(machine, folders)
+    )
     if not paths:
         return Remedy()
     return Remedy(
         f"There is data of etcd on {machine.name}, but no service for it. An etcd with another data directory starts empty.",
-        "Only the usual places were searched, and this may be an old copy. See when it was last written:",
+        "There may be more, and this may be an old copy. See when it was last written:",
         Command.shell("ls -l {}", [f"{each}/member/wal" for each in paths]),
         "Unless it runs, or belongs to a container, start it with its former options and the right directory:",
         Command.shell("etcd --data-dir DIR"),

@@ -196,10 +196,19 @@ class PodSettings:
     def unit_files(self) -> Iterable[str]:
         return ()
 
+    def links(self, folder: str) -> dict[str, str]:
+        return {}
+
+    def processes(self) -> dict[int, bool]:
+        return {}
+
+    def ask(self, doing: str, script: str, *arguments: str) -> bytes:
+        raise HostFailed(self.name, f"etcdpilot runs no scripts in the pod {self.name}.")
+
     async def run(
         self, doing: str, script: str, *arguments: str, stdin: bytes = b"", seconds: float = 0
     ) -> bytes:
-        raise HostFailed(self.name, f"etcdpilot runs no scripts in the pod {self.name}.")
+        return self.ask(doing, script, *arguments)
 
 
 def referenced(source: KubeObject, ending: str) -> tuple[KubeKind, str]:

@@ -22,7 +22,7 @@ from etcdpilot.model.reports.starts import DataReport, StartEvidence
 from etcdpilot.model.sentences import listed, quoted
 from etcdpilot.model.spec.cluster import PLAIN_NAME
 from etcdpilot.model.spec.logins import HostArgument
-from etcdpilot.model.state.found import FoundMember
+from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.used_certificates import UsedCertificate
 
 DEFAULT_TOKEN = "etcd-cluster"
@@ -33,7 +33,7 @@ OF_ALL = ("initial-cluster", "initial-cluster-token")
 class MemberReading:
     """A member whose host was read. `start` is only read if it gives no `status`."""
 
-    member: FoundMember
+    member: InstalledMember
     release: str = ""
     status: MemberStatus | None = None
     refuses_login: bool = False  # so it has a quorum
@@ -75,7 +75,7 @@ class AdoptedMember:
     """An entry of the member list. Without a `reading`, `why` says what is known of its host."""
 
     entry: MemberEntry
-    member: FoundMember
+    member: InstalledMember
     reading: MemberReading | None = None
     why: str = ""
 
@@ -218,7 +218,7 @@ def stored_list(readings: Sequence[MemberReading]) -> tuple[MemberEntry, ...]:
     return max(listing, key=lambda each: each.index).data.stored if listing else ()
 
 
-def first_members(member: FoundMember) -> tuple[MemberEntry, ...]:
+def first_members(member: InstalledMember) -> tuple[MemberEntry, ...]:
     """Those of its `initial-cluster`, with the IDs that etcd gives them at a first start."""
     alone = ",".join(f"{member.name}={url}" for url in member.peer_urls)
     peers: dict[str, tuple[str, ...]] = {}
@@ -327,7 +327,7 @@ def unread_members(
         )
 
 
-def name_of(entry: MemberEntry, peers: Sequence[FoundMember], taken: set[str]) -> str:
+def name_of(entry: MemberEntry, peers: Sequence[InstalledMember], taken: set[str]) -> str:
     """A member that never started has none in the member list."""
     if PLAIN_NAME.fullmatch(entry.name):
         return entry.name
@@ -337,8 +337,8 @@ def name_of(entry: MemberEntry, peers: Sequence[FoundMember], taken: set[str]) -
 
 
 def modelled_on(
-    peers: Sequence[FoundMember], entry: MemberEntry, login: HostArgument
-) -> FoundMember:
+    peers: Sequence[InstalledMember], entry: MemberEntry, login: HostArgument
+) -> InstalledMember:
     """Like the first of its peers, with its own name and addresses, also in paths."""
     model = peers[0]
     own = {model.name: entry.name} if model.name != "etcd" else {}
@@ -346,7 +346,7 @@ def modelled_on(
         ("advertise-client-urls", entry.client_urls),
         ("initial-advertise-peer-urls", entry.peer_urls),
     ):
-        for theirs, ours in zip(model.urls(option)[:1], urls, strict=False):
+        for theirs, ours in zip(model.urls_or_default(option)[:1], urls, strict=False):
             own[bracketed(MemberUrl.parse(theirs).host)] = bracketed(MemberUrl.parse(ours).host)
 
     def of(values: Sequence[str]) -> str:
@@ -361,9 +361,8 @@ def modelled_on(
     return replace(
         model,
         login=login,
-        data=of([each.data for each in peers]),
         options=options,
-        runs=False,
+        process=None,
         is_read=False,
     )
 

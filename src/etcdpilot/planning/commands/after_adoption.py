@@ -51,7 +51,9 @@ def at_login(adopted: AdoptedMember) -> AdoptedMember:
         options[name] = substituted(options[name], addresses)
         is_changed = options[name] != member.options[name]
         if is_changed and name.startswith("listen-") and not is_address(member.login.host):
-            options[name] = str(replace(MemberUrl.parse(member.urls(name)[0]), host="0.0.0.0"))
+            options[name] = str(
+                replace(MemberUrl.parse(member.urls_or_default(name)[0]), host="0.0.0.0")
+            )
     return replace(adopted, member=replace(member, options=options))
 
 

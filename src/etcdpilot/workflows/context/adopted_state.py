@@ -25,7 +25,7 @@ from etcdpilot.model.spec.certificates import CertificateSpec
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.model.spec.users import ROOT
-from etcdpilot.model.state.found import FoundMember
+from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import Marker
 from etcdpilot.observing.generations import read_generations
@@ -171,11 +171,11 @@ def needs_new_copy(state: StateFolder) -> bool:
 
 async def found_members(
     wanted: ClusterSpec, hosts: ClusterHosts, *, with_tls: bool = True
-) -> list[tuple[SshHost, FoundMember]]:
+) -> list[tuple[SshHost, InstalledMember]]:
     """As they run or would start, on the hosts that can be reached."""
     failures: list[str] = []
 
-    async def on(member: MemberSpec) -> list[tuple[SshHost, FoundMember]]:
+    async def on(member: MemberSpec) -> list[tuple[SshHost, InstalledMember]]:
         try:
             host = await hosts.ssh(member.name)
             found = await members_on(host, HostArgument("", "", member.host, 0))
@@ -219,7 +219,7 @@ async def ca_key_of(wanted: ClusterSpec, hosts: ClusterHosts) -> bytes:
     ).with_facts(setting="adopted.ca-key")
 
 
-async def trust_of(host: SshHost, member: FoundMember) -> TlsCredentials:
+async def trust_of(host: SshHost, member: InstalledMember) -> TlsCredentials:
     """The authorities of the cluster, and the certificate of a member, which etcd uses as a client
     itself."""
 
@@ -233,7 +233,7 @@ async def trust_of(host: SshHost, member: FoundMember) -> TlsCredentials:
     )
 
 
-async def best_trust(members: Sequence[tuple[SshHost, FoundMember]]) -> TlsCredentials:
+async def best_trust(members: Sequence[tuple[SshHost, InstalledMember]]) -> TlsCredentials:
     """The certificate that lasts longest: those of some hosts may be damaged, or have expired."""
     found = await asyncio.gather(*(trust_of(*each) for each in members), return_exceptions=True)
     if sound := [each for each in found if isinstance(each, TlsCredentials)]:
@@ -242,7 +242,7 @@ async def best_trust(members: Sequence[tuple[SshHost, FoundMember]]) -> TlsCrede
 
 
 async def first_access(
-    members: Sequence[tuple[SshHost, FoundMember]], ca_key: str, now: datetime
+    members: Sequence[tuple[SshHost, InstalledMember]], ca_key: str, now: datetime
 ) -> tuple[TlsCredentials | None, str]:
     """For `adopt`: how it connects, and the path of the CA key. With that key it is root, as
     etcdpilot will be later. `ca_key`: a file on this machine, or empty."""

@@ -19,16 +19,21 @@ from etcdpilot.hosts.login import SSH_PORT, SshLogin, has_answered
 from etcdpilot.hosts.measurements import OWN_ADDRESSES
 from etcdpilot.hosts.remote_machine import RemoteMachine, SshThread
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.model.reports.progress import route_listener
 from etcdpilot.model.selection import HostsAsked
-from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import HostKeys
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.consumers import FILES
+from etcdpilot.observing.installed.finder import (
+    EmptySearch,
+    explain_empty_search,
+    find_members,
+    nothing_found,
+)
 from etcdpilot.observing.installed.host_addresses import HostAddresses
-from etcdpilot.observing.installed.installations import MENTIONS, USUAL_FILES, find_etcds
+from etcdpilot.observing.installed.installations import MENTIONS, USUAL_FILES
 from etcdpilot.observing.installed.own_machine import (
     access_at,
     choosing_url,
@@ -36,11 +41,9 @@ from etcdpilot.observing.installed.own_machine import (
     endpoints_of,
     members_at,
     one_of_each_cluster,
-    or_containers,
     serves,
 )
 from etcdpilot.observing.installed.routes import address_of, distinct_url
-from etcdpilot.observing.installed.stray_data import stray_data_advice
 from etcdpilot.workflows.context.host_credentials import common_credentials, with_exceptions
 from etcdpilot.workflows.context.own_listeners import OwnListener, own_listener
 from etcdpilot.workflows.context.ssh_routes import (
@@ -70,7 +73,7 @@ class HostFindings:
     members: tuple[InstalledMember, ...]
     credentials: Mapping[str, TlsCredentials]  # by the `where` of a member
     addresses: HostAddresses | None = None  # only if its sshd forwards no connections
-    strays: Advice = ""  # about data without a service
+    search: EmptySearch | None = None  # if it has no member
     listeners: Mapping[str, OwnListener] = field(default_factory=dict)  # by `where`
 
 
@@ -100,7 +103,7 @@ def through_hosts(asked: HostsAsked, endpoints: tuple[str, ...] = ()) -> Iterato
         routed, listeners = at_own_listeners(members, seen)
         stack.enter_context(by_way_of(SshRoutes(routed, hosts, thread, listeners)))
         unread = [(each.host, each.why.splitlines()[0]) for each in failed]
-        unread += [(x.machine.name, "no etcd was found there.") for x in seen if not x.members]
+        unread += [(x.machine.name, x.search.reason) for x in seen if x.search]
         yield ClientConfig(
             endpoints if endpoints and not members[0].engine else endpoints_for(routed),
             credentials_for(routed, seen, thread),
@@ -183,8 +186,8 @@ async def look_at_all(machines: Sequence[RemoteMachine]) -> list[HostFindings | 
 async def look_at(machine: RemoteMachine) -> HostFindings:
     members, credentials = await asyncio.to_thread(read_files, machine)
     if not members:
-        strays = await asyncio.to_thread(stray_data_advice, machine)
-        return HostFindings(machine, (), {}, strays=strays)
+        search = await asyncio.to_thread(explain_empty_search, machine)
+        return HostFindings(machine, (), {}, search=search)
     routes = [client_route(each) for each in members]
     probe, seconds = machine.host.why_it_does_not_reach, scaled(PROBE_SECONDS)
     obstacles = await asyncio.gather(*(probe(*(x.inner or x.grpc), seconds) for x in routes))
@@ -223,13 +226,7 @@ def read_files(
     machine: RemoteMachine,
 ) -> tuple[tuple[InstalledMember, ...], dict[str, TlsCredentials]]:
     machine.expect((*USUAL_FILES, *FILES))
-
-    def containers() -> tuple[InstalledMember, ...]:
-        from etcdpilot.observing.installed.containers import find_containers
-
-        return find_containers(machine)
-
-    members, credentials = or_containers(find_etcds(machine), containers), {}
+    members, credentials = find_members(machine), {}
     for member in members:
         access = access_at((client_url(member),), member)
         if access is not None and (access.cacert or access.cert):
@@ -261,15 +258,7 @@ def chosen_members(
     if not members and failed:
         raise failed[0]
     if not members:
-        raise SpecError(
-            f"No etcd was found on {listed(tuple(each.machine.name for each in seen))}.",
-            why="Looked for systemd units and containers that start etcd, and for the files of kubeadm, k3s, RKE2 and k0s.",
-            remedy=Remedy(
-                *(each.strays for each in seen),
-                "If etcd is started in another way, name its client URLs:",
-                Command("doctor --endpoints URL"),
-            ),
-        )
+        raise nothing_found({x.machine.name: x.search for x in seen if x.search})
     named = members_at([Endpoint.parse(each) for each in endpoints], members)
     if named or (endpoints and not members[0].engine):
         return named or members

@@ -34,13 +34,15 @@ from etcdpilot.model.spec.cluster import USUAL_NAME, HostKeys
 from etcdpilot.model.spec.consumers import DEFAULTS, Program
 from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.model.spec.users import ROOT
-from etcdpilot.model.state.found import AdoptedCluster, FoundMember
+from etcdpilot.model.state.found import AdoptedCluster
+from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.locks import printable
 from etcdpilot.model.state.observation import EtcdObservation, LoginRefused
 from etcdpilot.model.state.used_certificates import UsedCertificate
 from etcdpilot.observing.installed.adoptable_members import (
     certificates_of,
     content_or_nothing,
+    foreign_start,
     members_on,
     release_of,
     start_evidence,
@@ -187,13 +189,13 @@ async def logged_in(logins: Sequence[HostArgument], asked: AdoptionOptions) -> A
         await asyncio.gather(*(host.close() for host in hosts.values()))
 
 
-async def read_hosts_of(hosts: Hosts) -> tuple[list[FoundMember], list[MissingHost]]:
+async def read_hosts_of(hosts: Hosts) -> tuple[list[InstalledMember], list[MissingHost]]:
     """A host that is off counts as missing. One that refuses the login does not: its member may be
     the best that is left."""
 
     failures: list[HostFailed] = []
 
-    async def read(login: HostArgument) -> FoundMember | MissingHost:
+    async def read(login: HostArgument) -> InstalledMember | MissingHost:
         try:
             await hosts[login].shell.open()
         except HostFailed as failed:
@@ -205,7 +207,7 @@ async def read_hosts_of(hosts: Hosts) -> tuple[list[FoundMember], list[MissingHo
         return member or MissingHost(login, "no etcd was found on its host")
 
     answers = await gather_all(*map(read, hosts))
-    members = [each for each in answers if isinstance(each, FoundMember)]
+    members = [each for each in answers if isinstance(each, InstalledMember)]
     if not members:
         raise failures[0] if failures else no_etcd(hosts)
     return members, [each for each in answers if isinstance(each, MissingHost)]
@@ -223,20 +225,20 @@ def no_etcd(hosts: Hosts) -> Refused:
     )
 
 
-async def member_on(host: SshHost, login: HostArgument) -> FoundMember | None:
+async def member_on(host: SshHost, login: HostArgument) -> InstalledMember | None:
     """The only etcd of a host. A unit without data does not count beside another one: a package
     may have left it."""
     found = await members_on(host, login)
-    if len(found) > 1 and not found[0].runs:
+    if len(found) > 1 and not found[0].process:
         starts = await gather_all(*(start_evidence(host, each) for each in found))
         found = tuple(x for x, start in zip(found, starts, strict=True) if start.files[1:]) or found
     if len(found) > 1:
         places = listed(tuple(each.data for each in found))
         raise Refused(
-            f"{len(found)} etcds {'run' if found[0].runs else 'are installed'} on {login.host}, with data in {places}.",
+            f"{len(found)} etcds {'run' if found[0].process else 'are installed'} on {login.host}, with data in {places}.",
             why="`adopt` can only describe hosts with one etcd.",
             remedy=Remedy(
-                f"{'Stop' if found[0].runs else 'Remove the unit of'} the one that is not needed, or write the "
+                f"{'Stop' if found[0].process else 'Remove the unit of'} the one that is not needed, or write the "
                 "cluster file by hand:",
                 Command("init HOST…"),
             ),
@@ -250,10 +252,10 @@ async def member_on(host: SshHost, login: HostArgument) -> FoundMember | None:
     return await with_file_owners(host, member)
 
 
-def require_adoptable(member: FoundMember) -> None:
-    if member.foreign_start:
+def require_adoptable(member: InstalledMember) -> None:
+    if how := foreign_start(member):
         raise Refused(
-            f"The etcd on {member.login.host} runs {member.foreign_start}.",
+            f"The etcd on {member.login.host} runs {how}.",
             why="etcdpilot can only manage systemd services, and the static pods of kubeadm.",
             remedy=Remedy(
                 "This needs no adoption:", Command("doctor --host {}", member.login.host)
@@ -263,7 +265,7 @@ def require_adoptable(member: FoundMember) -> None:
 
 
 async def ask_members(
-    members: Sequence[FoundMember],
+    members: Sequence[InstalledMember],
     hosts: Hosts,
     trust: TlsCredentials | None,
     asked: AdoptionOptions,
@@ -272,8 +274,12 @@ async def ask_members(
     by host."""
     endpoints = {}
     for member in members:
-        url = MemberUrl.parse(member.urls("advertise-client-urls")[0])
-        listening = MemberUrl.parse(member.urls("listen-client-urls")[0]) if member.is_read else url
+        url = MemberUrl.parse(member.urls_or_default("advertise-client-urls")[0])
+        listening = (
+            MemberUrl.parse(member.urls_or_default("listen-client-urls")[0])
+            if member.is_read
+            else url
+        )
         near = "127.0.0.1" if listening.host in ("0.0.0.0", "::") else listening.host
         host = hosts[member.login] if member.is_read else next(iter(hosts.values()))
         port = await host.tunnel(near, listening.port)
@@ -291,7 +297,7 @@ async def ask_members(
 
 
 async def reading_of(
-    host: SshHost, member: FoundMember, observed: EtcdObservation
+    host: SshHost, member: InstalledMember, observed: EtcdObservation
 ) -> MemberReading:
     """The data of a member that answers is not read."""
     status = observed.status(member.login.spelled)

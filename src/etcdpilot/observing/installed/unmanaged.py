@@ -1,0 +1,119 @@
+"""Describes members of which no manager's file tells: from their process, or from their log."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from etcdpilot.model.advice import Command, Placeholder, Word
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.etcd.etcd_options import BY_NAME
+from etcdpilot.model.spec.managers import Manager
+from etcdpilot.model.spec.other_managers import Unmanaged
+from etcdpilot.model.state.installed import InstalledMember, LogSource, MachineAccess
+from etcdpilot.model.state.observation import Process
+from etcdpilot.observing.installed.machine_files import absolute, text_or_nothing, user_name
+from etcdpilot.observing.installed.running import options_of_process
+from etcdpilot.observing.installed.stray_data import search_disks
+from etcdpilot.rendering.process_options import (
+    configured_options,
+    environment_options,
+    flag_options,
+)
+
+MAIN_PROCESS = 'systemctl show -p MainPID -- "$1" 2>/dev/null || :'
+MOST_LOGS = 8
+
+
+def of_process(machine: MachineAccess, process: Process) -> InstalledMember:
+    """Name no `program` for another user's process: root must never run it."""
+    options = options_of_process(machine, process)
+    member = InstalledMember(
+        f"process {process.pid}",
+        {name: value for name, value in options.items() if name in BY_NAME},
+        Unmanaged(),
+        LogSource(file=process.output),
+        machine,
+        user=user_name(machine, process.uid),
+        program="" if process.uid else process.executable,
+        directory=process.directory,
+        process=process,
+        has_unknown_options="config-file" in options,
+    )
+    if member.has_unknown_options:
+        options = {**member.options, "data-dir": process.data}
+        member = replace(member, options=options, is_data_guessed=not process.data)
+    if is_main_process(machine, process):
+        manager = Manager(process.unit.removesuffix(".service"))
+        log = replace(member.log, unit=process.unit)
+        return replace(member, where=process.unit, manager=manager, log=log)
+    given = environment_options(dict(process.environment)) | flag_options(process.arguments)
+    start = start_command(member, process.executable, given)
+    return replace(member, manager=Unmanaged(pid=process.pid, command=start))
+
+
+def is_main_process(machine: MachineAccess, process: Process) -> bool:
+    """systemd counts a process that was started by hand to the service of sshd or of cron."""
+    if process.unit in ("", "ssh.service", "sshd.service", "rc-local.service"):
+        return False
+    with suppress(HostFailed):
+        shown = machine.ask("asking systemd", MAIN_PROCESS, process.unit)
+        return shown.strip() == b"MainPID=%d" % process.pid
+    return False
+
+
+def start_command(member: InstalledMember, program: str, options: Mapping[str, str]) -> Command:
+    """Start it as before, but never as a new cluster. Only its own user opens its log."""
+    flags: list[Word] = []
+    for name, value in options.items():
+        if name in BY_NAME and name != "force-new-cluster":
+            is_secret = BY_NAME[name].secret or "@" in value
+            flags += [f"--{name}", Placeholder("VALUE")] if is_secret else [f"--{name}={value}"]
+    log = member.log.file if not member.log.file.startswith("/proc/") else ""
+    start = Command.shell("cd {} && setsid -f {} {}", member.directory, program, flags)
+    start = start.plus("</dev/null >> {} 2>&1", log or "etcd.log")
+    if member.user:
+        return Command.shell("runuser -u {} -- sh -c {}", member.user, start.line())
+    return start
+
+
+def stopped_by_hand(machine: MachineAccess) -> Iterator[InstalledMember]:
+    """Yield the members whose log names a data directory on this host, with the same owner."""
+    from etcdpilot.observing.installed.last_starts import last_start
+
+    traces = search_disks(machine)
+    unclaimed = dict(traces.data)
+    for path, uid in traces.logs[: MOST_LOGS if unclaimed else 0]:
+        given, words = last_start(machine, LogSource(file=path))
+        owned = [each for each, owner in unclaimed.items() if uid in (0, owner)]
+        directory = working_directory(given.get("data-dir", ""), path, owned)
+        if not directory:
+            continue
+        options, is_complete = given, bool(words) or "listen-client-urls" in given
+        if config := given.get("config-file"):
+            configured = configured_options(text_or_nothing(machine, absolute(directory, config)))
+            options, is_complete = configured | {"data-dir": given["data-dir"]}, bool(configured)
+        member = InstalledMember(
+            f"last start in {path}",
+            options,
+            Unmanaged(),
+            LogSource(file=path),
+            machine,
+            user=user_name(machine, unclaimed.pop(absolute(directory, given["data-dir"]))),
+            directory=directory,
+            has_unknown_options=not is_complete,
+        )
+        start = start_command(member, words[0], given) if words else None
+        yield replace(member, manager=Unmanaged(command=start))
+
+
+def working_directory(data: str, log: str, folders: Sequence[str]) -> str:
+    """Return the directory from which `data` leads to one of the folders; empty if that is open."""
+    beside = posixpath.dirname(log)
+    if data and absolute(beside, data) in folders:
+        return beside
+    ending = "/" + posixpath.normpath(data)
+    fitting = [each.removesuffix(ending) or "/" for each in folders if each.endswith(ending)]
+    return fitting[0] if len(fitting) == 1 else ""
