@@ -18,6 +18,7 @@ from pathlib import Path
 
 from etcdpilot.files.environment import child_environment
 from etcdpilot.files.permissions import trusted_users
+from etcdpilot.hosts.moved_files import MOVED_FILE
 from etcdpilot.model.state.observation import Process
 
 PROC = Path("/proc")
@@ -196,15 +197,12 @@ def has_lost_its_files(pid: int, arguments: Sequence[str]) -> bool:
     if has_deleted_data(paths):
         return True
     data = flag_values(arguments, "--data-dir")
-    if not data:
+    if not (data and any(path.endswith("/snap/db") for path in paths)):
         return False
     wal = flag_values(arguments, "--wal-dir") or [f"{data[-1]}/member/wal"]
-    for ending, expected in (("/snap/db", f"{data[-1]}/member/snap"), (".wal", wal[-1])):
-        for folder in {str(Path(path).parent) for path in paths if path.endswith(ending)}:
-            is_first_start = folder.endswith(".tmp")
-            if not is_first_start and not is_same(folder, str(PROC / f"{pid}/cwd" / expected)):
-                return True
-    return False
+    words = ["/bin/sh", "-c", MOVED_FILE + 'moved_file "$@"', "sh", str(pid), data[-1], wal[-1]]
+    environment = child_environment() | {"PATH": os.defpath}
+    return subprocess.run(words, env=environment, check=False).returncode == 0
 
 
 def any_has_deleted_data(directories: Sequence[str]) -> bool:
