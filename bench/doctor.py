@@ -24,7 +24,7 @@ from lab.support.waits import until
 
 OVER_FLOOR = Budget(3.2, "about twice the budget of `status`")
 BUDGETS = {"doctor --endpoints": OVER_FLOOR, "doctor": OVER_FLOOR}
-WITH_LOGS_BUDGET = Budget(1.2, "also reads the last hour of each log")
+FINDING_BUDGET = Budget(1.1, "also reads the processes of each host")
 OVER_SSH_BUDGET = Budget(15, "replaces five commands on each host")
 ETCDPILOT = str(Path(sys.executable).with_name("etcdpilot"))
 FILL_JOURNAL = r"""
@@ -87,7 +87,7 @@ def over_ssh(report: Report, rounds: int, before: str | None) -> None:
 
         with lab.inside_controller():
             times = in_turns(rounds, ways, warm_up=True)
-            compare(report, "doctor --host", rounds, before, on_hosts, WITH_LOGS_BUDGET)
+            compare(report, "doctor --host", rounds, before, on_hosts, FINDING_BUDGET)
     theirs, floor = times.pop("etcdctl"), times.pop("floor")
     for work, ours in times.items():
         report.ratio(work, ours, theirs, "etcdctl endpoint status", OVER_SSH_BUDGET)
@@ -105,10 +105,10 @@ def with_journals(report: Report, rounds: int, before: str) -> None:
             with lab.inside_controller():
                 return seconds([program, "doctor", *hosts], cwd=folder, env=lab.environment())
 
-        compare(report, "doctor --host, small journals", rounds, before, run, WITH_LOGS_BUDGET)
+        compare(report, "doctor --host, small journals", rounds, before, run, FINDING_BUDGET)
         size = lab.hosts[0].run(FILL_JOURNAL, timeout=1200).stdout.strip()
         work = f"doctor --host, a journal of {size} MiB"
-        compare(report, work, rounds, before, run, WITH_LOGS_BUDGET)
+        compare(report, work, rounds, before, run, FINDING_BUDGET)
 
 
 def main() -> int:
