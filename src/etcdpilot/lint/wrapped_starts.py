@@ -55,7 +55,7 @@ def read_wrapped_start(texts: Texts, scripts: Sequence[Document]) -> None:
         return
     outer = texts.commands[0]
     reader = ScriptSettings(outer, [shell_fragment(each) for each in scripts])
-    commands = []
+    commands: list[ShellCommand] = []
     while reader.unread:
         commands += reader.starts(reader.unread.pop(0))
     if not commands and starts_member(outer.words):

@@ -15,9 +15,9 @@ LIBRARY_FOLDERS = ("/usr/lib/systemd", "/usr/lib64/systemd", "/usr/lib/*-linux-*
 
 
 def unit_environment(
-    unit: ServiceUnit, read: Read, names_in: Callable[[str], Iterable[str]] | None = None
+    unit: ServiceUnit, read: Read, names_in: Callable[[str], Iterable[str]]
 ) -> dict[str, str]:
-    """Return its variables. `names_in` lists a directory; without it, a pattern is a ValueError."""
+    """Return its variables. `names_in` lists a directory."""
 
     def is_before_systemd_254() -> bool:
         patterns = (f"{folder}/libsystemd-shared-*" for folder in LIBRARY_FOLDERS)

@@ -43,13 +43,11 @@ def absolute(directory: str, path: str) -> str:
     return posixpath.normpath(posixpath.join("/", directory, path))
 
 
-def matching_paths(pattern: str, names_in: Callable[[str], Iterable[str]] | None) -> Iterator[str]:
-    """Expand wildcards. `names_in` lists a directory; without it, a wildcard is a ValueError."""
+def matching_paths(pattern: str, names_in: Callable[[str], Iterable[str]]) -> Iterator[str]:
+    """Expand wildcards. `names_in` lists a directory."""
     if not re.search(r"(?<!\\)[*?[]", pattern):
         yield re.sub(r"\\(.)", r"\1", pattern)
         return
-    if names_in is None:
-        raise ValueError(f"{pattern} may stand for several files")
     parent, _, last = pattern.rpartition("/")
     for folder in matching_paths(parent, names_in):
         for name in sorted(names_in(folder)):

@@ -3,28 +3,19 @@ it, and only its own options say where they are."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
 
-from etcdpilot.drivers.interface import Driver
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
-from etcdpilot.libs.systemd_files import ServiceUnit
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.spec.cluster import ClusterSpec
-from etcdpilot.model.state.observation import HostObservation, Process, ServiceObservation
+from etcdpilot.model.state.installed import InstalledMember, MachineAccess
+from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.used_certificates import UsedCertificate, certificates_in, named_files
-from etcdpilot.observing.installed.etcd_units import unit_environment, unit_options
 from etcdpilot.platforms.ownership import has_adopted_data
 from etcdpilot.rendering.certificate_files import certificate_files
-from etcdpilot.rendering.manifests import manifest_options
 from etcdpilot.rendering.process_options import running_options
-
-MOST_FILES = 20  # that a unit consists of
-
-
-class NotFetched(Exception):
-    """The path of a file that a unit refers to."""
 
 
 async def with_original_certificates(
@@ -35,12 +26,13 @@ async def with_original_certificates(
     if not (replaces_them and name in wanted.names and has_adopted_data(wanted, host)):
         return host
     driver, is_untouched = driver_of(wanted, name, hosts), isinstance(host.marker, Absent)
-    process = host.process or (await started_by_hand(name, host, hosts) if is_untouched else None)
+    process = host.process
     if process is not None:
         named = tuple(named_files(running_options(process), process.directory or "/"))
     elif is_untouched:
         try:
-            named = tuple(named_files(await options_of_service(host.service, driver)))
+            member = await original_member(name, host, hosts)
+            named = tuple(named_files(member.options, member.directory))
         except ValueError as error:
             why = f"etcd does not run there, and its options cannot be read: {error}"
             return replace(host, original=Unknown(why))
@@ -65,42 +57,28 @@ async def with_original_certificates(
     return replace(host, original=Known(files))
 
 
-async def started_by_hand(name: str, host: HostObservation, hosts: ClusterHosts) -> Process | None:
-    """The process that has the data of the member, if it is not that of its service."""
+async def original_member(name: str, host: HostObservation, hosts: ClusterHosts) -> InstalledMember:
+    """Return the process that has its data, as after a start by hand, or else what its service
+    would start. Raises ValueError."""
+    from etcdpilot.hosts.remote_machine import read_from
+    from etcdpilot.observing.installed.installations import MENTIONS, find_etcds
+    from etcdpilot.observing.installed.running import read_process
+    from etcdpilot.observing.installed.unmanaged import of_process
+
     pids = {each.pid for each in host.etcds if each.pid and each.member_id == host.data.member_id}
-    running = await (await hosts.ssh(name)).survey() if pids else ()
-    return next((each.process for each in running if each.process.pid in pids), None)
-
-
-async def options_of_service(service: ServiceObservation, driver: Driver) -> Mapping[str, str]:
-    """Of a member that does not run. Each file may name further ones. Raises ValueError."""
-    if not service.fragment:
+    file = host.service.fragment
+    if not (pids or file):
         raise ValueError("it has no unit")
-    texts: dict[str, str | None] = {}
 
-    def read(path: str) -> str:
-        if path not in texts:
-            raise NotFetched(path)
-        if (text := texts[path]) is None:
-            raise FileNotFoundError(path)
-        return text
+    def find(machine: MachineAccess) -> InstalledMember:
+        for pid in pids:
+            with suppress(OSError, ValueError):
+                if process := read_process(machine, pid):
+                    return of_process(machine, process)
+        for member in find_etcds(machine):
+            is_meant = member.where in (file, file.rpartition("/")[2])
+            if is_meant and not member.has_unknown_options:
+                return member
+        raise ValueError(f"{file or 'its host'} does not show them")
 
-    for _ in range(MOST_FILES):
-        try:
-            if not service.fragment.endswith(".service"):
-                return manifest_options(read(service.fragment))
-            parts = map(read, (service.fragment, *service.drop_ins))
-            unit = ServiceUnit(parts, service.fragment.rpartition("/")[2])
-            return unit_options(unit, unit_environment(unit, read), read)
-        except NotFetched as needed:
-            texts[str(needed)] = await text_of(str(needed), driver)
-        except FileNotFoundError as error:
-            raise ValueError(f"{error} is missing") from None
-    raise ValueError(f"its unit has more than {MOST_FILES} files")
-
-
-async def text_of(path: str, driver: Driver) -> str | None:
-    try:
-        return (await driver.read(path)).decode(errors="replace")
-    except FileNotFoundError:
-        return None
+    return await read_from(await hosts.ssh(name), MENTIONS.pattern, find)
