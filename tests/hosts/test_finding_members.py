@@ -44,6 +44,7 @@ def one_member(layout, folder):
 def errors(site):
     done = site.run("doctor", *selecting(site.hosts), "-o", "json", code=None)
     found = problems(done.stdout)
+    assert ("(container " in done.stderr) == site.layout.in_docker
     print(done.stderr, *((x["rule"], x["what"], lines_of(x)) for x in found), sep="\n")
     return [each for each in found if each["severity"] != "warning"]
 

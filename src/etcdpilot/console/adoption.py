@@ -41,8 +41,9 @@ def warnings(adoption: Adoption) -> Iterator[str]:
     if unread := tuple(each.name for each in adoption.cluster.members if not each.is_read):
         yield f"The paths and options of {listed(unread)} are taken from {adoption.cluster.members[0].name}."
     for member in (each for each in adoption.cluster.members if each.wrapper):
+        kind = "script" if any(x.path == member.wrapper for x in member.files) else "program"
         yield (
-            f"{member.name} is started by the script {member.wrapper}. "
+            f"{member.name} is started by the {kind} {member.wrapper}. "
             "After a repair, etcd runs without it and outside any container."
         )
     if adoption.doubt:

@@ -36,7 +36,7 @@ place=$data
 until [ -e "$place" ] || [ "$place" = / ]; do place=$(dirname -- "$place"); done
 for path in "$data" "$wal"; do
     path=$(readlink -m -- "$path")
-    while [ -n "$unit$pods$engine" ] && [ -n "$path" ] && ! mountpoint -q -- "$path"; do
+    while [ -n "$unit$file$pods$engine" ] && [ -n "$path" ] && ! mountpoint -q -- "$path"; do
         if findmnt --fstab -M "$path" || grep -Fx "Where=$path" /etc/systemd/system/*.mount; then
             findmnt -M "$path" || say unmounted "$path" >&3
         fi 3>&1 >/dev/null

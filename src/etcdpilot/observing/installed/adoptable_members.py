@@ -30,6 +30,7 @@ from etcdpilot.model.state.locks import printable
 from etcdpilot.model.state.observation import Process
 from etcdpilot.model.state.used_certificates import UsedCertificate, certificates_in, named_files
 from etcdpilot.observing.installed.installations import MENTIONS, find_etcds
+from etcdpilot.observing.installed.launches import ENGINES
 from etcdpilot.observing.installed.machine_files import user_name
 from etcdpilot.observing.installed.running import options_of_process, running_etcds
 from etcdpilot.observing.installed.unmanaged import of_process
@@ -117,12 +118,10 @@ def foreign_start(member: InstalledMember) -> str:
         return "under supervisord"
     if member.has_unknown_options:
         return "with options that its files do not show"
-    if member.is_static_pod or not member.manager.can_start:
-        return ""
-    if not member.manager.can_be_adopted:
-        return f"as a part of {member.manager.name}"
-    outer = member.wrapper or member.program
-    return "" if member.process or "etcd" in posixpath.basename(outer) else f"through {outer}"
+    if member.is_static_pod or member.manager.can_be_adopted or not member.manager.can_start:
+        is_engine = posixpath.basename(member.program) in ENGINES and "etcd" not in member.wrapper
+        return f"through {member.program}" if is_engine else ""
+    return f"as a part of {member.manager.name}"
 
 
 def with_absolute_paths(options: Mapping[str, str], directory: str) -> dict[str, str]:

@@ -34,6 +34,12 @@ class ContainerUnit(NamedTuple):
     def container(self) -> str:
         return known("".join(self.options["--name"][-1:]) if self.file else self.arguments[0])
 
+    def may_leave(self, container: Mapping[str, Any]) -> bool:
+        """Tell whether a stop of the unit leaves a container with these volumes behind."""
+        volumes, binds = self.options["--volume"], container["HostConfig"].get("Binds") or ()
+        own, theirs = ({tuple(x.split(":")[:2]) for x in each} for each in (volumes, binds))
+        return bool(own) and own == theirs and not self.options["--rm"]
+
 
 def container_units(paths: Iterable[str], machine: MachineAccess) -> Iterator[ContainerUnit]:
     """Leave out those that are not understood, or that do not stay with their container."""

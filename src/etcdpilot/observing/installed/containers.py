@@ -341,7 +341,8 @@ def with_creator(
     name = unit.name if unit else labels.get(UNIT_LABEL, "")
     state = ask(machine, IS_ACTIVE, name) if name else b""
     has_unit = state.startswith((b"activ", b"deactiv"))
-    is_by_hand = "Id" in container and not has_unit and (engine.is_up or b"failed" not in state)
+    is_left_over = b"failed" in state or (unit is not None and unit.may_leave(container))
+    is_by_hand = "Id" in container and not has_unit and (engine.is_up or not is_left_over)
     if unit and not is_by_hand:
         engine = replace(engine, systemd_unit=name, unit_file=unit.file)
         if unit.file:
