@@ -115,6 +115,7 @@ def test_refused_forwarding_is_named(site, verdict):
         assert "AllowTcpForwarding" in shown(site, "apply", "--yes", code=5)
     site.apply()
     with only_ssh(site.lab, verdict):
-        for command in ("status", "doctor", "repair --yes", "backup save", "kv get /a"):
-            assert "refuses TCP forwarding" in shown(site, *command.split(), code=None)
+        for command in ("status", "repair --yes", "backup save", "kv get /a"):
+            said = shown(site, *command.split(), code=None)
+            assert "refuses TCP forwarding" in said and "hangs" not in said
         assert rules(site, "doctor") == ["HOST-013"]

@@ -47,7 +47,7 @@ def host_findings(
         found += wrong_clock(host.name, {each.name: each.clock_ahead for each in hosts}, BY_CLOCKS)
         found += unknown_names(host)
     misplaced = [finding for host in hosts for finding in foreign_address(host)]
-    found += [*misplaced, *refused_forwarding(tunnels)]
+    found = [*misplaced, *refused_forwarding(tunnels), *found]
     links = tuple(x for x in links if all(x.target != each.where for each in misplaced))
     for target in dict.fromkeys(link.target for link in links):
         blocked = [link for link in links if link.target == target and link.blocked]

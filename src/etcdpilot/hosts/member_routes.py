@@ -8,6 +8,7 @@ cluster that is reached directly costs no login, and a host that is off no furth
 from __future__ import annotations
 
 import asyncio
+import math
 import time
 from collections.abc import Awaitable, Collection, Mapping
 from contextlib import suppress
@@ -115,7 +116,7 @@ class MemberRoutes:
         members = (each for each in self._hosts.wanted.members if each.name not in self.tunnels)
         await self.reconsider({each.name: self._begin(self._knock(each)) for each in members})
 
-    def require(self, names: Collection[str], *, waited: float) -> None:
+    def require(self, names: Collection[str], *, waited: float = math.inf) -> None:
         """Raise HostFailed if there is no route to one of these members."""
         refused = [x for x in self.needed if x.is_refused and x.member in names]
         if refused and waited > scaled(NO_ROUTE_SECONDS):

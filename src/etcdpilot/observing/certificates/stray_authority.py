@@ -161,10 +161,17 @@ async def reissuing(
         for x in used
         if stray.path(SIDES[x]) and not trusts(stray, sound[0], x)
     }
-    if signer is None:
+    files = (
+        content(x, option)
+        for x in (stray, *sound)
+        for side in used
+        for option in (SIDES[side], f"{side}cert-file")
+    )
+    if signer is None or any(b"PRIVATE" in each for each in files):  # the commands would move keys
+        place = f"on {signer.host}" if signer else "not beside their CA file"
         copy = f" Copy {listed(tuple(cas))} from {sound[0].host}." if cas else ""
         return Remedy(
-            f"The key of their CA was not found on these hosts. Where it is, issue {listed(tuple(leaves))} "
+            f"The key of their CA is {place}. With it, issue {listed(tuple(leaves))} "
             f"again, with the same names.{copy}",
             restart,
         )

@@ -39,7 +39,10 @@ async def look_at_status(
         observed = await ask(connection)
         return observed, await inquire(roster, connection, observed, recorded)
 
+    direct = [name for name, endpoint in connection.endpoints.items() if not endpoint.behind]
     (observed, inquiry), ends = await asyncio.gather(answers(), certificate_ends(connection))
+    if any(connection.endpoints[name].behind for name in direct):  # a tunnel was opened meanwhile
+        ends = await certificate_ends(connection)
     plain = {name for name, endpoint in connection.endpoints.items() if not endpoint.secure}
     shown = {name: end for name, end in ends.items() if name not in plain}
     return status_of(roster, observed, inquiry, shown, recorded)

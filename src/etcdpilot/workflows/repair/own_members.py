@@ -68,7 +68,16 @@ class OwnMembers:
     def ways(self, move: Move, picture: Picture) -> Iterable[NextStep]:
         return self.own_ways.of(move, picture)
 
+    def require_routes(self, move: Move) -> None:
+        """A member that runs, and that we have no way to ask, may well be healthy."""
+        running = {name for name, host in self.inputs.observed.reachable.items() if host.runs}
+        if move.cure is Cure.REBUILD:
+            self.context.hosts.routes.require(running)
+        elif running.issuperset(move.members):
+            self.context.hosts.routes.require(move.members)
+
     async def would_help(self, repair: Repair) -> bool:
+        self.require_routes(repair.move)
         command = repair.command or REPAIR
         if command.verb in RESTORES and repair.move.cure is Cure.REBUILD:
             if not command.values_of("--member"):  # else only the copies of the data can tell
