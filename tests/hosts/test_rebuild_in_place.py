@@ -68,12 +68,16 @@ def test_old_members_that_return_are_stopped_and_rejoin(site, has_late_write):
     site.start(*gone)
     until(lambda: site.etcdctl("put late x" if has_late_write else "get a", at=gone[0]), 90)
 
-    found = problems(site.run("doctor", *selecting(site.hosts), "-o", "json", code=1).stdout)
-    assert (found[0]["rule"], found[0]["severity"]) == ("CLU-027", "critical")
+    (file,) = site.folder.glob("state/**/cluster.yaml")
+    for cluster in (selecting(site.hosts), selecting(site.hosts[:1]), ("-f", str(file))):
+        found = problems(site.run("doctor", *cluster, "-o", "json", code=1).stdout)
+        assert (found[0]["rule"], found[0]["severity"]) == ("CLU-027", "critical"), cluster
     if has_late_write:
         assert "--member etcd-1" in site.repair(code=3)
         assert not any(host.runs("etcd") for host in gone)
-    site.repair(*(("--member", "etcd-1") if has_late_write else ()))
+        site.repair("--member", "etcd-1")
+    else:
+        site.run("repair", "--yes", *selecting(site.hosts[:1]))
     assert site.etcdctl("get new | grep -qx x", at=gone[1])
     site.assert_whole(adopted=False)
 
@@ -129,3 +133,14 @@ def test_a_survivor_whose_files_were_deleted_gives_a_snapshot(site):
     site.hosts[0].run(f"rm {USUAL.data}/member/snap/db {USUAL.data}/member/wal/*.wal")
     assert "-rescued" in site.repair("--rebuild", "--accept-data-loss")
     site.assert_whole(adopted=False)
+
+
+def test_lost_members_get_new_hosts_while_the_survivor_keeps_its_unit(five_hosts, tmp_path):
+    site = Broken(five_hosts, tmp_path, USUAL)
+    survivor, new = site.hosts[0], five_hosts.hosts[3:]
+    for host in site.hosts[1:]:
+        host.power_cut()
+    site.repair(*LOST, *(word for host in new for word in ("--new-host", host.address)))
+    assert survivor.show("etcd", "FragmentPath").endswith(USUAL.unit)
+    site.hosts = [survivor, *new]
+    site.assert_whole(adopted=True)

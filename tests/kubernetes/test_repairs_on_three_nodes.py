@@ -131,7 +131,7 @@ def test_a_lost_quorum_is_recovered_and_the_nodes_that_return_are_stopped(
     asked = Site(cluster.lab, tmp_path).run("repair", *words, code=3, env=home, timeout=PATIENCE)
     lost = ("--lost", "h2", "--lost", "h3")
     assert "gone for good?" in asked.stderr and " ".join(lost) in asked.stderr
-    site, said = repair(cluster, tmp_path, [node], *lost, killed_at="after:11")
+    site, said = repair(cluster, tmp_path, [node], *lost, killed_at="after:8")
 
     assert "last" in config_maps(node)
     for line in (x for x in said.splitlines() if "delete node" in x):
@@ -143,18 +143,21 @@ def test_a_lost_quorum_is_recovered_and_the_nodes_that_return_are_stopped(
         each.replug()
         each.power_on()
 
+    laptop = Site(cluster.lab, tmp_path)
+    hosts = ("--host", ",".join(f"admin@{each.address}" for each in cluster.lab.hosts))
+
     def second_cluster() -> bool:
-        found = problems_in(site.json_output("doctor"))
+        found = problems_in(laptop.json_output("doctor", *hosts))
         return any((x["rule"], x["severity"]) == ("CLU-027", "critical") for x in found)
 
     until(second_cluster, PATIENCE, what="a report of the old cluster")
-    assert site.run("status", code=None).returncode != 0
+    assert laptop.run("status", *hosts, code=None).returncode != 0
     write = f"kubectl --server https://{gone[0].address}:6443 create configmap late"
     until(lambda: gone[0].run(write, check=False).returncode == 0, PATIENCE, what=write)
-    choice = "repair --member h1"
-    stopped = site.run("apply", "--yes", code=3, timeout=PATIENCE)
+    choice = "--member h1"
+    stopped = laptop.run("repair", *hosts, "--yes", code=3, timeout=PATIENCE)
     assert choice in stopped.stderr
-    done = site.run(*choice.split(), "--yes", timeout=PATIENCE)
+    done = laptop.run("repair", *hosts, *choice.split(), "--yes", code=1, timeout=PATIENCE)
     assert "kubeadm reset" in stopped.stdout + done.stdout, (stopped, done)
     assert not any(each.runs(x) for each in gone for x in ("etcd", "kube-apiserver"))
 

@@ -143,7 +143,7 @@ def alone_by_mistake(evidence: ClusterEvidence) -> Iterator[Finding]:
         own = ",".join(f"{copy.name}={url}" for url in copy.members[0].peer_urls)
         shrink = restart_with({"initial-cluster": own}, evidence).parts  # only the user may decide
         if evidence.rebuilt and evidence.rebuilt.left_out:
-            yield left_alone(copy.name, evidence.rebuilt.left_out, Remedy(shrink), evidence)
+            yield left_alone(copy.name, tuple(evidence.rebuilt.left_out), Remedy(shrink), evidence)
             return
         yield Finding(
             "CLU-002",
@@ -174,6 +174,9 @@ def left_alone(
         Remedy(
             "Add a member on each new host:",
             Command("member add NAME HOST"),
+            Remedy("Or let etcdpilot install them:", Command("repair --new-host HOST…"))
+            if evidence.manager.can_be_adopted
+            else None,
             Remedy("If it is to stay alone:", shrink) if shrink else None,
         ),
     )

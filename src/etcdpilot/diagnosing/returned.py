@@ -38,7 +38,13 @@ def returned_members(evidence: ClusterEvidence) -> Iterator[Finding]:
 def remedy(names: tuple[str, ...], evidence: ClusterEvidence) -> Remedy:
     """A voter of this cluster whose host has gone back to the old data has lost its own."""
     if evidence.rebuilt:
-        return Remedy("Stop the old members, and compare their data:", Command("repair"))
+        unread = "If etcdpilot cannot log in to their hosts, stop and disable etcd there."
+        are_read = all(each.place for each in evidence.returned)
+        return Remedy(
+            "Stop the old members, and compare their data:",
+            Command("repair"),
+            "" if are_read else unread,
+        )
     if earlier := [name for name in names if role_of(name) is MemberRole.EARLIER]:
         hosts = {each.name: urlsplit(each.url).hostname for each in evidence.members}
         return Remedy(

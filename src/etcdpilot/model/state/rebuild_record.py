@@ -2,6 +2,7 @@
 
 import json
 from contextlib import suppress
+from dataclasses import field
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.codec import decode, encode
@@ -18,7 +19,7 @@ class RebuildRecord:
 
     cluster_id: str  # hex
     former_ids: tuple[str, ...]  # also those from before earlier rebuilds
-    left_out: tuple[str, ...] = ()
+    left_out: dict[str, str] = field(default_factory=dict)  # client URLs by name; "" if unknown
     format: int = 1
 
     @property

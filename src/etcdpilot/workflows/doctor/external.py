@@ -141,7 +141,7 @@ async def diagnose_external_cluster(
     if is_in_doubt(evidence):
         async with open_endpoints(config) as connection:
             evidence = await with_copies(evidence, connection)
-    found = diagnosis_of(await with_earlier_repairs(evidence))
+    found = diagnosis_of(await with_earlier_repairs(evidence, config, always=deep or probes_ports))
     unread = (f"the host {host}: {why}" for host, why in config.unread_hosts)
     return replace(found, unchecked=(*unread, *found.unchecked))
 

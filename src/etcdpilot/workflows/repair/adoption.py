@@ -1,14 +1,18 @@
 """Writes the cluster file that a repair needs, and finds it again from any directory."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from datetime import UTC, datetime
 from pathlib import Path
 
+from etcdpilot.clusterfile.edit import add_member
+from etcdpilot.clusterfile.load import load
 from etcdpilot.diagnosing.member_pictures import SeenMember
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.libs.durable_files import make_directory
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.advice import REPAIR_ON_HOSTS, Remedy
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.findings import Finding
@@ -18,11 +22,16 @@ from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.spec.managers import Kubeadm
-from etcdpilot.model.state.adoptable import hosts_of
+from etcdpilot.model.state.adoptable import address_of, hosts_of
 from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.model.state.rebuild_record import RebuildRecord, rebuild_record_of
+from etcdpilot.model.state.restore_record import Former
 from etcdpilot.state.directory import StateFolder, state_home, state_root
+from etcdpilot.state.lock import locked
+from etcdpilot.state.records import FORMER, LEFT
 from etcdpilot.workflows.backup.restore_plans import clusters_of
 from etcdpilot.workflows.context.cluster_file import read_file
+from etcdpilot.workflows.context.machines import document_of
 from etcdpilot.workflows.members.adopt import Adoption, describe, logins_of
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.symptoms import faults_in
@@ -68,7 +77,12 @@ def hosts_to_adopt(evidence: ClusterEvidence) -> tuple[str, ...]:
     return tuple(hosts_of(evidence.installed, [*read, *(each.peer_urls for each in others)]))
 
 
-async def adopt(evidence: ClusterEvidence, cause: Finding, run: RepairRun) -> None:
+async def adopt(
+    evidence: ClusterEvidence,
+    cause: Finding,
+    run: RepairRun,
+    newcomers: Iterable[tuple[str, str]] = (),
+) -> None:
     """Write the cluster file with which the run goes on. Nothing is changed on the hosts."""
     try:
         adoption = await describe(replace(run.adoption, hosts=hosts_to_adopt(evidence)))
@@ -77,6 +91,8 @@ async def adopt(evidence: ClusterEvidence, cause: Finding, run: RepairRun) -> No
         has_logins = any(each.host for each in evidence.installed)
         error.advice = Remedy(error.advice, by_hand, None if has_logins else MORE_ACCESS)
         raise
+    for name, host in newcomers:
+        adoption = replace(adoption, text=add_member(adoption.text, {"name": name, "host": host}))
     file = write_file(adoption, run)
     file.with_name(ONLY_DESCRIBED).unlink(missing_ok=True)
     hosts = (f"{each.host} ({each.name})" for each in read_file(file)[0].members)
@@ -89,7 +105,26 @@ async def describe_rebuilt(installed: Sequence[InstalledMember], run: RepairRun)
     """Write a cluster file for other commands, if one can describe these members."""
     with suppress(EtcdpilotError):
         adoption = await describe(replace(run.adoption, hosts=tuple(hosts_of(installed, [()]))))
-        write_private(write_file(adoption, run).with_name(ONLY_DESCRIBED), b"")
+        file = write_file(adoption, run)
+        write_private(file.with_name(ONLY_DESCRIBED), b"")
+        if record := next(filter(None, map(rebuild_record_of, installed)), None):
+            note_old_cluster(record, adoption, file)
+
+
+def note_old_cluster(record: RebuildRecord, adoption: Adoption, file: Path) -> None:
+    """Let the commands that are given this file recognize old members too."""
+    now, left = datetime.now(UTC), []
+    present = {each.name for each in adoption.cluster.members}
+    for name, url in record.left_out.items():
+        if name not in present and (host := address_of([url])) and not is_own_machine(host):
+            text = add_member(adoption.text, {"name": name, "host": host})
+            left.append(document_of(load(text).spec.member(name)))
+    former = tuple(Former(each, "", now.isoformat(), may_run=False) for each in record.former_ids)
+    with locked(
+        StateFolder(state_root(file.parent, adoption.cluster.name)), "repair", now
+    ) as state:
+        state.write(FORMER, former)
+        state.write(LEFT, tuple(left))
 
 
 def write_file(adoption: Adoption, run: RepairRun) -> Path:

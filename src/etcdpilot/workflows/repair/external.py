@@ -59,7 +59,7 @@ async def foreign_step(
     else:
         services = ServiceMembers(cluster, diagnosis, attempts)
         await services.complete_picture(run)
-        return services, services.with_other_hosts(await step_on(services))
+        return services, services.with_new_hosts(services.with_other_hosts(await step_on(services)))
     if run is not None:
         platform.honour_choice(run)
     step = await step_on(platform)

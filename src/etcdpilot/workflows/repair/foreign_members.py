@@ -161,7 +161,8 @@ class ForeignMembers:
         """Corrected members start, and may need the stopped ones for a quorum."""
         if self.unfinished:  # a member gets no other edit until these are made
             remedy = Remedy("Finish the corrections:", REPAIR, edits=self.unfinished)
-            yield Repair(INTERRUPTED, remedy)
+            earlier = (x.cause for *_, x in self.attempts.made if x.move.cure is Cure.SET_ASIDE)
+            yield Repair(next(earlier, INTERRUPTED), remedy)
         idle = picture.names(lambda each: each.can_start and picture.can_have_quorum)
         stopped = (x for x in self.editable if is_start(x) and x.where in idle and not is_guess(x))
         yield from in_place([*self.mistakes(), *stopped])

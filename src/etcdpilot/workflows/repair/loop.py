@@ -88,24 +88,21 @@ class RepairLoop:
         try:
             for _ in range(MOST_ROUNDS):
                 with self.run.user.select(report.cluster_file) as cluster:
-                    is_done = self.is_done_after_round(cluster)
-                if is_done:
-                    return self.describe_rebuilt()
+                    if self.is_done_after_round(cluster):
+                        return
         except Refused as refusal:
             is_advised = any(each.selects for each in refusal.advice.commands)
             is_needless = refusal.code in DECLINED and not is_advised
             if report.cluster_file and is_needless and discard_if_unused(Path(report.cluster_file)):
                 report.cluster_file = None
             raise
-        except LeftUnhealthy:
-            self.describe_rebuilt()
-            raise
         raise LeftUnhealthy("The faults keep changing.", remedy=Remedy(Command("doctor --watch")))
 
-    def describe_rebuilt(self) -> None:
+    def describe_if_rebuilt(self, diagnosis: Diagnosis) -> None:
+        """Only the last look may call this: a further one would use that cluster file."""
         report = self.run.report
-        if report.to_describe and not report.cluster_file:
-            asyncio.run(describe_rebuilt(report.to_describe, self.run))
+        if report.is_rebuilt_in_place and not report.cluster_file:
+            asyncio.run(describe_rebuilt(diagnosis.evidence.installed, self.run))
 
     def is_done_after_round(self, cluster: SelectedCluster | ForeignCluster) -> bool:
         """Look once, then act or wait. A member that is still starting is not taken for failed."""
@@ -122,6 +119,7 @@ class RepairLoop:
             run.report.cluster_file = str(file)
         elif step is None:
             self.show_doubts(diagnosis)
+            self.describe_if_rebuilt(diagnosis)
             return True
         elif diagnosis.quorum.may_be_electing and not (self.settled_at or isinstance(step, Repair)):
             self.settled_at = time.monotonic() + PAUSE_SECONDS
@@ -180,6 +178,7 @@ class RepairLoop:
         """
         answered, self.answered = self.answered, None
         if isinstance(step, ManualTask):
+            self.describe_if_rebuilt(platform.diagnosis)
             raise self.leaving_to_person(step, platform.diagnosis)
         self.show_causes(step, platform.diagnosis)
         if isinstance(step, Repair):

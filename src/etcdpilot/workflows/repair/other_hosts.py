@@ -3,7 +3,6 @@
 import asyncio
 from collections.abc import Sequence
 
-from etcdpilot.diagnosing.member_pictures import SeenMember
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.hosts.ssh import SshHost
@@ -16,9 +15,8 @@ from etcdpilot.workflows.repair.interface import RepairRun
 LOGIN_SECONDS = 8.0
 
 
-def unnamed_hosts(config: ClientConfig, members: Sequence[SeenMember]) -> list[str]:
-    """Return their logins. A named host that did not answer may be known by another name."""
-    unread = [each.peer_urls for each in members if not each.installed and each.peer_urls]
+def logins_for(unread: Sequence[Sequence[str]], config: ClientConfig) -> list[str]:
+    """Take the URLs of each member. A named host that did not answer may have another name."""
     if len(unread) <= len(config.unread_hosts):
         return []
     read = hosts_read(config)

@@ -41,7 +41,7 @@ class NewCluster:
     revision: int
     peer_urls: Mapping[str, tuple[str, ...]]  # by name; the member with the best data comes first
     former_ids: tuple[str, ...] | None = None  # for a record beside the data, if one is wanted
-    left_out: tuple[str, ...] = ()
+    left_out: dict[str, str] = field(default_factory=dict)
 
 
 @dataclass

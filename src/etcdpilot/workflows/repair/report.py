@@ -12,7 +12,6 @@ from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Move, Picture
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.state.generations import SettingChange
-from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.correction_steps import CorrectMembers, RecordCorrections
 from etcdpilot.model.steps.restore_steps import KeepDeletedFiles
@@ -39,7 +38,7 @@ class RepairReport:
     unfinished: list[Remedy] = field(default_factory=list)  # the work of other commands
     backup: str | None = None
     cluster_file: str | None = None  # of an adoption, or of a cluster that was rebuilt in place
-    to_describe: tuple[InstalledMember, ...] = ()  # the members of the latter
+    is_rebuilt_in_place: bool = False
     afterwards: list[Remedy] = field(default_factory=list)  # what the user must do now
     error: EtcdpilotError | None = None  # why it has ended before the cluster was healthy
 

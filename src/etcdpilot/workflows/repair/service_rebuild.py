@@ -63,7 +63,7 @@ class ServiceRebuild(RebuildChange):
         async with machines_locked(each.machine for each in members) as self.locks:
             await super().carry_out(state)
         if self.rebuild.written:
-            self.run.report.to_describe = tuple(self.supervisor.members.values())
+            self.run.report.is_rebuilt_in_place = True
             self.run.report.afterwards += self.advice_afterwards()
 
     # What is rebuilt.
@@ -122,9 +122,12 @@ class ServiceRebuild(RebuildChange):
             return None
         former = {report.cluster_id for _, report in self.remains.reports.values()}
         former |= {as_hex(each.cluster_id) for each in statuses_of(self.evidence).values()}
+        urls = {each.name: each.client_urls[0] for each in self.stored if each.client_urls}
+        left_out = {name: urls.get(name, "") for name in self.left_out}
         for record in filter(None, map(rebuild_record_of, self.supervisor.members.values())):
             former.update(record.former_ids)
-        return replace(new, former_ids=tuple(sorted(former - {""})), left_out=self.left_out)
+            left_out = record.left_out | left_out
+        return replace(new, former_ids=tuple(sorted(former - {""})), left_out=left_out)
 
     # The steps.
 

@@ -8,12 +8,14 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 
+from etcdpilot.diagnosing.cluster_state import CLUSTER
+from etcdpilot.diagnosing.histories import answering_copies
 from etcdpilot.diagnosing.member_pictures import SeenMember
 from etcdpilot.diagnosing.option_edits import installed_as, target_of
 from etcdpilot.hosts.member_data import STAGING, MemberData
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.next_step import NEW_HOST, REPAIR, ManualTask, NextStep, Repair
+from etcdpilot.model.next_step import NEW_HOST, REPAIR, ManualTask, NextStep, Question, Repair
 from etcdpilot.model.repair_picture import (
     Cure,
     Data,
@@ -30,14 +32,15 @@ from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.model.state.rebuild_record import rebuild_record_of
 from etcdpilot.workflows.change.failed_starts import question_about
-from etcdpilot.workflows.repair.adoption import plans_itself
+from etcdpilot.workflows.repair.adoption import ADOPT, adopt, plans_itself
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers, edits_before_start, is_start
 from etcdpilot.workflows.repair.foreign_picture import MOVED
 from etcdpilot.workflows.repair.guesses import wording_of
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.old_members import OldMembers
-from etcdpilot.workflows.repair.other_hosts import add_hosts, unnamed_hosts
+from etcdpilot.workflows.repair.other_hosts import add_hosts, logins_for
 from etcdpilot.workflows.repair.rebuild import Rebuild
 from etcdpilot.workflows.repair.service_rebuild import ServiceRebuild
 from etcdpilot.workflows.repair.service_supervisor import ServiceSupervisor
@@ -55,7 +58,8 @@ class ServiceMembers(ForeignMembers):
         self.supervisor = ServiceSupervisor({each.name: each for each in self.founders})
         data = {x.name: MemberData(x.machine.run, question_about(x)) for x in self.founders}
         self.rebuild = Rebuild(data, self.supervisor)
-        self.installs_member = bool(run and any(each[0] == NEW_HOST[0] for each in run.options))
+        options = run.options if run else ()
+        self.new_hosts = [str(each[1]) for each in options if each[0] == NEW_HOST[0]]
         self.may_look_further = self.has_hosts and not (run and run.has_tried_other_hosts)
         if self.has_hosts:
             self.picture = replace(self.picture, is_rebuilding=await self.is_rebuilding())
@@ -100,7 +104,8 @@ class ServiceMembers(ForeignMembers):
             MemberPicture(each.name, HostState.UP, service, Data.SUPERSEDED, Seat.OUT)
             for each in evidence.returned
         ]
-        present = [each for each in evidence.copies if each.kind is not CopyKind.RETURNED]
+        copies = evidence.copies or answering_copies(evidence)
+        present = [each for each in copies if each.kind is not CopyKind.RETURNED]
         for copy in present:
             service = ServiceState.WORKS if copy.leader else ServiceState.DOWN
             members.append(MemberPicture(copy.name, HostState.UP, service, Data.SOUND, Seat.VOTER))
@@ -123,9 +128,33 @@ class ServiceMembers(ForeignMembers):
         is_stuck = isinstance(step, ManualTask) and not is_split
         if is_stuck and any(each.failed and each.failed.faults for each in self.members):
             return step  # its cause is here
-        if not unnamed_hosts(self.cluster.config, self.members):
+        if not self.unnamed_hosts():
             return step
         return Repair(step.cause, LOOK_FURTHER, REPAIR)
+
+    def unnamed_hosts(self) -> list[str]:
+        evidence = self.diagnosis.evidence
+        left_out = evidence.rebuilt.left_out if evidence.rebuilt else {}
+        urls = [each.peer_urls for each in self.members if not each.installed and each.peer_urls]
+        urls += (
+            (left_out[x.name],) for x in evidence.returned if x.name in left_out and not x.place
+        )
+        return logins_for(urls, self.cluster.config)
+
+    def with_new_hosts(self, step: NextStep | None) -> NextStep | None:
+        """At last, install the members that a rebuild has left out. Only an adoption can."""
+        if isinstance(step, Repair | Question) or not (names := tuple(self.newcomers())):
+            return step
+        what = f"The cluster was rebuilt without {listed(names)}."
+        return Repair(Finding.error("CLU-002", CLUSTER, what, "", ""), ADOPT, REPAIR)
+
+    def newcomers(self) -> dict[str, str]:
+        is_ready = self.picture.has_quorum and all(each.is_well for each in self.picture.members)
+        if not (self.new_hosts and is_ready and self.diagnosis.evidence.manager.can_be_adopted):
+            return {}
+        records = filter(None, map(rebuild_record_of, self.founders))
+        missing = {name for x in records for name in x.left_out} - {x.name for x in self.members}
+        return dict(zip(sorted(missing), self.new_hosts, strict=False))
 
     def ways(self, move: Move, picture: Picture) -> Iterator[NextStep]:
         cause = cause_of(self.diagnosis, move)
@@ -144,13 +173,11 @@ class ServiceMembers(ForeignMembers):
 
     @property
     def needs_adoption(self) -> bool:
-        """Tell whether the new cluster needs more than data: certificates, or a new host."""
+        """Tell whether the new cluster needs certificates that cannot be issued in place."""
         has_moved = any((each.rule, each.where) == MOVED for each in self.faults)
         lacks_certificates = any(map(is_blocking, self.faults)) or (has_moved and self.leaves)
         can_issue = self.leaves and self.cluster.ca_key
-        return self.has_files and bool(
-            self.installs_member or (lacks_certificates and not can_issue)
-        )
+        return self.has_files and bool(lacks_certificates) and not can_issue
 
     def adopts(self, repair: Repair) -> bool:
         if repair.move.cure is Cure.REBUILD:
@@ -189,7 +216,9 @@ class ServiceMembers(ForeignMembers):
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
         config = self.cluster.config
         if repair.remedy == LOOK_FURTHER:
-            return await add_hosts(unnamed_hosts(config, self.members), config, run)
+            return await add_hosts(self.unnamed_hosts(), config, run)
+        if self.adopts(repair) and (newcomers := self.newcomers()):
+            return await adopt(self.diagnosis.evidence, repair.cause, run, newcomers.items())
         if self.adopts(repair) or not plans_itself(repair):
             return await super().carry_out(repair, run)
         with volumes_locked(self.rebuild, None) as state:

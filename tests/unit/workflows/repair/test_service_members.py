@@ -71,14 +71,19 @@ async def test_a_disk_that_is_not_mounted_may_have_the_newest_data():
     assert outcome(step) == "a person" and step.cause.rule == "DATA-021"
 
 
-@cases(
-    "finding, options",
-    {"certificates": (fault("TLS-001", stops=True), ""), "a new host": (fault(), "--new-host h4")},
-)
-async def test_only_what_needs_more_than_data_is_adopted(finding, options):
+async def test_a_rebuild_with_expired_certificates_needs_an_adoption():
     evidence = all_down(*TWO_LOST, installed=three())
-    platform, step = await look(evidence, finding, run=unattended(options))
+    platform, step = await look(evidence, fault("TLS-001", stops=True))
     assert platform.adopts(step)
+
+
+async def test_new_hosts_are_only_for_members_that_a_rebuild_has_left_out(monkeypatch):
+    evidence, run = cluster_evidence(installed=three()), unattended("--new-host h4")
+    assert (await look(evidence, run=run))[1] is None
+    record = RebuildRecord("c1", (), {"m3": "", "m4": ""})
+    monkeypatch.setattr("etcdpilot.workflows.repair.services.rebuild_record_of", lambda _: record)
+    platform, step = await look(evidence, run=run)
+    assert platform.adopts(step) and platform.newcomers() == {"m4": "h4"}
 
 
 async def test_unnamed_hosts_are_tried_and_probed_before_they_can_be_given_up(probe):
@@ -101,7 +106,7 @@ async def test_without_a_manager_the_steps_lead_to_the_newest_data_directory():
 
 async def after_rebuild(monkeypatch, old, *, is_settled=False, recorded="new"):
     """m1 was rebuilt alone, and m2 has the `old` data."""
-    record = RebuildRecord(recorded, ("old",), ("m2", "m3"))
+    record = RebuildRecord(recorded, ("old",))
     monkeypatch.setattr(earlier_repairs, "rebuild_record_of", lambda _: record)
     monkeypatch.setattr(earlier_repairs, "is_in_old_data", AsyncMock(return_value=is_settled))
     copies = (
@@ -109,7 +114,7 @@ async def after_rebuild(monkeypatch, old, *, is_settled=False, recorded="new"):
         DataCopy("m2", "old", revision=9, place=seen(2).asked, **old),
     )
     evidence = cluster_evidence(installed=three(), copies=copies)
-    return await earlier_repairs.with_earlier_repairs(evidence)
+    return await earlier_repairs.with_earlier_repairs(evidence, None)
 
 
 @cases(

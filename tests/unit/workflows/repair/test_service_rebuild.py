@@ -113,7 +113,7 @@ async def test_the_control_plane_is_down_throughout_and_the_old_cluster_is_recor
     await take_all(change)
     assert change.supervisor.notes == DOWN_AND_UP
     record, written = rebuild_record_of(as_installed(data)), change.rebuild.written["old"]
-    assert (record.former_ids, record.left_out) == (("1",), ("new",))
+    assert (record.former_ids, record.left_out) == (("1",), {"new": ""})
     assert record.cluster_id == written.cluster_id != "1" and written.revision > 10**6
     assert b"precious" in Path(data.place.database).read_bytes()
 
