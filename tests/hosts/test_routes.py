@@ -72,13 +72,12 @@ def test_a_tunnel_does_not_hide_a_port_that_no_client_reaches(site):
             assert "Reaching etcd-1 through SSH" in said and "blocks its client port" in said
 
 
-@pytest.mark.parametrize("is_checked_first", [True, False])
-def test_hosts_behind_nat_get_their_private_addresses(site, is_checked_first):
-    public = [public_address(each) for each in site.lab.hosts]
+@pytest.mark.parametrize("count", [1, 3])
+def test_hosts_behind_nat_get_their_private_addresses(site, count):
+    public = [public_address(each) for each in site.lab.hosts[:count]]
     with behind_nat(site.lab):
         site.init(*public)
-        if not is_checked_first:
-            assert "`address`" in shown(site, "apply", "--yes", code=None)
+        assert "`address`" in shown(site, "apply", "--yes", code=None)
         advised = re.findall(r"`(address: \S+)`", shown(site, "check", "hosts", code=1))
         for host, setting in zip(public, advised, strict=True):
             site.edit((f"host: {host}", f"host: {host}, {setting}"))

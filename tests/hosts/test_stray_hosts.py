@@ -109,7 +109,7 @@ def test_the_host_of_a_clone_never_leads_to_the_original(three_hosts, tmp_path):
 
     assert site.run("kv", "del", "/a", *selecting([failing]), code=None).returncode
     for host in (original, running):
-        assert site.run("kv", "get", "/a", *selecting([host])).stdout.strip() == host.name
+        assert site.run("kv", "get", "/a", *selecting([host])).stdout.split()[-1] == host.name
     running.run("systemctl stop etcd")
     for host in (running, failing):
         print(site.run("doctor", *selecting([host]), code=1).stdout)

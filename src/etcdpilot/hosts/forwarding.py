@@ -61,6 +61,8 @@ class Forwarding:
             return f"no answer within {seconds:g} s"
         except asyncssh.ChannelOpenError as error:
             return None if is_prohibited(error) else error.reason
+        except (OSError, asyncssh.Error):
+            return "the SSH connection was lost"
         to.close()
         return ""
 

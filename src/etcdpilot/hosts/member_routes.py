@@ -11,7 +11,6 @@ import asyncio
 import math
 import time
 from collections.abc import Awaitable, Collection, Mapping
-from contextlib import suppress
 from functools import partial
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -167,12 +166,15 @@ class MemberRoutes:
         self._note_attempt(member, await attempt)
 
     async def _try_ssh(self, member: MemberSpec, attempt: Attempt) -> None:
-        with suppress(HostFailed):
+        pause = RETRY_SECONDS
+        try:
             if attempt.done():
                 await self._after_refusal(member)
             else:
                 await self._during_silence(member, attempt)
-        self._retry_at[place_of(member)] = time.monotonic() + RETRY_SECONDS
+        except HostFailed:  # it has gone down, and each new login takes its whole time
+            pause = 2 * LOGIN_SECONDS
+        self._retry_at[place_of(member)] = time.monotonic() + pause
 
     async def _after_refusal(self, member: MemberSpec) -> None:
         """Tell a firewall that rejects connections from a member that is stopped, or just starts:

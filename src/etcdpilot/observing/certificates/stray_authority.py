@@ -4,7 +4,7 @@ import asyncio
 import posixpath
 import re
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime
 
@@ -30,6 +30,12 @@ SIDES = {
 }
 # With these, etcd also refuses certificates of its own CA.
 FILTERS = ("client-crl-file", "client-cert-allowed-hostname")
+# $1 a file, $2 a process. Prints something if the file has changed since that has started.
+IS_NEWER = r"""
+ticks=$(sed 's/.*) //' "/proc/$2/stat" | cut -d ' ' -f 20) boot=$(sed -n 's/^btime //p' /proc/stat)
+[ -n "$ticks" ] && [ "$(stat -L -c %Z -- "$1")" -gt $((boot + ticks / 100)) ] && echo yes
+exit 0
+"""
 DAYS = 365
 PLAIN_NAME = re.compile(r"[\w.*-]+")
 
@@ -37,7 +43,7 @@ PLAIN_NAME = re.compile(r"[\w.*-]+")
 async def authority_findings(evidence: ClusterEvidence, own: TlsCredentials) -> list[Finding]:
     """A host that fails meanwhile is reported elsewhere."""
     with suppress(EtcdpilotError):
-        if stale := list(started_with_another_ca(evidence, own)):
+        if stale := [each async for each in started_with_another_ca(evidence, own)]:
             return stale
         strays, sound = split_by_ca(evidence)
         return list(await asyncio.gather(*(stray_finding(x, sound, evidence.now) for x in strays)))
@@ -63,7 +69,9 @@ def asked_as(member: InstalledMember, evidence: ClusterEvidence) -> Iterator[Mem
             yield each
 
 
-def started_with_another_ca(evidence: ClusterEvidence, own: TlsCredentials) -> Iterator[Finding]:
+async def started_with_another_ca(
+    evidence: ClusterEvidence, own: TlsCredentials
+) -> AsyncIterator[Finding]:
     """Report members that refuse a valid certificate of the CA in their own file."""
     stale = []
     for member in evidence.installed:
@@ -76,7 +84,7 @@ def started_with_another_ca(evidence: ClusterEvidence, own: TlsCredentials) -> I
             continue
         chain = chain_or_nothing(own.certificate, content(member, "trusted-ca-file"))
         is_valid = chain and all(x.not_before <= evidence.now < x.not_after for x in chain)
-        if is_valid and not any(map(member.options.get, FILTERS)):
+        if is_valid and not any(map(member.options.get, FILTERS)) and await has_newer_ca(member):
             stale.append(member)
     if stale:
         yield Finding.error(
@@ -91,6 +99,13 @@ def started_with_another_ca(evidence: ClusterEvidence, own: TlsCredentials) -> I
                 *(Remedy(f"On {each.host}:", each.manager.restart) for each in stale),
             ),
         )
+
+
+async def has_newer_ca(member: InstalledMember) -> bool:
+    if member.process is None:
+        return False
+    arguments = (member.path("trusted-ca-file"), str(member.process.pid))
+    return bool(await member.machine.run("looking at its CA file", IS_NEWER, *arguments))
 
 
 def split_by_ca(evidence: ClusterEvidence) -> tuple[list[InstalledMember], list[InstalledMember]]:
