@@ -48,6 +48,8 @@ class CorrectMembers(OfMembers):
     traits = Trait.PAUSES_MEMBER | Trait.STARTS
 
     def __str__(self) -> str:
+        if self.corrections and all(x.rejoins and not x.files for x in self.corrections):
+            return f"start {listed(self.members)} with an empty WAL"
         return f"correct and restart {listed(self.members)}"
 
     def after(self, before: Membership) -> Membership:

@@ -14,7 +14,6 @@ from etcdpilot.model.edits import MemberEdit
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Plan, PlanningInput
-from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.member_state import Standing
 from etcdpilot.model.state.membership import MemberState, Quorum
@@ -98,7 +97,7 @@ async def describe(
         may_vote=is_working or (has_process and not takes_no_part),
         unmounted="" if is_working else start.unmounted,
         switches_data=place.data != question_about(member).data,
-        is_static_pod=isinstance(member.manager, Kubeadm),
+        is_static_pod=member.is_static_pod,
     )
 
 

@@ -45,6 +45,8 @@ class Remains(SurvivorCollector):
         if name in self.failed and copy and not (copy / "member/wal").exists():
             del self.logs[name], self.incomplete[name]
             self.damage.pop(name, None)
+            if not (copy / "member").exists():
+                self.failed[name] = f"{self.members[name].place.data} has no data."
 
     async def snapshot_of(self, name: str) -> Path:
         assert self.take_snapshot is not None
