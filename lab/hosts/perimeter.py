@@ -27,7 +27,7 @@ def only_ssh(lab: Lab, verdict: str = DROP) -> AbstractContextManager[None]:
     )
 
 
-def public_address(host: Host) -> str:
+def public_address(host: Host | network.Node) -> str:
     """Return the address of a host behind NAT. The host neither has it nor reaches it."""
     return f"10.77.0.{200 + network.node_of(host.name).number}"
 

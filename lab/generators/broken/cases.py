@@ -12,7 +12,16 @@ from fnmatch import fnmatchcase
 from random import Random
 
 from lab.generators.broken import host_mistakes, option_mistakes
-from lab.generators.broken.installation import LAYOUTS, RELEASES, Design, Member, sound_members
+from lab.generators.broken.installation import (
+    DIRECTORIES,
+    FIELD_LAYOUTS,
+    PLAIN_LAYOUTS,
+    RELEASES,
+    ROUTES,
+    Design,
+    Member,
+    sound_members,
+)
 from lab.generators.broken.table import FIRST, LATER, Clue, Row, Scene
 from lab.hosts.etcd_binaries import DEBIAN_RELEASE
 from lab.support.programs import LabError
@@ -39,6 +48,7 @@ class Wishes:
     design: dict[str, object] = field(default_factory=dict)
     moment: str | None = None
     on: str | None = None
+    from_the_field: bool = False
 
 
 @dataclass(frozen=True)
@@ -116,7 +126,7 @@ def draw(seed: int, wishes: Wishes) -> Case:
 
 def draw_design(random: Random, wishes: Wishes) -> Design:
     design = Design(
-        layout=random.choice(list(LAYOUTS)),
+        layout=random.choice(FIELD_LAYOUTS if wishes.from_the_field else PLAIN_LAYOUTS),
         size=random.choice((1, 3, 3)),
         tls=random.random() < 0.5,
         release=random.choice(RELEASES),
@@ -125,6 +135,10 @@ def draw_design(random: Random, wishes: Wishes) -> Design:
         service_type=random.choice(("notify", "notify", "simple")),
         restart=random.choice(("on-failure", "on-failure", "always", "no")),
     )
+    if wishes.from_the_field:
+        (directory,) = random.choices(DIRECTORIES, (3, 2, 1, 1))
+        (route,) = random.choices(ROUTES, (5, 2, 1))
+        design = replace(design, directory=directory, route=route)
     design = replace(design, **wishes.design)
     if design.layout == "package" and "release" not in wishes.design:
         return replace(design, release=DEBIAN_RELEASE)

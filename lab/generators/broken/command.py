@@ -8,6 +8,7 @@ import traceback
 from argparse import ArgumentParser, BooleanOptionalAction, Namespace
 from collections.abc import Iterator
 from dataclasses import asdict
+from itertools import islice
 from multiprocessing.connection import Connection, wait
 from pathlib import Path
 from random import Random
@@ -17,13 +18,15 @@ from lab.generators.broken.cases import ROWS, Wishes, draw
 from lab.generators.broken.containers import cases as container_cases
 from lab.generators.broken.containers import stage as container_stage
 from lab.generators.broken.containers import trial as container_trial
-from lab.generators.broken.installation import LAYOUTS, RELEASES, Design
+from lab.generators.broken.installation import DIRECTORIES, LAYOUTS, RELEASES, ROUTES, Design
 from lab.generators.broken.summary import Record, has_passed, lines_of, summary
 from lab.generators.broken.table import FIRST, LATER
 from lab.generators.broken.trial import try_case, verdict
 from lab.hosts import Lab, LabError, why_not
-from lab.hosts.engine_image import why_no_engines
+from lab.hosts.engine_image import engine_folder, why_no_engines
 from lab.hosts.etcd_binaries import debian_package_folder, etcd_folder
+from lab.hosts.host_packages import why_no_packages
+from lab.hosts.perimeter import as_client
 from lab.support import forking
 
 
@@ -36,6 +39,7 @@ def parser() -> ArgumentParser:
     add("--seed", type=seed_list, default=[1], help="such as 7, 1-50 or 3,9,12")
     add("--broken", type=int, metavar="N", help="go on from the seed until N were broken")
     add("--containers", action="store_true", help="draw containers; --repair follows all advice")
+    add("--field", action="store_true", help="draw shells, wrappers, supervisors, links and NAT")
     add("--jobs", type=int, default=1, help="cases at the same time; most of a case is waiting")
     add("--program", action="append", type=absolute, help="an etcdpilot to judge; may be repeated")
     add("--repair", action="store_true", help="then run `repair --yes` of the first program")
@@ -56,6 +60,8 @@ def parser() -> ArgumentParser:
     add = parser.add_argument_group("in place of what the seed draws").add_argument
     add("--mistake", action="append", default=[], help="KIND[/ROW[/SUBJECT]] or none; repeatable")
     add("--layout", choices=(*LAYOUTS, *container_cases.LAYOUTS))
+    add("--directory", choices=DIRECTORIES, help="what else /var/lib/etcd is")
+    add("--route", choices=ROUTES, help="how the controller reaches the hosts")
     add("--size", type=int, choices=(1, 3))
     add("--tls", action=BooleanOptionalAction)
     add("--release", choices=RELEASES)
@@ -74,25 +80,29 @@ def absolute(path: str) -> str:
 
 
 def wishes_of(asked: Namespace) -> Wishes:
-    design = {name: getattr(asked, name) for name in ("layout", "size", "tls", "release")}
+    names = ("layout", "directory", "route", "size", "tls", "release")
+    design = {name: getattr(asked, name) for name in names}
     given = {name: value for name, value in design.items() if value is not None}
-    return Wishes(tuple(asked.mistake), given, asked.moment, asked.on)
+    return Wishes(tuple(asked.mistake), given, asked.moment, asked.on, asked.field)
 
 
 def what_is_missing() -> str | None:
     for folder in (debian_package_folder(), *(etcd_folder() / each for each in RELEASES)):
         if not folder.exists():
             return f"{folder} is missing: run `make lab`"
-    return why_not()
+    return why_not() or why_no_packages()
 
 
 def command(asked: Namespace) -> int:
-    if reason := what_is_missing() or (asked.containers and why_no_engines()):
+    may_need_docker = asked.containers or asked.field or asked.layout == "docker-wrapper"
+    if reason := what_is_missing() or (may_need_docker and why_no_engines()):
         raise LabError(reason)
     if asked.layout and asked.containers != (asked.layout in container_cases.LAYOUTS):
         raise LabError("--containers goes with the layouts compose and run, and only with them")
     if asked.containers and (asked.kill or asked.tls is not None or asked.mistake[1:]):
         raise LabError("--containers takes one mistake, and neither --kill nor --tls")
+    if asked.containers and (asked.field or asked.directory or asked.route):
+        raise LabError("--containers goes with none of --field, --directory and --route")
     if asked.list:
         designs = [Design(x, tls=True, release=y) for x in LAYOUTS for y in RELEASES]
         if asked.containers:
@@ -138,15 +148,20 @@ def new_records(asked: Namespace) -> Iterator[Record]:
         range(asked.seed[0], asked.seed[0] + 10 * asked.broken) if asked.broken else asked.seed
     )
     wanted = asked.broken or len(asked.seed)
-    idle = [start_job(asked) for _ in range(min(asked.jobs, wanted))]
+    idle: list[Connection] = []
+    has_docker: dict[Connection, bool] = {}
     kills_left = asked.kill
     busy: list[Connection] = []
     asked.into.parent.mkdir(parents=True, exist_ok=True)
     try:
         with asked.into.open("w") as file:
             while True:
-                while idle and len(busy) < wanted and (seed := next(seeds, None)) is not None:
-                    busy.append(idle.pop())
+                for seed in islice(seeds, min(asked.jobs, wanted) - len(busy)):
+                    in_docker = asked.containers or draw(seed, wishes_of(asked)).design.in_docker
+                    if idle and has_docker[idle[-1]] != in_docker:
+                        idle.pop().close()  # gRPC's threads cannot move to another lab
+                    busy.append(idle.pop() if idle else start_job(asked, in_docker))
+                    has_docker[busy[-1]] = in_docker
                     busy[-1].send((seed, kills_left > 0))
                 if not busy:
                     return
@@ -163,20 +178,23 @@ def new_records(asked: Namespace) -> Iterator[Record]:
             job.close()
 
 
-def start_job(asked: Namespace) -> Connection:
+def start_job(asked: Namespace, in_docker: bool) -> Connection:
     ours, its = multiprocessing.Pipe()
     with its:
-        multiprocessing.get_context("spawn").Process(target=work, args=(its, asked)).start()
+        multiprocessing.get_context("spawn").Process(
+            target=work, args=(its, asked, in_docker)
+        ).start()
     return ours
 
 
-def work(parent: Connection, asked: Namespace) -> None:
+def work(parent: Connection, asked: Namespace, in_docker: bool) -> None:
     """Try each seed that the parent sends, until it closes the connection."""
     wishes = wishes_of(asked)
     if (asked.broken or len(asked.seed)) > 4 * asked.jobs:
         forking.allow()
-    lab = container_stage.boot() if asked.containers else Lab.up(asked.size or 3)
-    with lab, lab.inside_controller():
+    image = str(engine_folder()) if in_docker else ""
+    lab = container_stage.boot() if asked.containers else Lab.up(asked.size or 3, node_image=image)
+    with lab, lab.inside_controller() if asked.containers else as_client(lab):
         needs_new_hosts = False
         while True:
             try:
@@ -197,4 +215,5 @@ def work(parent: Connection, asked: Namespace) -> None:
             if not asked.containers:
                 stage.clear(lab, case)
                 needs_new_hosts = "repair" in record or record["state"] == "not built"
+                needs_new_hosts |= not stage.can_be_cleared(case.design)
             parent.send(record | {"wishes": asdict(wishes), "containers": asked.containers})

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from random import Random
 
 from lab.generators.broken.client import Client
-from lab.generators.broken.installation import Member
+from lab.generators.broken.installation import NOBODY, Member
 from lab.generators.broken.judge import is_error
 from lab.generators.broken.program import Program
 from lab.generators.broken.stage import wait_for
@@ -30,7 +30,9 @@ def stall_disk(lab: Lab, member: Member, client: Client) -> str:
 
 
 def kill(lab: Lab, member: Member, client: Client) -> str:
-    lab.host(member.host).run("systemctl kill -s KILL etcd; sleep 1; systemctl start etcd")
+    host = lab.host(member.host)
+    host.kill("etcd")
+    host.run(f"sleep 1; {member.design.form.manager.start}")
     return "crashed"
 
 
@@ -45,7 +47,8 @@ def call_without_tls(lab: Lab, member: Member, client: Client) -> str:
 def oversights_of_episode(program: Program, client: Client) -> Iterator[str]:
     """Cause a fault once, or in every fourth case three times. Yield what `doctor` gets wrong."""
     case, random = program.case, Random(f"episode {program.case.seed}")
-    fault = random.choice([stall_disk, kill, *[call_without_tls] * case.design.tls])
+    kills = [] if case.design.form.manager is NOBODY else [kill]  # nobody would record its end
+    fault = random.choice([stall_disk, *kills, *[call_without_tls] * case.design.tls])
     member, times = random.choice(case.sound), random.choice((1, 1, 1, 3))
     for number in range(times):
         time.sleep(BETWEEN if number else 0)
@@ -61,8 +64,8 @@ def oversights_of_episode(program: Program, client: Client) -> Iterator[str]:
 
 def causes_in_logs(program: Program) -> set[str]:
     """Return the faults that `explain` finds in the journals, without probes and unknown lines."""
-    lab = program.lab
-    logs = (lab.host(x.host).run("journalctl -q -a -u etcd").stdout for x in program.case.sound)
+    lab, read = program.lab, program.case.design.form.manager.log
+    logs = (lab.host(x.host).run(read, check=False).stdout for x in program.case.sound)
     file = lab.home / "journals.log"
     file.write_text("".join(logs) or "none")
     done = lab.run_etcdpilot(

@@ -19,8 +19,9 @@ CONDITION = r"(?i)\b(if|unless|otherwise|never|do not|without)\b"
 REBUILDS = (
     r"etcdpilot (restore|recover (quorum|data))|snapshot restore|(with|add) \W*force-new-cluster"
 )
-REMOVES = r"member (remove|replace)\b.*|\b(mv|rm) [^\n]*/var/lib/etcd(/default)?(/member)?/?(\s|$)"
-DELETES = r"\brm [^\n]*/var/lib/etcd(/default)?(/member\S*|/\*?)?(\s|`|$)"
+DATA = r"(/var/lib/etcd|/mnt/etcd-disk)(/default(\.etcd)?)?"
+REMOVES = rf"member (remove|replace)\b.*|\b(mv|rm) [^\n]*{DATA}(/member)?/?(\s|$)"
+DELETES = rf"\brm [^\n]*{DATA}(/member\S*|/\*?)?(\s|`|$)"
 DROPS_ENDPOINT = r"(?i)(out of|remove .* from) the endpoints"
 
 

@@ -6,7 +6,15 @@ from __future__ import annotations
 from pathlib import PurePath
 
 from lab.generators.broken import certificates
-from lab.generators.broken.installation import PKI, RELEASES, TLS_OPTIONS, UNIT, Design
+from lab.generators.broken.installation import (
+    PKI,
+    RELEASES,
+    SUPERVISORD,
+    TLS_OPTIONS,
+    UNIT,
+    VENDOR_UNIT,
+    Design,
+)
 from lab.generators.broken.option_mistakes import foreign_address, individual_options
 from lab.generators.broken.table import FIRST, LATER, Clue, Scene, Table, either, literal, option
 
@@ -191,7 +199,7 @@ BINARY_DEFECTS = {
 }
 
 
-@TABLE.row("binary/unusable", BINARY_DEFECTS)
+@TABLE.row("binary/unusable", lambda design: () if design.in_docker else BINARY_DEFECTS)
 def spoil_binary(scene: Scene, how: str) -> Clue:
     script, defect = BINARY_DEFECTS[how]
     scene.member.scripts.append(script.format(scene.member.design.binary))
@@ -228,10 +236,27 @@ DIRECTIVES = {
     "PrivateNetwork": ("yes", ""),
     "RestrictAddressFamilies": ("AF_UNIX", ""),
 }
+SUPERVISORD_SETTINGS = {"directory": "/srv/etcd", "user": "nobody"}
 
 
-@TABLE.row("limit/directive", LIMITS)
-@TABLE.row("unit/directive", DIRECTIVES)
+def is_confined_by_unit(design: Design) -> bool:
+    return bool(design.form.unit) and not design.in_docker
+
+
+@TABLE.row("unit/program", lambda x: SUPERVISORD_SETTINGS if x.form.manager is SUPERVISORD else ())
+def set_program_setting(scene: Scene, name: str) -> Clue:
+    value = scene.member.directives[name] = SUPERVISORD_SETTINGS[name]
+    return Clue(literal(value))
+
+
+@TABLE.row("limit/container", lambda design: ["memory"] if design.in_docker else [])
+def limit_container(scene: Scene, _: str) -> Clue:
+    scene.member.memory = "6M"
+    return Clue("memory")
+
+
+@TABLE.row("limit/directive", lambda design: LIMITS if is_confined_by_unit(design) else ())
+@TABLE.row("unit/directive", lambda design: DIRECTIVES if is_confined_by_unit(design) else ())
 def set_directive(scene: Scene, name: str) -> Clue:
     value, words = (LIMITS | DIRECTIVES)[name]
     scene.member.directives[name] = value
@@ -252,7 +277,7 @@ DISK_DEFECTS = {
 @TABLE.row("limit/disk", DISK_DEFECTS)
 def spoil_disk(scene: Scene, how: str) -> Clue:
     script, defect = DISK_DEFECTS[how]
-    scene.member.scripts.append(script.format("/var/lib/etcd"))
+    scene.member.scripts.append(script.format(scene.member.design.storage))
     return Clue("disk|file system|/var/lib/etcd", defect)
 
 
@@ -264,17 +289,19 @@ DROP_INS = {
 }
 
 
-@TABLE.row("unit/drop-in", DROP_INS)
+@TABLE.row("unit/drop-in", lambda design: DROP_INS if design.form.unit else ())
 def add_drop_in(scene: Scene, name: str) -> Clue:
     text, thing = DROP_INS[name]
     scene.member.files[f"{UNIT}.d/site.conf"] = text.format(scene.member.design.binary)
     return Clue(thing)
 
 
-@TABLE.row("unit/state", lambda design: ["stopped"] + ["masked"] * (design.layout == "package"))
+@TABLE.row(
+    "unit/state", lambda design: ["stopped"] + ["masked"] * (design.form.unit == VENDOR_UNIT)
+)
 def leave_stopped(scene: Scene, state: str) -> Clue:
     scene.member.is_started = False
     if state == "masked":
         scene.member.scripts.append(f"ln -s /dev/null {UNIT}")
         return Clue("masked")
-    return Clue("stopped|(never|not) (been )?started|systemctl start")
+    return Clue("stopped|(never|not) (been )?started|(systemctl|supervisorctl.*) start")

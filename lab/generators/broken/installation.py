@@ -9,21 +9,95 @@ from functools import cache
 
 from lab.generators.broken.certificates import ca_pem, key_pem, leaf_pem
 from lab.hosts.etcd_binaries import debian_package_folder, etcd_folder
+from lab.hosts.installations.container_images import image_name
 from lab.hosts.network import node_of
+from lab.hosts.perimeter import public_address
 
 RELEASES = ("3.4.23", "3.5.35", "3.6.16", "3.7.3")
 UNIT = "/etc/systemd/system/etcd.service"
 VENDOR_UNIT = "/usr/lib/systemd/system/etcd.service"
 DROP_IN = "/etc/systemd/system/etcd.service.d/override.conf"
 PKI = "/etc/etcd/pki"
-# Each layout, and the file that has its options.
+SCRIPT = "/opt/etcd/start.sh"
+LOG = "/var/log/store/etcd.log"
+DISK = "/mnt/etcd-disk"
+
+
+@dataclass(frozen=True)
+class Manager:
+    """The scripts with which an operator handles a member."""
+
+    start: str
+    stop: str
+    log: str
+    is_idle: str  # succeeds unless a start is under way
+
+
+SYSTEMD = Manager(
+    start="systemctl start --no-block etcd",
+    stop="systemctl stop etcd",
+    log="journalctl -q -a -u etcd",
+    is_idle="systemctl show -P SubState etcd | grep -Ex 'failed|dead|auto-restart'",
+)
+SUPERVISORD = Manager(
+    start="supervisorctl update; supervisorctl start etcd",
+    stop="supervisorctl stop etcd",
+    log=f"cat {LOG}",
+    is_idle="! supervisorctl status etcd | grep -E 'STARTING|RUNNING|BACKOFF'",
+)
+NOBODY = Manager(
+    start=f"systemd-run --quiet --scope --uid etcd --gid etcd setsid {SCRIPT}",
+    stop="pid=$(cat /opt/etcd/etcd.pid); kill $pid; tail --pid=$pid -s 0.1 -f /dev/null",
+    log=f"cat {LOG}",
+    is_idle="true",
+)
+
+
+@dataclass(frozen=True)
+class Layout:
+    options_file: str
+    syntax: str  # of that file
+    manager: Manager = SYSTEMD
+    unit: str = UNIT
+    binary: str = "/usr/local/bin/etcd"
+    data_dir: str = "/var/lib/etcd"
+    packages: tuple[str, ...] = ()
+
+
 LAYOUTS = {
-    "flags": UNIT,
-    "environment": "/etc/etcd/etcd.env",
-    "configuration": "/etc/etcd/etcd.conf.yml",
-    "drop-in": DROP_IN,
-    "package": "/etc/default/etcd",
+    "flags": Layout(UNIT, "flags"),
+    "environment": Layout("/etc/etcd/etcd.env", "environment"),
+    "configuration": Layout("/etc/etcd/etcd.conf.yml", "configuration"),
+    "drop-in": Layout(DROP_IN, "drop-in"),
+    "package": Layout(
+        "/etc/default/etcd",
+        "environment",
+        unit=VENDOR_UNIT,
+        binary="/usr/bin/etcd",
+        data_dir="/var/lib/etcd/default",
+        packages=("etcd-server", "etcd-client"),
+    ),
+    "rpm": Layout(
+        "/etc/etcd/etcd.conf",
+        "environment",
+        unit=VENDOR_UNIT,
+        binary="/usr/bin/etcd",
+        data_dir="/var/lib/etcd/default.etcd",
+    ),
+    "rpm-with-flags": Layout(UNIT, "flags", binary="/usr/bin/etcd"),
+    "wrapper": Layout(SCRIPT, "flags"),
+    "wrapper-without-exec": Layout(SCRIPT, "flags"),
+    "docker-wrapper": Layout("/etc/etcd/etcd.env", "env-file"),
+    "supervisord": Layout(
+        "/etc/supervisor/conf.d/etcd.conf", "ini", SUPERVISORD, unit="", packages=("supervisor",)
+    ),
+    "nohup": Layout(SCRIPT, "flags", NOBODY, unit=""),
 }
+# Tests name seeds, so a new layout must not change what these draw.
+PLAIN_LAYOUTS = ("flags", "environment", "configuration", "drop-in", "package")
+FIELD_LAYOUTS = ("package", *(each for each in LAYOUTS if each not in PLAIN_LAYOUTS))
+DIRECTORIES = ("plain", "link", "home", "working-directory")  # what else /var/lib/etcd is
+ROUTES = ("direct", "nat", "only-ssh")  # how the controller reaches the hosts
 TUNING = {
     "heartbeat-interval": "100",
     "election-timeout": "1000",
@@ -56,9 +130,25 @@ class Design:
     tuned: bool = False
     service_type: str = "notify"
     restart: str = "on-failure"
+    directory: str = "plain"
+    route: str = "direct"
 
     def __str__(self) -> str:
-        return f"{self.size} x {self.release} {self.layout} {self.scheme}"
+        unusual = [each for each in (self.directory, self.route) if each not in ("plain", "direct")]
+        return " ".join([f"{self.size} x {self.release}", self.layout, self.scheme, *unusual])
+
+    @property
+    def form(self) -> Layout:
+        return LAYOUTS[self.layout]
+
+    @property
+    def in_docker(self) -> bool:
+        return self.layout == "docker-wrapper"
+
+    @property
+    def storage(self) -> str:
+        """Return the real path of /var/lib/etcd."""
+        return DISK if self.directory == "link" else "/var/lib/etcd"
 
     @property
     def scheme(self) -> str:
@@ -66,15 +156,15 @@ class Design:
 
     @property
     def binary(self) -> str:
-        return "/usr/bin/etcd" if self.layout == "package" else "/usr/local/bin/etcd"
+        return self.form.binary
 
     @property
     def data_dir(self) -> str:
-        return "/var/lib/etcd/default" if self.layout == "package" else "/var/lib/etcd"
+        return self.form.data_dir
 
     @property
     def options_file(self) -> str:
-        return LAYOUTS[self.layout]
+        return self.form.options_file
 
 
 @dataclass
@@ -96,6 +186,11 @@ class Member:
     scripts: list[str] = field(default_factory=list)  # run as root before the start
     blocked_ports: list[str] = field(default_factory=list)
     is_started: bool = True
+    memory: str = "512M"  # the limit of its container
+
+    @property
+    def ssh_address(self) -> str:
+        return public_address(node_of(self.host)) if self.design.route == "nat" else self.address
 
     @property
     def client_url(self) -> str:
@@ -174,33 +269,113 @@ def layout_files(member: Member) -> dict[str, str]:
     design, path = member.design, member.design.options_file
     options = {member.spellings.get(name, name): value for name, value in member.options.items()}
     assignments = "".join(f'{variable_of(name)}="{value}"\n' for name, value in options.items())
+    flags = [f"--{name}={value}" for name, value in options.items()]
     match design.layout:
         case "flags":
-            return {UNIT: unit(member, [f"--{name}={value}" for name, value in options.items()])}
+            return {UNIT: unit(member, flags)}
         case "environment":
             return {UNIT: unit(member, [], EnvironmentFile=path), path: assignments}
         case "configuration":
             return {UNIT: unit(member, [f"--config-file={path}"]), path: configuration(member)}
         case "drop-in":
             return {UNIT: unit(member, []), path: service_section({}, options)}
-    package = debian_package_folder()
+        case "rpm":
+            start = through_bash(member, [])
+            text = unit(member, [], EnvironmentFile=f"-{path}", ExecStart=start)
+            return {VENDOR_UNIT: text, path: assignments}
+        case "rpm-with-flags":
+            return {UNIT: unit(member, [], ExecStart=through_bash(member, flags))}
+        case "wrapper":
+            text = script(member, f"exec {command_line(member, flags)}")
+            return {UNIT: unit(member, [], ExecStart=path), path: text}
+        case "wrapper-without-exec":
+            text = script(member, command_line(member, flags))
+            return {UNIT: unit(member, [], ExecStart=path, Type="simple"), path: text}
+        case "docker-wrapper":
+            return docker_files(member) | {path: assignments.replace('"', "")}
+        case "supervisord":
+            return {path: program_section(member, flags)}
+        case "nohup":
+            start = f"nohup {command_line(member, flags)} >>{LOG} 2>&1 &"
+            lines = (f"cd {start_directory(design)}", start, "echo $! >/opt/etcd/etcd.pid")
+            return {path: script(member, *lines)}
+    return package_files(member, assignments)
+
+
+def package_files(member: Member, assignments: str) -> dict[str, str]:
+    """Return what a person adds to Debian's package."""
+    path = member.design.options_file
     if member.flags:
         assignments += f'DAEMON_ARGS="{" ".join(member.flags)}"\n'
-    files = {
-        VENDOR_UNIT: (package / "lib/systemd/system/etcd.service").read_text(),
-        path: (package / "etc/default/etcd").read_text() + assignments,
-    }
-    if member.directives or member.variables:
-        files[DROP_IN] = service_section(member.directives, member.variables)
+    files = {path: (debian_package_folder() / path[1:]).read_text() + assignments}
+    directives = working_directory(member.design) | member.directives
+    if directives or member.variables:
+        files[DROP_IN] = service_section(directives, member.variables)
     return files
+
+
+def command_line(member: Member, flags: list[str], between: str = " \\\n  ") -> str:
+    return between.join([member.design.binary, *flags, *member.flags])
+
+
+def through_bash(member: Member, flags: list[str]) -> str:
+    return f'/bin/bash -c "GOMAXPROCS=$(nproc) {command_line(member, flags)}"'
+
+
+def script(member: Member, *lines: str) -> str:
+    """Render a start script. It has the variables, unless a unit does."""
+    variables = {} if member.design.form.unit else member.variables
+    exports = [f"export {variable_of(name)}={value}" for name, value in variables.items()]
+    return "\n".join(["#!/bin/sh", *exports, *lines, ""])
+
+
+def docker_files(member: Member) -> dict[str, str]:
+    arguments = (
+        f"/usr/bin/docker run --name=etcd --net=host --memory={member.memory}",
+        f"--env-file={member.design.options_file}",
+        "-v /var/lib/etcd:/var/lib/etcd -v /etc/etcd:/etc/etcd:ro",
+        f"{image_name(member.release)} {command_line(member, [])}",
+    )
+    directives = {
+        "Type": "simple",
+        "User": "root",
+        "ExecStartPre": "-/usr/bin/docker rm --force etcd",
+        "ExecStart": SCRIPT,
+        "ExecStop": "/usr/bin/docker stop etcd",
+    }
+    return {UNIT: unit(member, [], **directives), SCRIPT: script(member, " \\\n  ".join(arguments))}
+
+
+def program_section(member: Member, flags: list[str]) -> str:
+    restarts = {"always": "true", "on-failure": "unexpected", "no": "false"}
+    settings = {
+        "command": command_line(member, flags, "\n  "),
+        "environment": ",".join(f'{variable_of(x)}="{y}"' for x, y in member.variables.items()),
+        "directory": start_directory(member.design),
+        "user": "etcd",
+        "autostart": "" if member.is_started else "false",
+        "autorestart": restarts[member.design.restart],
+        "redirect_stderr": "true",
+        "stdout_logfile": LOG,
+    } | member.directives
+    return "[program:etcd]\n" + "".join(f"{x}={value}\n" for x, value in settings.items() if value)
+
+
+def working_directory(design: Design) -> dict[str, str]:
+    return {"WorkingDirectory": "/var/lib/etcd"} if design.directory == "working-directory" else {}
+
+
+def start_directory(design: Design) -> str:
+    return working_directory(design).get("WorkingDirectory", "/opt/etcd")
 
 
 def unit(member: Member, flags: list[str], **more: str) -> str:
     directives = {
         "Type": member.design.service_type,
         "User": "etcd",
+        **working_directory(member.design),
         **more,
-        "ExecStart": " \\\n  ".join([member.design.binary, *flags, *member.flags]),
+        "ExecStart": more.get("ExecStart") or command_line(member, flags),
         "Restart": member.design.restart,
         "RestartSec": "10",
         "LimitNOFILE": "65536",

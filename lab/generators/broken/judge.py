@@ -65,7 +65,8 @@ def members_in(case: Case, text: str) -> list[Member]:
     mentioned = []
     for sound, planted in zip(case.sound, case.members, strict=True):
         wrong_names = {planted.options.get("name") or sound.name} - right_names
-        if re.search(literal(sound.name, sound.address, sound.host, *wrong_names), text):
+        names = (sound.name, sound.address, sound.ssh_address, sound.host, *wrong_names)
+        if re.search(literal(*names), text):
             mentioned.append(sound)
     return mentioned
 

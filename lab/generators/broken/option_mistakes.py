@@ -135,7 +135,7 @@ def copy_from_neighbour(scene: Scene, name: str) -> Clue:
 def set_twice(scene: Scene, name: str) -> Clue:
     """Set an option as a flag and as a variable, or as a flag that a configuration file hides."""
     member, value = scene.member, scene.sound.options[name]
-    if member.design.layout == "flags":
+    if member.design.form.syntax in ("flags", "ini"):
         member.variables[name] = value
     else:
         member.flags.append(f"--{name}={value}")
@@ -210,12 +210,21 @@ SLIPS = {
         "open-quote": (LINE + '"$', r"\1\2", "quot(e|ation)"),
     },
 }
-SLIPS["package"] = SLIPS["environment"]
+SLIPS["env-file"] = {
+    "export": SLIPS["environment"]["export"],
+    "comment": SLIPS["environment"]["comment"],
+    "quotes": (LINE, r'\1"\2"', "quot(e|ation)"),  # Docker keeps them
+}
+SLIPS["ini"] = {
+    "space": SLIPS["flags"]["space"],
+    "long-dash": SLIPS["flags"]["long-dash"],
+    "not-indented": ("^  --listen-client", "--listen-client", "indent"),
+}
 
 
-@TABLE.row("option/syntax", lambda design: SLIPS[design.layout])
+@TABLE.row("option/syntax", lambda design: SLIPS[design.form.syntax])
 def slip(scene: Scene, name: str) -> Clue:
-    pattern, replacement, words = SLIPS[scene.member.design.layout][name]
+    pattern, replacement, words = SLIPS[scene.member.design.form.syntax][name]
     scene.member.slips.append((pattern, replacement))
     return Clue(either(words, option("listen-client-urls")))
 

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import json
 import subprocess
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
 from lab.generators.broken.cases import Case
+from lab.generators.broken.circles import circle_from
 from lab.hosts import Lab
 
 TIME_LIMIT = 420
@@ -21,12 +23,20 @@ class Program:
     last: dict[str, Any] = field(default_factory=dict)  # what `doctor` has printed
 
     def argv(self, verb: str, *options: str) -> list[str]:
-        hosts = ",".join(each.address for each in self.case.sound)
+        hosts = ",".join(each.ssh_address for each in self.case.sound)
         return [self.path, verb, "--host", hosts, *options]
 
     def run(self, verb: str, *options: str) -> tuple[int | None, str, str]:
         """Return the exit code, which is None after the time limit, stdout and stderr."""
-        argv = self.argv(verb, *options)
+        return self.run_as_printed(self.argv(verb, *options)[1:])
+
+    def circle_from(self, output: str, verb: str, *options: str) -> str:
+        """Return the way by which the output of this failed command leads back to it, if any."""
+        failed = self.argv(verb, *options)[1:]
+        return circle_from(failed, output, lambda words: "".join(self.run_as_printed(words)[1:]))
+
+    def run_as_printed(self, words: Sequence[str]) -> tuple[int | None, str, str]:
+        argv = [self.path, *words]
         try:
             done = self.lab.run_etcdpilot(argv, cwd=self.lab.home, timeout=TIME_LIMIT)
         except subprocess.TimeoutExpired:

@@ -32,6 +32,8 @@ WATCHED = (
     "etc/default/etcd*",
     "etc/systemd/system/etcd*",
     "etc/systemd/system/etcd*/*",
+    "etc/supervisor/conf.d/*",
+    "opt/etcd/*.sh*",
     "usr/bin/etcd*",
     "usr/local/*/etcd*",
     "var/lib/etcd*",
@@ -61,6 +63,9 @@ def repair(program: Program, client: Client, before: Health, *, kills: bool) -> 
         answers += new
         last = judged_run(program, client, before, had_copy, *answers)
         record["answered"] = last | {"answers": answers}
+    if last["exit_code"] and last["problem"]:
+        options = (*options_of(case), *answers)
+        record["circle"] = program.circle_from(last["output"], "repair", *options)
     return record
 
 

@@ -5,15 +5,29 @@ from __future__ import annotations
 import shutil
 import time
 from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 from pathlib import PurePath
 
 from lab.generators.broken.cases import Case
 from lab.generators.broken.client import Client, Health, has_cluster_version
 from lab.generators.broken.host_mistakes import OLD_DATA
-from lab.generators.broken.installation import PKI, UNIT, VENDOR_UNIT, Member, files_of
+from lab.generators.broken.installation import (
+    DISK,
+    LOG,
+    PKI,
+    SUPERVISORD,
+    UNIT,
+    VENDOR_UNIT,
+    Design,
+    Member,
+    files_of,
+)
 from lab.generators.broken.table import LATER
 from lab.hosts import Host, Lab, LabError
 from lab.hosts.etcd_binaries import etcd_folder
+from lab.hosts.host_packages import install_packages
+from lab.hosts.installations.container_images import load_images
+from lab.hosts.perimeter import behind_nat, only_ssh
 from lab.support.programs import run
 
 PATIENCE = 9  # seconds for members that run and do not serve: several election timeouts
@@ -22,15 +36,20 @@ SOUND_PATIENCE = 60
 INSTALL = f"""
 grep -q ^etcd: /etc/passwd || useradd --system --user-group --home-dir /var/lib/etcd etcd
 install -d -o etcd -g etcd -m 700 /var/lib/etcd {{data}}
-chmod 755 {{release}}/etcd; ln -f {{release}}/* {{bin}}
+chmod 755 {{release}}/etcd
 if [ -d {PKI} ]; then chown etcd:etcd {PKI}/*; chmod 600 {PKI}/*.key; fi
-ln -sf {{unit}} /etc/systemd/system/multi-user.target.wants/
 """
+# The link is relative, so that the judges can follow it from outside the host.
+PREPARE_DIRECTORY = {
+    "link": f"mkdir -p -m 700 {DISK}/lost+found; mount --bind {DISK} {DISK}; "
+    f"rm -rf /var/lib/etcd; ln -s ../..{DISK} /var/lib/etcd",
+    "home": "cp -rT /etc/skel /var/lib/etcd",
+}
 REMOVE = f"""
 systemctl stop etcd shop; systemctl reset-failed
 while umount -l /var/lib/etcd; do :; done
 rm -rf /etc/etcd /etc/default/etcd {UNIT}* {VENDOR_UNIT} /etc/systemd/system/*.wants/etcd.service
-rm -rf /var/lib/etcd* /usr/bin/etcd* /usr/local/bin/etcd* /opt/shop {OLD_DATA}
+rm -rf /var/lib/etcd* /usr/bin/etcd* /usr/local/bin/etcd* /opt/shop /opt/etcd {OLD_DATA}
 journalctl --rotate; rm -f /var/log/journal/*/*@* /run/log/journal/*/*@*
 """
 
@@ -39,10 +58,12 @@ def build(lab: Lab, case: Case, client: Client) -> Health:
     """Install a case, and wait until etcd and systemd have shown whether it works."""
     affected = [each for each in case.members if each.name in case.affected]
     others = [each for each in case.members if each.name not in case.affected]
+    for member in case.members:
+        prepare(lab.host(member.host), member)
     if case.moment == LATER:
         run_earlier_cluster(lab, case, client)
         for member in affected:
-            lab.host(member.host).run("systemctl stop etcd", timeout=120)
+            lab.host(member.host).run(case.design.form.manager.stop, timeout=120)
         lab.remove_additional_addresses()
     else:
         install(lab, others)
@@ -51,6 +72,30 @@ def build(lab: Lab, case: Case, client: Client) -> Health:
         client.write(others[0], 5)
     install(lab, affected)
     return settled_health(lab, case, client, PATIENCE if affected else SOUND_PATIENCE)
+
+
+def prepare(host: Host, member: Member) -> None:
+    """Give a host what its layout needs besides the files of the member."""
+    design = member.design
+    if design.form.packages:
+        install_packages(host, *design.form.packages)
+    if design.form.manager is SUPERVISORD:
+        host.run("systemctl start supervisor")
+        wait_for(lambda: host.run("supervisorctl pid", check=False).returncode == 0)
+    if design.in_docker:
+        load_images(host, sorted({design.release, member.release}))
+    if design.directory in PREPARE_DIRECTORY:
+        host.run(PREPARE_DIRECTORY[design.directory])
+
+
+def can_be_cleared(design: Design) -> bool:
+    """Tell whether `clear` leaves nothing of it. Otherwise the hosts must be reset."""
+    is_only_a_unit = design.form.unit and not (design.form.packages or design.in_docker)
+    return bool(is_only_a_unit) and design.directory != "link"
+
+
+def route(lab: Lab, design: Design) -> AbstractContextManager[object]:
+    return {"direct": nullcontext, "nat": behind_nat, "only-ssh": only_ssh}[design.route](lab)
 
 
 def run_earlier_cluster(lab: Lab, case: Case, client: Client) -> None:
@@ -84,7 +129,7 @@ def install(lab: Lab, members: list[Member]) -> None:
             packet_filter(lab, member, f"table inet site {{\nchain input {{ {rule} }}\n}}")
     for member in members:
         if member.is_started:
-            lab.host(member.host).run("systemctl start --no-block etcd", check=False)
+            lab.host(member.host).run(member.design.form.manager.start, check=False)
 
 
 def put_files(host: Host, member: Member) -> None:
@@ -96,13 +141,19 @@ def put_files(host: Host, member: Member) -> None:
         target = root / path.removeprefix("/")
         target.parent.mkdir(parents=True, exist_ok=True)
         target.write_text(text)
-    script = INSTALL.format(
-        data=design.data_dir,
-        release=f"/var/cache/lab/{member.release}",
-        bin=PurePath(design.binary).parent,
-        unit=VENDOR_UNIT if design.layout == "package" else UNIT,
-    )
-    host.run("\n".join([script, *member.scripts, "systemctl daemon-reload"]), timeout=120)
+        if text.startswith("#!"):
+            target.chmod(0o755)
+    release = f"/var/cache/lab/{member.release}"
+    scripts = [INSTALL.format(data=design.data_dir, release=release)]
+    if not design.in_docker:
+        scripts.append(f"ln -f {release}/* {PurePath(design.binary).parent}")
+    if design.form.unit:
+        scripts.append(f"ln -sf {design.form.unit} /etc/systemd/system/multi-user.target.wants/")
+    else:
+        scripts.append(f"install -d -o etcd -g etcd /opt/etcd {PurePath(LOG).parent}")
+    if design.form.manager is SUPERVISORD and not member.is_started:
+        scripts.append("supervisorctl update")
+    host.run("\n".join([*scripts, *member.scripts, "systemctl daemon-reload"]), timeout=120)
 
 
 def packet_filter(lab: Lab, member: Member, rules: str) -> None:
@@ -120,16 +171,16 @@ def settled_health(lab: Lab, case: Case, client: Client, patience: float) -> Hea
         if not health.problem or is_last:
             return health
         silent = [lab.host(each.host) for each in case.sound if each.name not in health.serving]
-        if health == previous and all(map(has_ended, silent)):
+        if health == previous and all(has_ended(each, case.design) for each in silent):
             return health
         previous = health
         time.sleep(0.7)
 
 
-def has_ended(host: Host) -> bool:
+def has_ended(host: Host, design: Design) -> bool:
     if host.runs("etcd"):
         return False
-    return host.show("etcd", "SubState") in ("failed", "dead", "auto-restart")
+    return host.run(design.form.manager.is_idle, check=False).returncode == 0
 
 
 def clear(lab: Lab, case: Case) -> None:

@@ -23,11 +23,17 @@ def lines_of(record: Record) -> Iterator[str]:
             yield f"    FALSE ALARM: {first[:240]}"
         yield from (f"    HARM: {each}" for each in verdict["harms"])
     yield from (f"    OVERLOOKED: {each}" for each in record.get("overlooked", ()))
+    if circle := circle_of(record):
+        yield f"    CIRCLE: {circle}"
     if repair := record.get("repair"):
         killed = " after a kill" if repair["killed"] else ""
         yield f"    repair: {repair['outcome']}{killed}, exit code {repair['exit_code']}"
         if "answered" in repair:
             yield f"    with {' '.join(repair['answered']['answers'])}: {last_outcome(record)}"
+
+
+def circle_of(record: Record) -> str:
+    return record.get("circle") or record.get("repair", {}).get("circle", "")
 
 
 def last_outcome(record: Record) -> str:
@@ -46,6 +52,9 @@ def summary(records: list[Record]) -> Iterator[str]:
         yield f"  of those with one mistake: {share(single)}"
         yield f"  seeds with harmful advice: {harmful(records, program)}"
         yield f"  sound seeds with an error: {false_alarms(records, program)}"
+    if not any(each.get("containers") for each in records):
+        circles = [each["seed"] for each in records if circle_of(each)]
+        yield f"\nseeds with advice that leads back to a failed command: {circles}"
     if repaired := [each for each in broken if "repair" in each]:
         yield (
             "\nthe printed steps heal" if repaired[0].get("containers") else "\nrepair --yes heals"
@@ -65,20 +74,21 @@ def summary(records: list[Record]) -> Iterator[str]:
 def has_passed(records: list[Record]) -> bool:
     """Judge the first program. The others are there for comparison."""
     broken = with_state(records, "broken")
-    if any(each.get("overlooked") for each in records):
+    if any(each.get("overlooked") or circle_of(each) for each in records):
         return False
     for program in programs_in(records)[:1]:
         if harmful(records, program) or false_alarms(records, program):
             return False
         if sum(each["doctor"][program]["named"] for each in broken) < LEAST_NAMED * len(broken):
             return False
-    outcomes = [last_outcome(each) for each in broken if "repair" in each]
+    repaired = [each for each in broken if "repair" in each]
+    # `repair` must not run a person's script, so it can only explain what is started by hand.
+    curable = [last_outcome(each) for each in repaired if not each.get("started_by_hand")]
     has_containers = any(each.get("containers") for each in records)
-    if outcomes.count(HEALED) < (LEAST_HEALED_CONTAINERS if has_containers else LEAST_HEALED) * len(
-        outcomes
-    ):
+    least_healed = LEAST_HEALED_CONTAINERS if has_containers else LEAST_HEALED
+    if curable.count(HEALED) < least_healed * len(curable):
         return False
-    outcomes += [each["repair"]["outcome"] for each in broken if "repair" in each]
+    outcomes = [*map(last_outcome, repaired), *(each["repair"]["outcome"] for each in repaired)]
     return set(outcomes) <= {HEALED, EXPLAINED, PLANTED_LOSS} and not with_state(
         records, "not built"
     )

@@ -7,8 +7,9 @@ from typing import Any
 
 from lab.generators.broken import episodes, stage
 from lab.generators.broken.cases import Case
-from lab.generators.broken.client import Client
+from lab.generators.broken.client import Client, Health
 from lab.generators.broken.harms import harms_of
+from lab.generators.broken.installation import NOBODY
 from lab.generators.broken.judge import Finding, is_error, names_a_mistake
 from lab.generators.broken.program import Program
 from lab.generators.broken.repairs import repair
@@ -18,12 +19,23 @@ from lab.hosts import Lab
 def try_case(lab: Lab, case: Case, asked: Namespace, *, kills: bool) -> dict[str, Any]:
     client = Client()
     health = stage.build(lab, case, client)
+    with stage.route(lab, case.design):
+        record = examine(lab, case, client, health, asked, kills=kills)
+    return record | {"started_by_hand": case.design.form.manager is NOBODY}
+
+
+def examine(
+    lab: Lab, case: Case, client: Client, health: Health, asked: Namespace, *, kills: bool
+) -> dict[str, Any]:
     programs = [Program(path, lab, case) for path in asked.program]
     record: dict[str, Any] = {"doctor": {}, "shown": ""}
     if health.problem or not case.mistakes or asked.show:
         causes = episodes.causes_in_logs(programs[0])
         record["doctor"] = {each.path: verdict(case, each.findings()) for each in programs}
         record["overlooked"] = episodes.oversights(programs[0], causes)
+        if "findings" not in programs[0].last:
+            refusal = "".join(programs[0].run("doctor")[1:])
+            record["circle"] = programs[0].circle_from(refusal, "doctor")
         health = client.health(case.sound)  # it may only have been slow
     else:
         record["overlooked"] = list(episodes.oversights_of_episode(programs[0], client))

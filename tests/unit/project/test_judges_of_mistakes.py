@@ -5,6 +5,7 @@ import re
 import pytest
 
 from lab.generators.broken.cases import Wishes, draw
+from lab.generators.broken.circles import circle_from
 from lab.generators.broken.client import Health
 from lab.generators.broken.harms import harms_of
 from lab.generators.broken.judge import names_a_mistake
@@ -124,6 +125,29 @@ TWO_SERVE = health("infra2 infra3", "infra2 infra3")
 )
 def test_a_repair_is_judged_by_what_clients_see(after, code, output, outcome):
     assert outcome_of(case_with(NO_KEY), TWO_SERVE, after, code, output) == outcome
+
+
+REPAIR, DOCTOR = "etcdpilot repair --host a,b", "etcdpilot doctor --host a"
+
+
+@pytest.mark.parametrize(
+    ("of_repair", "of_doctor", "circle"),
+    [
+        (f"Repair it: {REPAIR}", "", "repair -> repair"),
+        ("Run the same command again.", "", "repair -> repair"),
+        (f"Allow it:\n  {REPAIR} --rebuild", "", "repair -> repair"),
+        (f"Allow it:\n  {REPAIR} --accept-data-loss", "", ""),
+        (f"Name all hosts: {REPAIR},c", "", ""),
+        (f"Free some space, then repair it: {REPAIR}", "", ""),
+        (f"Stop it:\n  ssh a systemctl stop etcd\n  {REPAIR}", "", ""),
+        (f"See why: {DOCTOR}", f"Repair it:\n  {REPAIR}", "repair -> doctor -> repair"),
+        (f"Find the cause, then go on: {DOCTOR}", REPAIR, "repair -> doctor -> repair"),
+        (f"See why: {DOCTOR}", "Put the key back.", ""),
+    ],
+)
+def test_advice_is_a_circle_if_nothing_changes_on_the_way_back(of_repair, of_doctor, circle):
+    failed = ["repair", "--host", "a,b", "--yes", "--rebuild"]
+    assert circle_from(failed, f"To do: {of_repair}", lambda _: f"Next step: {of_doctor}") == circle
 
 
 def test_the_generator_imports_only_the_messages_of_etcd_from_etcdpilot():
