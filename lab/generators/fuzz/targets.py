@@ -83,7 +83,6 @@ def of_lint(name, *suffixes):
     return Target(partial(lint_samples, *suffixes), partial(lint, name), (EtcdpilotError,))
 
 
-@cache
 def follow(words, variables):
     without_files = LocalMachine("/dev/null")
     launch = unwrap(without_files, Launch(tuple(words), variables))
@@ -97,6 +96,7 @@ def read_unit(data):
         configured_options(data.decode())
 
 
+@cache
 def templates():
     texts = [case.template.encode(errors="replace") for case in table.read()]
     return [text for text in texts if len(text) < 300]

@@ -7,11 +7,12 @@ connections live in a thread of their own. What is read from a host stays in mem
 from __future__ import annotations
 
 import asyncio
+import base64
 import errno
 import os
 import re
 import threading
-from collections.abc import Callable, Coroutine, Iterable, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from typing import Any, TypeVar
 
@@ -29,6 +30,7 @@ MOST_ROUNDS = 100
 # A link has LINK after its path. Of a binary, only the first bytes are sent.
 # The processes come with the units. The shell reads what it can itself: that starts no program.
 LINK, PROCESS, CONTAINED = " ->", "/process", "/contained"
+ENCODED = " base64"  # other users can see the mark, and write it into their arguments
 SEND = rf"""
 mark=$1 pattern=$2
 shift 2
@@ -48,8 +50,8 @@ send() {{
 }}
 send_process() {{
     begin "$1{PROCESS}"
-    begin "$1/cmdline" && cat "$1/cmdline"
-    begin "$1/environ" && grep -azE '{VARIABLES}' "$1/environ"
+    begin "$1/cmdline{ENCODED}" && base64 "$1/cmdline"
+    begin "$1/environ{ENCODED}" && grep -azE '{VARIABLES}' "$1/environ" | base64
     find "$1/exe" "$1/cwd" "$1/fd" -maxdepth 1 -lname '/*' -printf "$mark%p{LINK}\\0%l"
     begin "$1/status"
     while read -r line; do case $line in Uid:*) echo "$line" && break ;; esac; done <"$1/status"
@@ -93,6 +95,16 @@ done |
     done
 exit 0
 """
+
+
+def parts_in(printed: bytes, mark: str) -> Iterator[tuple[str, bytes]]:
+    for part in printed.split(mark.encode())[1:]:
+        name, separator, content = part.partition(b"\0")
+        path = name.decode(errors="surrogateescape")
+        if path.endswith((f"/cmdline{ENCODED}", f"/environ{ENCODED}")) and separator:
+            yield path.removesuffix(ENCODED), base64.b64decode(content)
+        elif separator:
+            yield path, content
 
 
 class SshThread:
@@ -141,8 +153,10 @@ class SentFiles:
     async def fetch(self, paths: Sequence[str]) -> None:
         mark = os.urandom(16).hex()
         printed = await self._script("looking for etcd", SEND, mark, self._units, *paths)
-        parts = (each.partition(b"\0") for each in printed.split(mark.encode())[1:])
-        sent = {path.decode(errors="surrogateescape"): content for path, _, content in parts}
+        sent = dict(parts_in(printed, mark))
+        if not self._units:  # a file of another user must not pass for a second one
+            wanted = tuple(each.removesuffix(PROCESS) for each in paths)
+            sent = {path: content for path, content in sent.items() if path.startswith(wanted)}
         self._files |= dict.fromkeys(paths) | sent
         self._units = ""
 

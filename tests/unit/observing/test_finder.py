@@ -160,6 +160,14 @@ def test_the_process_of_another_user_never_replaces_a_unit(machine, flags):
     assert only(machine).where == "etcd.service"
 
 
+@pytest.mark.parametrize("group", ["user@1001.service/etcd.service", "etcd-backup.service"])
+def test_a_process_in_a_group_with_a_similar_name_is_not_the_member(machine, group):
+    machine.unit("etcd", "/bin/etcd --listen-client-urls http://a:2379")
+    machine.unit("etcd-backup", "/bin/saver")
+    machine.start(ETCD, unit=group, data="/d")
+    assert only(machine).process is None
+
+
 def test_a_program_that_only_has_the_name_of_etcd_is_no_member(machine):
     machine.start(ETCD, exe="/usr/bin/su")
     machine.start(["/bin/etcd", "grpc-proxy", "start"], pid=71)

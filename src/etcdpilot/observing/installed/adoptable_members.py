@@ -29,10 +29,10 @@ from etcdpilot.model.state.installed import (
 from etcdpilot.model.state.locks import printable
 from etcdpilot.model.state.observation import Process
 from etcdpilot.model.state.used_certificates import UsedCertificate, certificates_in, named_files
+from etcdpilot.observing.installed.etcd_processes import options_of_process, running_etcds
 from etcdpilot.observing.installed.installations import MENTIONS, find_etcds
 from etcdpilot.observing.installed.launches import ENGINES
 from etcdpilot.observing.installed.machine_files import user_name
-from etcdpilot.observing.installed.running import options_of_process, running_etcds
 from etcdpilot.observing.installed.unmanaged import of_process
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.rendering.manifests import image_release

@@ -9,8 +9,8 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.installed import InstalledMember, MachineAccess
+from etcdpilot.observing.installed.etcd_processes import running_etcds
 from etcdpilot.observing.installed.installations import find_etcds
-from etcdpilot.observing.installed.running import running_etcds
 
 NONE_THERE = "no etcd was found there."
 

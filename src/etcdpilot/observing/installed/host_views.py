@@ -13,7 +13,7 @@ from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.state.installed import HostView, InstalledMember
 from etcdpilot.observing.installed.container_views import with_container, with_inner_view
-from etcdpilot.observing.installed.running import is_etcd
+from etcdpilot.observing.installed.etcd_processes import is_etcd
 from etcdpilot.rendering.process_options import environment_options, flag_options
 
 ENDINGS = (".crt", ".key", ".pem", "-key.pem")

@@ -25,6 +25,7 @@ from etcdpilot.model.state.installed import (
     MachineAccess,
 )
 from etcdpilot.model.state.nodes import CONTROL_PLANE
+from etcdpilot.observing.installed.etcd_processes import has_supervisord, running_etcds
 from etcdpilot.observing.installed.kubelet_manifests import manifests_by_member
 from etcdpilot.observing.installed.machine_files import (
     HOSTNAME,
@@ -33,7 +34,6 @@ from etcdpilot.observing.installed.machine_files import (
     text_of,
     text_or_nothing,
 )
-from etcdpilot.observing.installed.running import has_supervisord, running_etcds
 
 if TYPE_CHECKING:
     from etcdpilot.libs.systemd_files import ServiceUnit

@@ -11,8 +11,8 @@ from itertools import pairwise
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.etcd.etcd_options import BY_NAME
 from etcdpilot.model.state.installed import FileRole, InstalledMember, StartFile
+from etcdpilot.observing.installed.etcd_processes import is_etcd, log_file, options_of_process
 from etcdpilot.observing.installed.machine_files import absolute, start_file
-from etcdpilot.observing.installed.running import is_etcd, log_file, options_of_process
 from etcdpilot.rendering.process_options import (
     configured_options,
     environment_options,

@@ -61,8 +61,8 @@ async def original_member(name: str, host: HostObservation, hosts: ClusterHosts)
     """Return the process that has its data, as after a start by hand, or else what its service
     would start. Raises ValueError."""
     from etcdpilot.hosts.remote_machine import read_from
+    from etcdpilot.observing.installed.etcd_processes import read_process
     from etcdpilot.observing.installed.installations import MENTIONS, find_etcds
-    from etcdpilot.observing.installed.running import read_process
     from etcdpilot.observing.installed.unmanaged import of_process
 
     pids = {each.pid for each in host.etcds if each.pid and each.member_id == host.data.member_id}

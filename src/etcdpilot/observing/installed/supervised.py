@@ -14,6 +14,7 @@ from etcdpilot.hosts.programs import OF_ROOT
 from etcdpilot.model.spec.other_managers import Supervisord, Unmanaged
 from etcdpilot.model.state.installed import FileRole, InstalledMember, LogSource, MachineAccess
 from etcdpilot.model.state.observation import Process
+from etcdpilot.observing.installed.etcd_processes import log_file, starter_of, uid_of, words_in
 from etcdpilot.observing.installed.launches import UNKNOWN, Launch, known, launched
 from etcdpilot.observing.installed.machine_files import (
     absolute,
@@ -22,7 +23,6 @@ from etcdpilot.observing.installed.machine_files import (
     start_file,
     text_or_nothing,
 )
-from etcdpilot.observing.installed.running import log_file, starter_of, uid_of, words_in
 from etcdpilot.observing.installed.unit_members import inner_launch
 from etcdpilot.rendering.process_options import flag_options
 

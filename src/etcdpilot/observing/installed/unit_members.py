@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING
 from etcdpilot.libs.systemd_files import ServiceUnit
 from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.state.installed import FileRole, InstalledMember, LogSource, MachineAccess
+from etcdpilot.observing.installed.etcd_processes import SHELL, is_etcd, is_named_after_etcd
 from etcdpilot.observing.installed.etcd_units import unit_environment
 from etcdpilot.observing.installed.launches import UNKNOWN, Launch, launched
 from etcdpilot.observing.installed.machine_files import start_file, text_or_nothing
-from etcdpilot.observing.installed.running import SHELL, is_etcd
 
 if TYPE_CHECKING:
     from etcdpilot.model.state.observation import Process
@@ -30,7 +30,9 @@ def of_unit(
     command = unit.command({})
     stays = unit.setting("Type") != "oneshot" or unit.setting("RemainAfterExit") in ("yes", "true")
     is_script = SHELL.fullmatch(re.split("[/.]", command[0])[-1])
-    may_start = own or is_script or "etcd" in name + command[0] or any(map(is_etcd, command))
+    may_start = (
+        own or is_script or is_named_after_etcd(name + command[0]) or any(map(is_etcd, command))
+    )
     if not (stays and may_start) or len({each.data for each in own} - {""}) > 1:
         return
     output = unit.setting("StandardError").replace("inherit", "") or unit.setting("StandardOutput")
@@ -101,10 +103,10 @@ def opaque_launch(member: InstalledMember, outer: Launch) -> Launch | None:
         return None  # a gateway or a proxy
     if outer.runs_container or program.endswith("compose") or not program:
         return None  # its engine knows more
-    is_named = "etcd" in member.where if member.process else NAMED_AS_MEMBER.fullmatch(member.where)
+    is_named = member.process and is_named_after_etcd(member.where)
     calls = (n for n, word in enumerate(outer.words) if is_etcd(word))
     start = next((n for n in calls if n == 0 or "".join(outer.words[n + 1 :])[:1] == "-"), None)
-    if not is_named and start is None:
+    if start is None and not (is_named or NAMED_AS_MEMBER.fullmatch(member.where)):
         return None
     flags = () if start is None else outer.words[start + 1 :]
     return replace(

@@ -14,8 +14,8 @@ from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.spec.other_managers import Unmanaged
 from etcdpilot.model.state.installed import InstalledMember, LogSource, MachineAccess
 from etcdpilot.model.state.observation import Process
+from etcdpilot.observing.installed.etcd_processes import options_of_process
 from etcdpilot.observing.installed.machine_files import absolute, text_or_nothing, user_name
-from etcdpilot.observing.installed.running import options_of_process
 from etcdpilot.observing.installed.stray_data import search_disks
 from etcdpilot.rendering.process_options import (
     configured_options,

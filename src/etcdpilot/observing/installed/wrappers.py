@@ -13,9 +13,9 @@ from itertools import pairwise
 
 from etcdpilot.lint.shell import ESCAPED, Scanner
 from etcdpilot.model.state.installed import FileRole, MachineAccess
+from etcdpilot.observing.installed.etcd_processes import NO_MEMBER, SHELL, is_etcd
 from etcdpilot.observing.installed.launches import UNKNOWN, Launch
 from etcdpilot.observing.installed.machine_files import absolute, start_file, text_or_nothing
-from etcdpilot.observing.installed.running import NO_MEMBER, SHELL, is_etcd
 
 MOST_SCRIPTS = 12  # for one manager's command; scripts may call each other without end
 LONGEST = 1 << 16

@@ -49,12 +49,8 @@ def read_process(machine: MachineAccess, pid: int) -> Process | None:
     executable = links.get("exe", "").removesuffix(DELETED)
     if not posixpath.basename(executable).startswith("etcd"):
         return None
-    group = re.search(
-        r"(?m)^\d+:(?:name=systemd)?:.*?/([^/\n]+\.service)(?:/|$)",
-        text_of(machine, f"{folder}/cgroup"),
-    )
-    unit = group[1] if group else ""
-    if not (machine.is_remote or "etcd" in unit or is_of_operator(machine, pid)):
+    unit = unit_in(text_of(machine, f"{folder}/cgroup"))
+    if not (machine.is_remote or is_named_after_etcd(unit) or is_of_operator(machine, pid)):
         return None
     _, *arguments = words_in(machine, f"{folder}/cmdline")
     if NO_MEMBER.intersection(arguments):
@@ -76,6 +72,18 @@ def read_process(machine: MachineAccess, pid: int) -> Process | None:
         data=database.removesuffix("/member/snap/db"),
         output=log_file(f"{folder}/fd/2" if output.endswith(DELETED) else output),
     )
+
+
+def unit_in(cgroups: str) -> str:
+    """Return its system service. Below user@.service, that user chooses the names."""
+    path = "".join(re.findall(r"(?m)^\d+:(?:name=systemd)?:(.*)", cgroups))
+    services = [each for each in path.split("/") if each.endswith(".service")]
+    return "" if "/user@" in path else "".join(services[-1:])
+
+
+def is_named_after_etcd(name: str) -> bool:
+    """Leave out the tools around it, which may run one for a moment to test a backup."""
+    return "etcd" in name and not re.search("pilot|backup|restore|snapshot|defrag|exporter", name)
 
 
 def is_of_operator(machine: MachineAccess, pid: int) -> bool:
