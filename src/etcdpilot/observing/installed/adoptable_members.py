@@ -86,8 +86,8 @@ def members_in_force(machine: MachineAccess) -> Sequence[InstalledMember]:
     processes = {x.name: x.process for x in contained if x.process and x.process.data}
     if installed and not processes:
         return [replace(each, process=None) for each in installed]
-    pods = [replace(x, process=processes.get(x.name)) for x in installed if x.is_static_pod]
-    return pods or [replace(each, manager=Engine("")) for each in contained]
+    of_kubelet = [replace(x, process=processes.get(x.name)) for x in installed if x.is_static_pod]
+    return of_kubelet or [replace(each, manager=Engine("")) for each in contained]
 
 
 def as_it_runs(
