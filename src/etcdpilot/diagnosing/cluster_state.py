@@ -42,7 +42,17 @@ def signs_with_host(member: MemberEvidence, evidence: ClusterEvidence) -> Signs:
     runs = evidence.has_process(member.name)
     if runs is None and member.signs.peer_port is Port.RESPONDS and is_forming(evidence):
         return replace(member.signs, has_process=True, has_leader=False)
+    if runs is None and has_stale_connections(member, evidence):
+        return replace(member.signs, is_connected=False)
     return member.signs if runs is None else replace(member.signs, has_process=runs)
+
+
+def has_stale_connections(member: MemberEvidence, evidence: ClusterEvidence) -> bool:
+    """Tell whether its host and both its ports refute a peer that counts it as connected."""
+    signs = member.signs
+    if not (signs.is_connected and signs.client_port.is_closed and signs.peer_port.is_closed):
+        return False
+    return {x.runs for x in evidence.starts if x.asked.name == member.name} == {False}
 
 
 def is_forming(evidence: ClusterEvidence) -> bool:

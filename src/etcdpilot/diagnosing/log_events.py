@@ -188,7 +188,8 @@ def course_of(events: Sequence[LogEvent]) -> str:
     sentences = [f"{plural(count, 'line')}, {times}."]
     if episodes >= RETURNING:
         sentences.append(f"It keeps returning: {episodes} episodes.")
-    sentences.append("It is over." if events[0].is_over else "It may still be going on.")
+    is_over = all(each.is_over for each in events)
+    sentences.append("It is over." if is_over else "It may still be going on.")
     together = {x.member for x in events if x.first - first < SETTLED}
     if len(together) > 1:
         sentences.append(f"It hit {len(together)} members at once.")

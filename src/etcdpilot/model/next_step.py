@@ -16,6 +16,7 @@ from etcdpilot.model.advice import (
     mention,
 )
 from etcdpilot.model.consent import NO_CONSENT, Consent
+from etcdpilot.model.edits import Rejoin
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.repair_picture import Cure, Move
 
@@ -210,6 +211,8 @@ def covers(step: NextStep | None, finding: Finding) -> bool:
     if first_repair(finding.remedy) and agrees(finding.remedy, step):
         return True
     edits = set(Remedy(finding.remedy).edits)
+    if any(isinstance(each, Rejoin) for each in edits.intersection(step.remedy.edits)):
+        return True  # it rejoins without the edits of options that a person needs
     return finding.rule == step.cause.rule or (bool(edits) and edits <= set(step.remedy.edits))
 
 

@@ -5,6 +5,7 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from etcdpilot.console.diagnosis import diagnosis_document, diagnosis_text
+from etcdpilot.diagnosing.log_events import course_of
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.drivers.log_readers import HostLog
 from etcdpilot.hosts.inventory import OWN_KILL
@@ -30,6 +31,12 @@ def found_in(*logs):
 
 def refusals(caller, *, port="", ago=5, count=20, error=EXPIRED):
     return [line(ago, f"rejected connection{port}", error, remote=f"{caller}:4711")] * count
+
+
+def test_a_fault_is_over_only_if_it_is_over_on_all_members():
+    evidence = cluster_evidence(logs=(log(1, line(600, STALL)), log(3, line(1, STALL))))
+    events = sorted(evidence.events, key=lambda each: each.member)
+    assert "It is over" in course_of(events[:1]) and "It is over" not in course_of(events)
 
 
 def test_one_stall_is_a_warning_with_its_time_and_its_members():

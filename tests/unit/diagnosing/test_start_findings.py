@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 from google_crc32c import extend
 
+from etcdpilot.diagnosing.cluster_state import standing
 from etcdpilot.diagnosing.gaps import gaps
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.diagnosing.starts import CODE_OF
@@ -20,7 +21,9 @@ from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.libs.varint import varint
 from etcdpilot.libs.wal.frames import CHECKSUM, ENTRY, METADATA, SNAPSHOT
 from etcdpilot.model.advice import Remedy
+from etcdpilot.model.edits import ServiceEdit
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.next_step import Repair, covers
 from etcdpilot.model.reports.starts import StartFault, StartQuestion, UnitReport
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rke2
 from etcdpilot.model.state.installed import LogSource
@@ -124,6 +127,22 @@ def test_a_member_that_keeps_ending_is_replaced_only_if_the_others_have_a_quorum
     for evidence in (only, cluster_evidence(dead(3))):
         assert advised(evidence)[0] == "etcdpilot backup save before-repair.db"
         assert "etcdpilot member replace m2" not in advised(evidence)
+
+
+@pytest.mark.parametrize("runs", [False, True, None])
+def test_its_host_outranks_a_peer_that_still_counts_a_member_as_connected(runs) -> None:
+    signs = Signs(client_port=Port.REFUSES, peer_port=Port.REFUSES, is_connected=True)
+    member = replace(dead(2), signs=signs)
+    evidence = cluster_evidence(member, starts=(seen(2, runs=runs),))
+    assert standing(member, evidence).has_failed is (runs is False)
+
+
+def test_a_rejoin_by_repair_replaces_the_steps_by_hand_whatever_its_cause() -> None:
+    lost = diagnose(one_down(seen(2, data=EMPTY)))[0]
+    (rejoin,) = lost.remedy.edits
+    by_hand = Remedy(lost.remedy, edits=[ServiceEdit(rejoin.target, "etcd")])
+    step = Repair(replace(lost, rule="CLU-037"), Remedy(edits=[rejoin]))
+    assert covers(step, replace(lost, remedy=by_hand))
 
 
 def test_a_removed_member_does_not_count_as_a_lost_voter() -> None:
