@@ -111,5 +111,8 @@ def test_the_host_of_a_clone_never_leads_to_the_original(three_hosts, tmp_path):
     for host in (original, running):
         assert site.run("kv", "get", "/a", *selecting([host])).stdout.split()[-1] == host.name
     running.run("systemctl stop etcd")
-    for host in (running, failing):
-        print(site.run("doctor", *selecting([host]), code=1).stdout)
+    before = site.json_output("status", *selecting([original]))["cluster"]["revision"]
+    repair = site.run("repair", "--yes", *selecting([running]), code=None, timeout=300)
+    print(repair.stdout, repair.stderr)
+    assert site.run("kv", "get", "/a", *selecting([running])).stdout.split()[-1] == running.name
+    assert site.json_output("status", *selecting([original]))["cluster"]["revision"] == before

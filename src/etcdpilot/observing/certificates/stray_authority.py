@@ -75,18 +75,15 @@ async def started_with_another_ca(
     """Report members that refuse a valid certificate of the CA in their own file."""
     stale = []
     for member in evidence.installed:
-        outcomes = [
-            x.handshake.outcome
-            for x in asked_as(member, evidence)
-            if x.handshake and x.no_answer is NoAnswer.TLS_FAILED
-        ]
+        outcomes = [x.handshake.outcome for x in asked_as(member, evidence) if x.handshake]
         if HandshakeOutcome.CLIENT_OF_ANOTHER_AUTHORITY not in outcomes or not own.machine:
             continue
         chain = chain_or_nothing(own.certificate, content(member, "trusted-ca-file"))
         is_valid = chain and all(x.not_before <= evidence.now < x.not_after for x in chain)
         if is_valid and not any(map(member.options.get, FILTERS)) and await has_newer_ca(member):
             stale.append(member)
-    if stale:
+    asked = (each for member in stale for each in asked_as(member, evidence))
+    if any(each.no_answer is NoAnswer.TLS_FAILED for each in asked):  # not only timeouts
         yield Finding.error(
             "TLS-021",
             listed(tuple(each.name for each in stale)),

@@ -15,6 +15,7 @@ from etcdpilot.hosts.script_output import answers
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import is_address, is_own_machine
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.own_machine import client_url, web_urls
 
@@ -36,6 +37,7 @@ class OwnListener:
     url: str
     inner: tuple[str, int]  # where to connect on the host
     certified: str  # what its certificate has to name
+    aliases: tuple[tuple[str, int], ...]  # further addresses that mean this member
 
     def as_advertised_by(self, member: InstalledMember) -> InstalledMember:
         """Return the member for choosing routes, without its peers: a clone has the original's."""
@@ -77,7 +79,11 @@ def listener_among(own: list[str], member: InstalledMember) -> OwnListener:
     if inner.host in ("0.0.0.0", "::"):
         inner = shown
     names = (each for each in (shown.host, inner.host) if is_certified(each, member))
-    return OwnListener(str(shown), (inner.host, inner.port), next(names, advertised.host))
+    peers = (each.partition("=") for each in member.urls("initial-cluster"))
+    others = urls_in(*(url for name, _, url in peers if name != member.name))
+    is_of_a_peer = any(each.host == advertised.host for each in others)
+    aliases = () if is_of_a_peer else ((advertised.host, advertised.port),)
+    return OwnListener(str(shown), (inner.host, inner.port), next(names, advertised.host), aliases)
 
 
 def is_certified(host: str, member: InstalledMember) -> bool:

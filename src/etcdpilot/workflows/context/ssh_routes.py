@@ -40,6 +40,8 @@ class SshRoutes:
             self._routes[address] = Route(
                 self._routes[address].machine, named, named, listener.inner
             )
+            for alias in listener.aliases:
+                self._routes.setdefault(alias, self._routes[address])
         self._first = members[0]
         self._hosts = hosts
         self._thread = thread
