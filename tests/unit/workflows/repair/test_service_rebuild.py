@@ -140,6 +140,13 @@ async def test_data_that_changes_after_it_was_read_is_not_replaced(change, data)
     assert change.supervisor.notes == DOWN_AND_UP and not (await data.look()).stamp
 
 
+async def test_no_directory_is_created_while_its_member_could_start_in_it(change, data, tmp_path):
+    place = replace(data.place, name="new", data=str(tmp_path / "gone"))
+    change.rebuild.members["new"] = replace(data, place=place)
+    await change.take((await change.steps())[0])
+    assert "stop new" in change.supervisor.notes and not (tmp_path / "gone").exists()
+
+
 async def test_yes_alone_rebuilds_nothing(change):
     change.run = unattended()
     with pytest.raises(Refused):
