@@ -121,7 +121,7 @@ def test_a_larger_quota_lets_a_full_server_start_as_the_same_member(build, size)
 
     user.follow(first_finding(user, "DATA-005")["remedy"].partition("once its client port")[0])
     wait_for_line(user, user.hosts[-1], "up and running")
-    print(user.site.run("repair", "--yes", "--delete-history", *selecting(user.hosts), code=None))
+    user.site.run("repair", "--yes", "--delete-history", *selecting(user.hosts))
 
     put(user, user.hosts[-1], "new")
     assert etcdctl(user.hosts[-1], "k3s", "get /app/big --keys-only")

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator
+from functools import partial
 
 from etcdpilot.diagnosing.causes import with_cause
 from etcdpilot.diagnosing.cluster_state import standing
@@ -64,8 +65,15 @@ def killed_members(
 def limit_of(kills: MemoryKills) -> int | None:
     """Return it in bytes, from the container or else from the file that creates it."""
     written = LIMIT.finditer(re.sub(r"(?m)^\s*#.*", "", kills.script))
-    sizes = (int(float(each["number"]) * UNITS[each["unit"].lower()]) for each in written)
-    return min(sizes, default=None) if kills.limit is None else kills.limit
+    return min(map(bytes_of, written), default=None) if kills.limit is None else kills.limit
+
+
+def bytes_of(limit: re.Match[str]) -> int:
+    return int(float(limit["number"]) * UNITS[limit["unit"].lower()])
+
+
+def at_least(wanted: int, limit: re.Match[str]) -> str:
+    return limit[0] if bytes_of(limit) >= wanted else f"{limit['key']}{wanted // MIB}M"
 
 
 def description(kills: MemoryKills, engine: Engine) -> str:
@@ -83,8 +91,8 @@ def raising_limit(kills: MemoryKills, member: InstalledMember, engine: Engine) -
         start = None if engine.is_up else Remedy("Then start it:", engine.start)
         return Remedy("Free memory on its host, or add some.", start)
     if engine.unit_file:
-        larger = max(4 * (limit or 0), GIB) // MIB
-        changed = LIMIT.sub(rf"\g<key>{larger}M", kills.script)
+        larger = max(4 * (limit or 0), GIB)
+        changed = LIMIT.sub(partial(at_least, larger), kills.script)
         edit = FileEdit(kills.target, engine.unit_file, kills.script, changed).wording
     elif member.engine:
         files = ServiceKey(member.files, "mem_limit").removed()

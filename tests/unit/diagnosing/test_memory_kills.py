@@ -69,8 +69,17 @@ def test_one_kill_of_a_member_that_serves_again_is_a_warning():
         (docker(10, "oom", "die", name="etcd22"), {}),
         (TWICE + docker(30, "update"), {}),
         (TWICE, {"edited": "30"}),
+        (TWICE + docker(30, "create"), {"edited": "18", "state": f"{1 << 30} false 0"}),
     ],
-    ids=["by a command", "once", "without a limit", "another container", "updated", "edited"],
+    ids=[
+        "by a command",
+        "once",
+        "without a limit",
+        "another container",
+        "updated",
+        "edited",
+        "recreated",
+    ],
 )
 def test_other_kills_are_not_blamed_on_its_memory(events, facts):
     assert not [x for x in findings(cluster_evidence(), events, **facts) if "memory" in x.what]

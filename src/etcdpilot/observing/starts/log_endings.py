@@ -4,7 +4,7 @@ may the beginning of the next run."""
 import re
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 
 from etcdpilot.libs.log_formats import unwrap
@@ -97,9 +97,10 @@ class EtcdRun:
         crash = supervisor_crash(self.account)
         if crash is None or (crash.failure == "timeout" and self.awaits_quorum):
             return None
-        if not self.has_served and any(map(KILLED_CHILD.search, self.account)):
-            sentence = "it is killed while it starts (exit code 137), probably for lack of memory"
-            return Crash(crash.line, StartFault.KILLED, sentence, general_todo=MORE_MEMORY)
+        if any(map(KILLED_CHILD.search, self.account)):
+            sentence = "it is killed with SIGKILL (exit code 137), as for lack of memory"
+            at_start = Crash(crash.line, StartFault.KILLED, sentence, general_todo=MORE_MEMORY)
+            return replace(crash, sentence=sentence) if self.has_served else at_start
         if crash.failure == "exit-code" and self.last_words and not self.has_served:
             return crash_of(self.last_words)
         return self.waiting if self.waiting and crash.failure == "timeout" else crash

@@ -19,9 +19,12 @@ from etcdpilot.model.spec.containers import OWN_ENGINE, Engine
 from etcdpilot.model.state.installed import InstalledMember
 
 SIGKILL = "137"
+CREATIONS = ("create", "rename")  # Compose creates a replacement under another name
+HOUR = 3600
 TOGETHER = 2  # seconds between an exit and the event that explains it, in either order
 
-# $1 the engine, $2 the container, $3 the file that creates it. `docker` may be Podman.
+# $1 the engine, $2 the container, $3 the file that creates it; then its other files.
+# `docker` may be Podman.
 SCRIPT = r"""
 say() { printf '%s\0' "$@"; }
 now=$(date +%s.%N) fields='{{.HostConfig.Memory}} {{.State.OOMKilled}} {{.State.ExitCode}}'
@@ -29,8 +32,10 @@ say now "$now" state "$(timeout 9 "$1" container inspect -f "$fields" "$2")"
 for end in --stream=false "--until=$now"; do
     events=$(timeout 9 "$1" events --since 1h "$end" --filter "container=$2" --format '{{json .}}') && break
 done
-say events "$(printf '%s\n' "$events" | grep -E '"(die|died|oom|kill|stop|create|update)"' | tail -n 1000)"
-[ ! -f "$3" ] || say edited "$(stat -L -c %Y -- "$3")" script "$(head -c 100000 -- "$3")"
+say events "$(printf '%s\n' "$events" | grep -E '"(die|died|oom|kill|stop|create|rename|update)"' | tail -n 1000)"
+[ ! -f "$3" ] || say script "$(head -c 100000 -- "$3")"
+shift 2
+for file; do [ ! -f "$file" ] || say edited "$(stat -L -c %.6Y -- "$file")"; done
 """
 
 
@@ -41,7 +46,8 @@ class EngineEvent(NamedTuple):
 
 
 async def memory_kills(member: InstalledMember, engine: Engine) -> MemoryKills | None:
-    arguments = (engine.program, engine.unit, engine.unit_file)
+    files = [each.path for each in member.files] if engine.unit_file else []
+    arguments = (engine.program, engine.unit, engine.unit_file, *files)
     try:
         printed = await member.machine.run("reading its events", OWN_ENGINE + SCRIPT, *arguments)
         return parse_kills(
@@ -80,9 +86,16 @@ def parse_kills(said: Answers, target: EditTarget, engine: Engine) -> MemoryKill
 def since_last_change(
     events: list[EngineEvent], said: Answers, engine: Engine
 ) -> list[EngineEvent]:
-    """Drop those that may have had another limit. A unit creates its container at each start."""
-    changes = ("update", "create") if engine.is_lasting and not engine.unit_file else ("update",)
-    times = [*map(float, said["edited"]), *(x.at for x in events if x.action in changes)]
+    """Drop those that may have had another limit.
+
+    A unit creates its container at each start, so only the first after an edit of its files counts.
+    """
+    changes = ("update", *CREATIONS) if engine.is_lasting and not engine.unit_file else ("update",)
+    times = [each.at for each in events if each.action in changes]
+    now, edited = float(said.first("now")), max(map(float, said["edited"]), default=0)
+    if edited and now - edited < HOUR:
+        creations = (x.at for x in events if x.action in CREATIONS and x.at > edited)
+        times.append(next(creations, 0 if said.first("state") else now))
     return [each for each in events if each.at > max(times, default=0)]
 
 
