@@ -106,7 +106,9 @@ CHECKS = (
     GeneralCheck("learners", Trait.NEEDS_MAJORITY, learner_support_refusals),
     GeneralCheck("processors", Trait.INSTALLS | Trait.RESTARTS, processor_refusals),
     GeneralCheck("static pods", Trait.INSTALLS | Trait.RESTARTS, static_pod_refusals),
-    GeneralCheck("nodes", EVERY_PLAN, node_refusals),
+    GeneralCheck(
+        "nodes", Trait.STARTS | Trait.PART_OF_RENEWAL | Trait.MAY_COST_QUORUM, node_refusals
+    ),
     GeneralCheck("stopped majority", Trait.MAY_COST_QUORUM, stopped_majority_refusals),
     GeneralCheck("alarms", Trait.BLOCKED_BY_ALARM, alarm_refusals),
     GeneralCheck("expiry", Trait.MEETS_PEERS_AGAIN, expiry_refusals),
