@@ -145,7 +145,7 @@ class Calls:
         other = Calls(
             self._connections, self.endpoints, self._login, self.timeout, self._before_change
         )
-        other._preferred = self._preferred
+        other._preferred, other._may_skip_preparing = self._preferred, self._may_skip_preparing
         return other
 
     def follow(self, other: Calls, before: Endpoint) -> None:
