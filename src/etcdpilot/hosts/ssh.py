@@ -20,13 +20,13 @@ from etcdpilot.hosts import (
     write,
 )
 from etcdpilot.hosts.concurrency import gather_all
-from etcdpilot.hosts.forwarding import Forwarding
 from etcdpilot.hosts.interface import Binaries, HostFacts, HostQuery, Restoration
 from etcdpilot.hosts.inventory import IS_ETCD, KILL_SUSPENDED, POD_PROCESS
 from etcdpilot.hosts.lock import ACQUIRE, RELEASE, RENEW, STALE_SECONDS, HostLock, lock_state
 from etcdpilot.hosts.login import SshLogin
 from etcdpilot.hosts.programs import REQUIRE
 from etcdpilot.hosts.shell import Shell
+from etcdpilot.hosts.tunnels import Forwarding
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.reports.progress import DownloadProgress, reported
 from etcdpilot.model.spec.cluster import MemberSpec

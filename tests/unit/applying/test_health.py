@@ -6,6 +6,7 @@ import asyncio
 from bisect import bisect_left
 from dataclasses import dataclass, field, replace
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
@@ -247,6 +248,7 @@ async def test_a_member_with_a_large_database_gets_more_time_to_start(size, star
     context = SimpleNamespace(
         clock=clock,
         connection=None,
+        hosts=Mock(),
         recorded=SimpleNamespace(formed=True, cluster_id="1"),
         wanted=SimpleNamespace(abilities=OF_SYSTEMD, former_names=()),
         note_observation=lambda _: None,
