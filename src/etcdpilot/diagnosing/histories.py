@@ -170,7 +170,7 @@ def left_alone(
         Severity.WARNING if evidence.manager.owns_members else Severity.ERROR,
         name,
         f"It is the only member: the cluster was rebuilt without {listed(left_out)}.",
-        "No failure is tolerated. If their hosts come back, they continue the old cluster.",
+        "One more failure stops writes. If their hosts come back, they continue the old cluster.",
         Remedy(
             "Add a member on each new host:",
             Command("member add NAME HOST"),

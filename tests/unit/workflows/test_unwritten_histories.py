@@ -1,44 +1,25 @@
 """A rebuild asks which history to keep only if more than one has a write."""
 
-import os
 from dataclasses import replace
 from unittest.mock import AsyncMock, Mock
 
 import pytest
 
 from etcdpilot.drivers.chart_pods import ChartPods
-from etcdpilot.hosts.member_data import MemberData
-from etcdpilot.hosts.this_machine import LocalMachine
-from etcdpilot.libs.salvage.new_member import TRAILER_BYTES, framed, member_json, message
-from etcdpilot.libs.snapshot.table_values import StoredMember
-from etcdpilot.libs.snapshot.writer import write_snapshot
-from etcdpilot.libs.varint import varint
-from etcdpilot.libs.wal.frames import CHECKSUM, ENTRY, METADATA, SNAPSHOT, STATE
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.consent import Consent
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.next_step import ACCEPT_LOSS, REBUILD, Question, Repair, Topic
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.reports.copies import DataCopy
-from etcdpilot.model.reports.starts import StartQuestion
-from etcdpilot.model.state.installed import LogSource
 from etcdpilot.workflows.repair.external import keeping_only_writes
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild import Rebuild
 from etcdpilot.workflows.repair.rebuild_change import RebuildChange
 from etcdpilot.workflows.repair.symptoms import INTERRUPTED
+from tests.unit.workflows.stopped_members import MEMBERS, request, stopped_member
 
-MEMBERS = {
-    name: StoredMember(number, name, (f"http://{name}:2380",), (), False)
-    for number, name in enumerate(("old", "new"), 1)
-}
 WRITTEN, EMPTY = DataCopy("old", "1", revision=9), DataCopy("new", "1", has_no_write=True)
-
-
-def request(field, *values):
-    """Encode etcd's InternalRaftRequest."""
-    content = message(*values)
-    return message(1) + varint(field << 3 | 2) + varint(len(content)) + content
 
 
 WRITES = {
@@ -70,33 +51,6 @@ def presumed_choice():
 )
 def test_no_choice_is_presumed_without_proof_or_against_the_user(other, options, cure):
     assert keeping_only_writes(question(cure), [other, (WRITTEN,)], options) == question(cure)
-
-
-def stopped_member(folder, name, term, requests):
-    """Write the files of a founder, whose requests are only in its WAL."""
-    data = folder / name
-    for each in ("snap", "wal"):
-        (data / "member" / each).mkdir(parents=True)
-    database = data / "member/snap/db"
-    buckets = {
-        b"cluster": [(b"clusterVersion", b"3.5.0")],
-        b"members": [(b"%x" % each.id, member_json(each)) for each in MEMBERS.values()],
-        b"meta": [(b"consistent_index", (2).to_bytes(8)), (b"term", (1).to_bytes(8))],
-    }
-    empty = b"alarm auth authRoles authUsers key lease members_removed".split()
-    write_snapshot(database, buckets | dict.fromkeys(empty, ()))
-    os.truncate(database, database.stat().st_size - TRAILER_BYTES)
-    entries = [message(1, 1, x.id, message(0, 0, x.id, member_json(x))) for x in MEMBERS.values()]
-    entries += [message(0, term, index, each) for index, each in enumerate([b"", *requests], 3)]
-    wal = framed(
-        (CHECKSUM, b""),
-        (METADATA, message(MEMBERS[name].id, 1)),
-        (SNAPSHOT, message(0, 0)),
-        *((ENTRY, each) for each in entries),
-        (STATE, message(term, 1, len(entries))),
-    )
-    (data / f"member/wal/{0:016x}-{0:016x}.wal").write_bytes(wal + bytes(4096))
-    return MemberData(LocalMachine().run, StartQuestion(name, {}, str(data), LogSource()))
 
 
 def rebuild_beside(requests, folder, repair, *options):

@@ -63,6 +63,7 @@ LOADING_SECONDS = 45.0  # for those with a new database
 LOCK_SECONDS = 40.0  # the lock of a killed command lasts for 30
 PAUSE_SECONDS = 3.0
 ALARMS = ("DATA-004", "DATA-005")
+NO_QUORUM = "CLU-003"
 NEARLY_FULL = "DATA-006"
 UNREACHABLE_FROM_HERE = "CLU-018"
 REBUILDS = (Cure.REBUILD, Cure.FINISH_REBUILD)
@@ -218,7 +219,9 @@ class RepairLoop:
         edits, shown = set(step.remedy.edits), self.run.report.causes
         cured = (x for x in diagnosis.findings if edits.intersection(member_edits(x.remedy)))
         alarms = (x for x in diagnosis.findings if x.rule in ALARMS)  # writes are refused
-        for cause in (*alarms, step.cause, *cured):
+        rebuilds = isinstance(step, Repair) and step.move.cure is Cure.REBUILD
+        outage = (x for x in diagnosis.findings if rebuilds and x.rule == NO_QUORUM)
+        for cause in (*alarms, step.cause, *cured, *outage):
             if (cause.rule, cause.where) not in shown:
                 shown[cause.rule, cause.where] = cause
                 self.run.user.show_finding(replace(cause, remedy=""))

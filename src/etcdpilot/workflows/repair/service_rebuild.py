@@ -234,7 +234,7 @@ class ServiceRebuild(RebuildChange):
             yield self.evidence.manager.rejoining(left_out)
         if left_out:
             yield Remedy(
-                f"The old etcd of {listed(left_out)} starts again if its host comes back, and a majority of the "
+                f"The old etcd of {listed(left_out)} starts again if its host comes back, and a quorum of the "
                 "old members accepts writes. Then run this at once, with the old and the present hosts:",
                 REPAIR_ON_HOSTS,
             )

@@ -12,11 +12,12 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.installed import InstalledMember
-from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.workflows.change.failed_starts import question_about
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 EXIT_SECONDS = 15  # for an etcd whose wrapper has ended before it
+# etcd locks its database, whoever has started it.
+IS_LOCKED = '[ ! -f "$1" ] || { flock -n -s 9 9<"$1"; case $? in 0) ;; 1) echo locked ;; *) exit 1 ;; esac; }'
 
 
 @dataclass(frozen=True)
@@ -25,10 +26,11 @@ class ServiceSupervisor:
 
     async def stop(self, name: str) -> bool:
         """Raise Refused if its data is still in use afterwards."""
-        has_run = await self.runs(name)
-        await ForeignMember(self.members[name]).stop()
+        service = ForeignMember(self.members[name])
+        has_run = (await service.process()).isdigit()
+        await service.stop()
         for _ in range(EXIT_SECONDS):
-            if not await self.runs(name):
+            if not await self.is_in_use(name):
                 return has_run
             await asyncio.sleep(1)
         member = self.members[name]
@@ -42,10 +44,12 @@ class ServiceSupervisor:
     async def start(self, name: str) -> None:
         await ForeignMember(self.members[name]).start()
 
-    async def runs(self, name: str) -> bool:
+    async def is_in_use(self, name: str) -> bool:
         member = self.members[name]
-        seen = await examine(member.machine.run, question_about(member), with_data=False)
-        return bool(seen.runs)
+        database = question_about(member).database
+        return bool(
+            await member.machine.run(f"checking the lock of {database}", IS_LOCKED, database)
+        )
 
     @property
     def control_planes(self) -> tuple[str, ...]:

@@ -1,5 +1,6 @@
 """A rebuild of other people's services, with real files and a manager that only takes notes."""
 
+import fcntl
 import os
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -37,9 +38,9 @@ from etcdpilot.workflows.repair.service_supervisor import ServiceSupervisor
 from etcdpilot.workflows.repair.symptoms import INTERRUPTED
 from tests.unit.doctor_evidence import cluster_evidence
 from tests.unit.start_evidence import all_down
-from tests.unit.workflows.repair.broken_clusters import Host, installed
+from tests.unit.workflows.repair.broken_clusters import Host
 from tests.unit.workflows.repair.runs import asked, unattended
-from tests.unit.workflows.test_unwritten_histories import request, stopped_member
+from tests.unit.workflows.stopped_members import request, stopped_member
 
 DOWN_AND_UP = ["stop control plane", "stop old", "start old", "start control plane"]
 
@@ -154,11 +155,16 @@ async def test_yes_alone_rebuilds_nothing(change):
     assert asked(change.run) == ["--lost new --rebuild"]
 
 
-async def test_an_etcd_that_outlasts_its_unit_is_not_taken_for_stopped(monkeypatch):
-    monkeypatch.setattr(service_supervisor, "examine", AsyncMock(return_value=Mock(runs=True)))
+async def test_an_etcd_that_outlasts_its_unit_is_not_taken_for_stopped(monkeypatch, data):
+    unit = AsyncMock(process=AsyncMock(return_value="7"))
+    monkeypatch.setattr(service_supervisor, "ForeignMember", lambda _: unit)
     monkeypatch.setattr(service_supervisor.asyncio, "sleep", AsyncMock())
-    with pytest.raises(Refused, match="still uses /var/lib/etcd"):
-        await ServiceSupervisor({"m1": installed(1)}).stop("m1")
+    supervisor = ServiceSupervisor({"old": as_installed(data)})
+    with Path(data.place.database).open() as database:
+        fcntl.flock(database, fcntl.LOCK_EX)
+        with pytest.raises(Refused, match="an etcd still uses"):
+            await supervisor.stop("old")
+    assert await supervisor.stop("old")
 
 
 async def test_two_repairs_do_not_work_on_one_host():
