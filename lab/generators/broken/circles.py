@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 
 Words = Sequence[str]
 
+ERROR = r"(?m)^✗ .*\n((?: +.*\n?)+)\Z"
 OUR_COMMAND = r"(?m)(?:^ +|: )etcdpilot ([a-z].*)$"
 # A diff, or the command of another program: after these, a second try may end differently.
 OTHER_WORK = (
@@ -40,7 +41,10 @@ def circle_from(failed: Words, output: str, run: Callable[[Words], str]) -> str:
 
 
 def advice_in(output: str, verb: str) -> str:
-    """Return the next step. Otherwise the first advice of `doctor`, or the last of others."""
+    """Return the advice of a closing error, or else the next step, or that of a finding."""
+    errors = re.findall(ERROR, output)
+    if errors and "Follow the finding" not in errors[-1]:
+        return errors[-1]
     for label in ("Next step:", "To do:"):
         if passages := output.split(label)[1:]:
             return ":" + passages[0 if verb == "doctor" else -1].partition("\n\n")[0]

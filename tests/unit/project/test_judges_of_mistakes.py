@@ -147,7 +147,10 @@ REPAIR, DOCTOR = "etcdpilot repair --host a,b", "etcdpilot doctor --host a"
 )
 def test_advice_is_a_circle_if_nothing_changes_on_the_way_back(of_repair, of_doctor, circle):
     failed = ["repair", "--host", "a,b", "--yes", "--rebuild"]
-    assert circle_from(failed, f"To do: {of_repair}", lambda _: f"Next step: {of_doctor}") == circle
+    error = "✗ It failed after 3 s.\n  {}\n"
+    in_a_finding = f"  To do: {of_repair}\n\n" + error.format("Follow the finding CLU-037.")
+    for output in (error.format(of_repair), in_a_finding):
+        assert circle_from(failed, output, lambda _: f"Next step: {of_doctor}") == circle
 
 
 def test_the_generator_imports_only_the_messages_of_etcd_from_etcdpilot():
