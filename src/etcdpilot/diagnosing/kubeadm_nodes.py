@@ -9,7 +9,7 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import clean, listed
-from etcdpilot.model.spec.kubeadm import READS_ALL, PodManifest, choosing_manifest, moving_out
+from etcdpilot.model.spec.kubeadm import READS_ALL, EtcdManifest, choosing_manifest, moving_out
 from etcdpilot.model.spec.managers import MANIFEST, Kubeadm
 from etcdpilot.model.state.installed import InstalledMember
 
@@ -41,7 +41,7 @@ def second_manifests(evidence: ClusterEvidence) -> Iterator[Finding]:
             yield Finding.warning(SECOND_MANIFEST, host.name, what, READS_ALL, remedy)
 
 
-def competing_manifests(member: InstalledMember, manifests: tuple[PodManifest, ...]) -> Finding:
+def competing_manifests(member: InstalledMember, manifests: tuple[EtcdManifest, ...]) -> Finding:
     """Advise to keep etcd.yaml, unless that would start the member on other data."""
     in_force = manifests[-1]
     usual = next((each for each in manifests if each.path == MANIFEST), in_force)
@@ -71,7 +71,7 @@ def competing_manifests(member: InstalledMember, manifests: tuple[PodManifest, .
     )
 
 
-def differences_between(usual: PodManifest, copy: PodManifest) -> Iterator[str]:
+def differences_between(usual: EtcdManifest, copy: EtcdManifest) -> Iterator[str]:
     for name in sorted({name for name, _ in set(usual.settings) ^ set(copy.settings)}):
         values = (
             f"{each.value(name) or 'not set'} in {posixpath.basename(each.path)}"
@@ -80,9 +80,9 @@ def differences_between(usual: PodManifest, copy: PodManifest) -> Iterator[str]:
         yield f"`{name}` is {', and '.join(values)}."
 
 
-def renamed_manifest(member: InstalledMember, manifest: PodManifest) -> Iterator[Finding]:
+def renamed_manifest(member: InstalledMember, manifest: EtcdManifest) -> Iterator[Finding]:
     """Report kubeadm's own pod under another file name, as after an attempt to stop it."""
-    if manifest.pod == "etcd":
+    if manifest.name == "etcd":
         what = clean(f"The kubelet starts etcd from {manifest.path}, not from etcd.yaml.")
         remedy = Remedy(
             f"To stop etcd, move that file out of the directory. Otherwise rename it on {member.machine.name}, "

@@ -5,13 +5,13 @@ from collections.abc import Mapping
 from typing import Any
 
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.kubeadm import PodManifest
+from etcdpilot.model.spec.kubeadm import EtcdManifest
 from etcdpilot.rendering.process_options import flag_options
 
 IMAGE = re.compile(r"""\bimage"?:\s*["']?\S*etcd\S*?:v?(3\.\d+\.\d+)""")
 
 
-def parse_manifest(path: str, text: str) -> PodManifest:
+def parse_manifest(path: str, text: str) -> EtcdManifest:
     """Raise ValueError unless it is a pod that starts etcd."""
     document = parse_yaml(text)
     options = options_in(document, with_host_paths=True)
@@ -20,7 +20,7 @@ def parse_manifest(path: str, text: str) -> PodManifest:
     metadata = document.get("metadata")
     name = metadata.get("name", "") if isinstance(metadata, dict) else ""
     image = document["spec"]["containers"][0].get("image", "")
-    return PodManifest(path, str(name), str(image), tuple(options.items()))
+    return EtcdManifest(path, str(name), str(image), tuple(options.items()))
 
 
 def manifest_options(text: str, *, with_host_paths: bool = False) -> dict[str, str]:

@@ -20,7 +20,7 @@ SNAPSHOT = Placeholder("SNAPSHOT")
 RELOAD = Command.shell("systemctl daemon-reload")
 IN_TURN = (
     "If the cluster still has a quorum, wait until each is healthy before the next. Otherwise go on at once: "
-    "none becomes ready before a majority has new certificates."
+    "none becomes ready before a quorum has new certificates."
 )
 
 

@@ -35,11 +35,11 @@ READS_ALL = (
 
 
 @dataclass(frozen=True, slots=True)
-class PodManifest:
+class EtcdManifest:
     """Describes a file from which the kubelet starts an etcd."""
 
     path: str
-    pod: str
+    name: str  # of its static pod
     image: str
     options: tuple[tuple[str, str], ...]  # with the paths of the host
 
@@ -54,8 +54,8 @@ class PodManifest:
     def peer_port(self) -> str:
         return self.value("listen-peer-urls").rpartition(":")[2] or "2380"
 
-    def competes_with(self, other: PodManifest) -> bool:
-        return self.pod == other.pod or self.peer_port == other.peer_port
+    def competes_with(self, other: EtcdManifest) -> bool:
+        return self.name == other.name or self.peer_port == other.peer_port
 
 
 def moving_out(paths: Iterable[str]) -> Command:

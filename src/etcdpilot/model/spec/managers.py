@@ -15,7 +15,7 @@ from typing import ClassVar, Concatenate, ParamSpec, TypeVar
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Placeholder, Remedy, Word
-from etcdpilot.model.spec.kubeadm import PodManifest
+from etcdpilot.model.spec.kubeadm import EtcdManifest
 
 MANIFESTS = "/etc/kubernetes/manifests"
 MANIFEST = f"{MANIFESTS}/etcd.yaml"
@@ -284,7 +284,7 @@ class Kubeadm(Manager):
     unit: str = "kubelet"
     is_stacked: bool = True
     parked: str = ""
-    manifests: tuple[PodManifest, ...] = ()  # all that start it, unless that is only etcd.yaml
+    manifests: tuple[EtcdManifest, ...] = ()  # all that start it, unless that is only etcd.yaml
     stopped_by = OF_KUBELET
 
     @property

@@ -4,12 +4,12 @@ whatever its name is. Of several files with one pod, the last in the order of na
 from collections.abc import Iterator
 from contextlib import suppress
 
-from etcdpilot.model.spec.kubeadm import PodManifest
+from etcdpilot.model.spec.kubeadm import EtcdManifest
 from etcdpilot.model.spec.managers import MANIFEST, MANIFESTS
 from etcdpilot.model.state.installed import MachineAccess
 
 
-def manifests_by_member(machine: MachineAccess) -> Iterator[tuple[PodManifest, ...]]:
+def manifests_by_member(machine: MachineAccess) -> Iterator[tuple[EtcdManifest, ...]]:
     """Group the files that compete for one member. The one that runs is the last of its group.
 
     Raise PermissionError if only root can read them.
@@ -19,10 +19,10 @@ def manifests_by_member(machine: MachineAccess) -> Iterator[tuple[PodManifest, .
         first = waiting[0]
         rivals = [each for each in waiting if each.competes_with(first)]
         waiting = [each for each in waiting if each not in rivals]
-        yield tuple(sorted(rivals, key=lambda each: (each.pod == first.pod, each.path)))
+        yield tuple(sorted(rivals, key=lambda each: (each.name == first.name, each.path)))
 
 
-def etcd_manifests(machine: MachineAccess) -> Iterator[PodManifest]:
+def etcd_manifests(machine: MachineAccess) -> Iterator[EtcdManifest]:
     names = (each for each in machine.names(MANIFESTS) if not each.startswith("."))
     paths = sorted({MANIFEST, *(f"{MANIFESTS}/{name}" for name in names)})
     machine.expect(paths)

@@ -16,8 +16,6 @@ from etcdpilot.model.steps.steps import (
     DisableService,
     StartMembers,
     Step,
-    StopAndDisable,
-    StopMembers,
 )
 
 Steps = tuple[Step, ...]
@@ -104,24 +102,14 @@ def renewal_steps(due: Due, because: str) -> Iterator[RenewOnNodes]:
         yield RenewOnNodes(tuple(due.items()), because)
 
 
-def is_stopped_by(steps: Steps, node: str) -> bool:
-    stops = (
-        x
-        for x in steps
-        if isinstance(x, StopControlPlane | StopMembers | StopAndDisable | DisableService)
-    )
-    return any(node in x.hosts for x in stops) or any(
-        node in losing_their_etcd(x, [node]) for x in steps
-    )
-
-
 def node_refusals(inputs: PlanningInput, steps: Steps) -> Iterator[Refusal]:
     """Steps that would fail on a node, perhaps after the cluster was stopped."""
     hosts = inputs.observed.reachable
     started = {name for step in steps if Trait.STARTS in step.traits for name in step.hosts}
     renewed = {name for step in steps if isinstance(step, RenewOnNodes) for name in step.hosts}
     nodes = {name: host.node for name, host in hosts.items() if host.node}
-    for name in (each for each in nodes if nodes[each].copies and is_stopped_by(steps, each)):
+    stopped = {name for step in steps for name in losing_their_etcd(step, nodes)}
+    for name in (each for each in nodes if each in stopped and nodes[each].copies):
         yield Refusal(
             f"The kubelet of {name} also reads {listed(nodes[name].copies)}.",
             kubeadm.READS_ALL,
