@@ -13,6 +13,7 @@ from lab.hosts.installations.field_layouts import (
     WRAPPER,
     start_script,
 )
+from lab.hosts.installations.foreign_layouts import BY_HAND
 from lab.support.extent import only_long
 from lab.support.waits import until
 from tests.hosts.host_option import lines_of, problems, run_there, selecting
@@ -20,8 +21,9 @@ from tests.hosts.tutorial_cluster import Tutorial
 
 pytestmark = [only_long, pytest.mark.timeout(900)]
 
+KILL = "pid=$(pidof etcd); kill $pid; tail --pid=$pid -f /dev/null"
 COMPUTED = replace(WRAPPER, files=start_script("BASE=$(echo /srv/etcd)\nexec {program}"))
-LAYOUTS = FIELD_LAYOUTS | {"computed": COMPUTED}
+LAYOUTS = FIELD_LAYOUTS | {"computed": COMPUTED, "by-hand": replace(BY_HAND, stop=KILL)}
 IN_VARIABLE = "s/ETCD_ADVERTISE_CLIENT_URLS/ETCD_ADVERTISE_CLIENT_URL/"
 IN_FLAG = "s/--listen-peer-urls/--listen-peer-url/"
 MISTAKES = {
@@ -31,7 +33,8 @@ MISTAKES = {
     "computed": IN_FLAG,
     "docker-wrapper": IN_VARIABLE,
     "supervisord": IN_FLAG,
-    "nohup": "",
+    "nohup": IN_FLAG,
+    "by-hand": "",
 }
 
 
@@ -74,7 +77,7 @@ def test_a_member_is_found_while_it_runs_when_it_is_stopped_and_when_it_fails(na
         follow(found[0], site, host)
 
         if MISTAKES[name]:
-            host.run(layout.stop)
+            host.run(layout.stop if layout.starts else KILL)
             host.run(f"sed -i {MISTAKES[name]} {next(iter(layout.files))}")
             host.run(f"supervisorctl update; {layout.start}; sleep 4", check=False)
             first = errors(site)[0]

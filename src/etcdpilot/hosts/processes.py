@@ -18,7 +18,6 @@ from pathlib import Path
 
 from etcdpilot.files.environment import child_environment
 from etcdpilot.files.permissions import trusted_users
-from etcdpilot.hosts.moved_files import MOVED_FILE
 from etcdpilot.model.state.observation import Process
 
 PROC = Path("/proc")
@@ -200,6 +199,10 @@ def has_lost_its_files(pid: int, arguments: Sequence[str]) -> bool:
     if not (data and any(path.endswith("/snap/db") for path in paths)):
         return False
     wal = flag_values(arguments, "--wal-dir") or [f"{data[-1]}/member/wal"]
+    if {f"{data[-1]}/member/snap", wal[-1]} <= {path.rpartition("/")[0] for path in paths}:
+        return False  # the usual case costs `status` no shell
+    from etcdpilot.hosts.moved_files import MOVED_FILE
+
     words = ["/bin/sh", "-c", MOVED_FILE + 'moved_file "$@"', "sh", str(pid), data[-1], wal[-1]]
     environment = child_environment() | {"PATH": os.defpath}
     return subprocess.run(words, env=environment, check=False).returncode == 0

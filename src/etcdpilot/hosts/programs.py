@@ -19,6 +19,7 @@ of_root() {
 """
 
 REQUIRE = OF_ROOT + 'for file; do of_root "$file" || exit; done'
+NOT_OF_ROOT = OF_ROOT + 'for file; do of_root "$file" 2>&1; done; exit 0'
 
 # On some processors, etcd before 3.5 only prints the variable that it wants, even for --version.
 # consent_for FILE [RUNNER…]: prints that assignment, if any. version_of FILE [RUNNER…]: prints the

@@ -51,9 +51,8 @@ def read_wrapped_start(texts: Texts, scripts: Sequence[Document]) -> None:
     """Follow the manager's command through these scripts. A start is noted only if it is the only
     one: an edit of one branch may have no effect."""
     texts.starts = [each for each in texts.starts if each.is_configuration_file]
-    if not texts.commands:
-        return
-    outer = texts.commands[0]
+    by_hand = ShellCommand(shell_fragment(Document("", "")), ScriptCommand(()), (), ())
+    outer = next(iter(texts.commands), by_hand)
     reader = ScriptSettings(outer, [shell_fragment(each) for each in scripts])
     commands: list[ShellCommand] = []
     while reader.unread:
@@ -70,7 +69,7 @@ def read_wrapped_start(texts: Texts, scripts: Sequence[Document]) -> None:
     for each in variables:
         if each.name in used and holds_flags(each):
             settings += flags_of(shell_fragment(each.place.document), each)
-    if any(word.text in ("$@", "$*") for word in command.words):
+    if outer.words and any(word.text in ("$@", "$*") for word in command.words):
         passed = start_of(outer.fragment, outer.words, outer.environment, is_complete=True)
         settings += (each for each in passed.settings if each not in outer.environment)
     texts.starts.append(replace(start, settings=tuple(settings)))

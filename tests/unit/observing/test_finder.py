@@ -129,6 +129,16 @@ def test_a_correction_shows_no_secret_that_stands_in_the_same_line(machine):
     assert 'ETCD_NAME="b"' in shown and "hush" not in shown
 
 
+def test_a_script_of_root_counts_once_its_log_exists(machine):
+    machine.write("/opt/go.sh", "cd /srv\nnohup /bin/etcd --data-dir d &\n")
+    machine.outputs["findmnt"] = "/opt/go.sh\0"
+    assert not find_members(machine)
+    machine.write("/srv/nohup.out", "")
+    assert only(machine).data == "/srv/d" and change_options(only(machine), {"name": "b"}).edits
+    machine.outputs["of_root"] = "another user can change it"
+    assert not find_members(machine)
+
+
 def test_an_instance_takes_the_place_of_its_template(machine):
     machine.unit("etcd@", "/bin/etcd --data-dir /%i")
     machine.start(ETCD, unit="etcd@d.service")
@@ -193,7 +203,7 @@ def test_supervisord_is_asked_only_if_root_alone_can_change_its_files(machine):
 
 @pytest.mark.parametrize(("owner", "count"), [(0, 1), (1001, 0)])
 def test_a_log_counts_only_for_the_data_of_its_owner(machine, owner, count):
-    found = ("data", "0 /d/member", "log", f"1 {owner} /tmp/nohup.out", "")
+    found = ("data 0 /d/member", f"log 1 {owner} /tmp/nohup.out", "")
     machine.outputs = {"findmnt": "\0".join(found), "journalctl": LOGGED}
     assert len(find_members(machine)) == count
 

@@ -59,6 +59,7 @@ class Unmanaged(Manager):
     unit: str = ""
     pid: int = 0  # while it runs
     command: Command | None = None  # that starts it as before, if that is known
+    script: str = ""  # of root, which has its options
 
     @property
     def name(self) -> str:
@@ -74,11 +75,13 @@ class Unmanaged(Manager):
 
     @property
     def start(self) -> Command:
+        if self.script:
+            return Command.shell("setsid -w bash {}", self.script, remark="# read it first")
         return self.command or OWN_START
 
     @property
     def with_changes(self) -> Remedy:
-        return Remedy(self.stop if self.pid else None, OWN_START)
+        return Remedy(self.stop if self.pid else None, self.start if self.script else OWN_START)
 
     @property
     def stop(self) -> Command:
@@ -88,4 +91,5 @@ class Unmanaged(Manager):
 
     @property
     def restart(self) -> Remedy:
-        return Remedy(self.stop if self.pid or not self.command else None, self.start)
+        is_down = not self.pid and bool(self.command or self.script)
+        return Remedy(None if is_down else self.stop, self.start)

@@ -4,21 +4,22 @@ import posixpath
 from contextlib import suppress
 from typing import NamedTuple
 
-from etcdpilot.hosts.script_output import answers
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.state.installed import MachineAccess
 
 PLACES = ("/", "/root", "/opt", "/opt/etcd", "/data", "/srv", "/var/lib", "/var/lib/etcd")
-# Prints data directories and logs on local disks. The shallow search ends in time on any of them.
+# Prints data directories, logs and the start scripts of root. The shallow search ends in time.
 SEARCH = r"""
 disks=$(findmnt -rn -o TARGET -t ext2,ext3,ext4,xfs,btrfs,zfs,f2fs | grep -vE '^/(run/|var/lib/(docker|kubelet)|$)')
 for depth in 5 8; do
     timeout 3 find / $disks -xdev -maxdepth $depth \( -path '/usr/*' ! -path '/usr/local*' -o -name '.?*' \
         -o -path '/var/lib/container*' -o -name overlay2 -o -path /var/log/pods \) -prune \
-        -o -type d -path '*/member/wal' -printf 'data\0%U %h\0' \
+        -o -type d -path '*/member/wal' -printf 'data %U %h\0' \
         -o -type f \( -name nohup.out -o -path '*etcd*.log' -o -path '*etcd*.out' \) ! -perm -002 \
-        -printf 'log\0%Ts %U %p\0' || [ $? != 124 ] || break
+        -printf 'log %Ts %U %p\0' \
+        -o -type f \( -name '*.sh' -o -name rc.local -o -path '*etcd*' -perm -100 \) -uid 0 -size -64 \
+        -exec grep -lIE -Z '(nohup|setsid) .*(etcd|ETCD)|etcd .*& *$' {} + || [ $? != 124 ] || break
 done 2>/dev/null
 exit 0
 """
@@ -27,16 +28,22 @@ exit 0
 class DiskTraces(NamedTuple):
     data: dict[str, int]  # directories, and their owners
     logs: list[tuple[str, int]]  # the same for files; the newest comes first
+    scripts: set[str]
 
 
 def search_disks(machine: MachineAccess) -> DiskTraces:
-    traces = DiskTraces({}, [])
+    traces = DiskTraces({}, [], set())
     with suppress(HostFailed, ValueError):
-        said = answers(machine.ask("looking for data of etcd", SEARCH))
-        for uid, member in (each.split(" ", 1) for each in said["data"]):
-            traces.data[posixpath.dirname(member)] = int(uid)
-        for _, uid, path in (each.split(" ", 2) for each in sorted({*said["log"]}, reverse=True)):
-            traces.logs.append((path, int(uid)))
+        printed = machine.ask("looking for data of etcd", SEARCH).decode(errors="replace")
+        for entry in sorted(set(printed.split("\0")), reverse=True):
+            if entry.startswith("data "):
+                _, uid, member = entry.split(" ", 2)
+                traces.data[posixpath.dirname(member)] = int(uid)
+            elif entry.startswith("log "):
+                _, _, uid, path = entry.split(" ", 3)
+                traces.logs.append((path, int(uid)))
+            elif entry:
+                traces.scripts.add(entry)
     return traces
 
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from etcdpilot.hosts.programs import OF_ROOT
+from etcdpilot.hosts.programs import NOT_OF_ROOT
 from etcdpilot.model.spec.other_managers import Supervisord, Unmanaged
 from etcdpilot.model.state.installed import FileRole, InstalledMember, LogSource, MachineAccess
 from etcdpilot.model.state.observation import Process
@@ -28,8 +28,6 @@ from etcdpilot.rendering.process_options import flag_options
 
 Section = Mapping[str, str]  # with the key `file` for the file that has it
 NAME = "SUPERVISOR_PROCESS_NAME"
-# supervisorctl loads the plugins that its configuration names.
-NOT_OF_ROOT = OF_ROOT + 'for file; do of_root "$file" 2>&1; done; exit 0'
 
 
 def supervised_members(
@@ -134,6 +132,7 @@ def of_program(
         launch = Launch((UNKNOWN,), variables, UNKNOWN, words[0], is_complete=False)
     if launch is None or launch.runs_container:
         return
+    # supervisorctl loads the plugins that its configuration names.
     used = {daemon.client, *(x["file"] for x in sections.values())} - {"supervisorctl"}
     if "supervisorctl" not in sections or machine.ask(
         "checking owners", NOT_OF_ROOT, *sorted(used)

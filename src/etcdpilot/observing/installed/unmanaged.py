@@ -1,4 +1,4 @@
-"""Describes members of which no manager's file tells: from their process, or from their log."""
+"""Describes members of which no manager's file tells: from their process, script or log."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
+from etcdpilot.hosts.programs import NOT_OF_ROOT
 from etcdpilot.model.advice import Command, Placeholder, Word
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.etcd_options import BY_NAME
@@ -16,7 +17,7 @@ from etcdpilot.model.state.installed import InstalledMember, LogSource, MachineA
 from etcdpilot.model.state.observation import Process
 from etcdpilot.observing.installed.etcd_processes import options_of_process
 from etcdpilot.observing.installed.machine_files import absolute, text_or_nothing, user_name
-from etcdpilot.observing.installed.stray_data import search_disks
+from etcdpilot.observing.installed.stray_data import DiskTraces, search_disks
 from etcdpilot.rendering.process_options import (
     configured_options,
     environment_options,
@@ -79,11 +80,37 @@ def start_command(member: InstalledMember, program: str, options: Mapping[str, s
     return start
 
 
-def stopped_by_hand(machine: MachineAccess) -> Iterator[InstalledMember]:
+def stopped_by_hand(machine: MachineAccess) -> list[InstalledMember]:
+    """A script has the options of the next start, so it counts before the log of the last one."""
+    traces = search_disks(machine)
+    scripted = [x for path in sorted(traces.scripts)[:MOST_LOGS] for x in of_script(machine, path)]
+    logged = list(of_logs(machine, traces))
+    if len(scripted) == 1 and all(each.log == scripted[0].log for each in logged):
+        return scripted
+    return logged
+
+
+def of_script(machine: MachineAccess, path: str) -> Iterator[InstalledMember]:
+    """Yield the member that it leaves behind, if its log shows that the script was ever run."""
+    from etcdpilot.observing.installed.launches import UNKNOWN, Launch, launched
+    from etcdpilot.observing.installed.wrappers import unwrap
+
+    launch = unwrap(machine, Launch(("sh", path), {}, UNKNOWN))
+    if launch is None or launch.runs_container:
+        return
+    bare = InstalledMember(path, {}, Unmanaged(), LogSource(), machine)
+    member = launched(bare, replace(launch, output=launch.output or "nohup.out"))
+    folder, name = posixpath.split(member.log.file)
+    if member.is_data_guessed or member.has_unknown_options or name not in machine.names(folder):
+        return
+    if not machine.ask("checking owners", NOT_OF_ROOT, *(each.path for each in launch.files)):
+        yield replace(member, manager=Unmanaged(script=path))
+
+
+def of_logs(machine: MachineAccess, traces: DiskTraces) -> Iterator[InstalledMember]:
     """Yield the members whose log names a data directory on this host, with the same owner."""
     from etcdpilot.observing.installed.last_starts import last_start
 
-    traces = search_disks(machine)
     unclaimed = dict(traces.data)
     for path, uid in traces.logs[: MOST_LOGS if unclaimed else 0]:
         given, words = last_start(machine, LogSource(file=path))
