@@ -41,7 +41,7 @@ ABOUT_PODS = {
 ENTRY_POINTS = {"RetireOldPod", "with_pod_findings", "with_pod_gaps"}
 # Tests for pods are counted outside these packages, and outside modules that are named after pods.
 NOT_COUNTED = (*CORE, "platforms/", "drivers/", "kube/", "libs/")
-TESTS_FOR_PODS = 86  # may only fall
+TESTS_FOR_PODS = 84  # may only fall
 
 
 def words(*nodes):
