@@ -12,7 +12,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.knowledge import Unknown
 
 if TYPE_CHECKING:
-    from etcdpilot.model.reports.starts import StartQuestion
+    from etcdpilot.model.state.installed import InstalledMember
 
 BEFORE = "from before a restore or recovery"
 
@@ -36,4 +36,4 @@ class ReturnedMember:
     name: str
     cluster_id: str  # hex
     has_leader: bool = False
-    place: StartQuestion | None = None  # of its data, in a cluster without a cluster file
+    installed: InstalledMember | None = None  # without a cluster file, if its host was read

@@ -41,7 +41,12 @@ async def with_earlier_repairs(
         for x in evidence.copies
     ]
     returned = [
-        ReturnedMember(each.name, each.cluster_id, bool(each.leader), each.place)
+        ReturnedMember(
+            each.name,
+            each.cluster_id,
+            bool(each.leader),
+            each.place and installed_as(each.place, evidence),
+        )
         for each in marked
         if each.kind is CopyKind.RETURNED
     ]

@@ -24,7 +24,7 @@ from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.adoptable import address_of, hosts_of
 from etcdpilot.model.state.installed import InstalledMember
-from etcdpilot.model.state.rebuild_record import RebuildRecord, rebuild_record_of
+from etcdpilot.model.state.rebuild_record import rebuild_record_of
 from etcdpilot.model.state.restore_record import Former
 from etcdpilot.state.directory import StateFolder, state_home, state_root
 from etcdpilot.state.lock import locked
@@ -91,9 +91,11 @@ async def adopt(
         has_logins = any(each.host for each in evidence.installed)
         error.advice = Remedy(error.advice, by_hand, None if has_logins else MORE_ACCESS)
         raise
+    text = adoption.text
     for name, host in newcomers:
-        adoption = replace(adoption, text=add_member(adoption.text, {"name": name, "host": host}))
-    file = write_file(adoption, run)
+        text = add_member(text, {"name": name, "host": host})
+    file = write_file(replace(adoption, text=text), run)
+    note_old_cluster(evidence.installed, adoption, file)
     file.with_name(ONLY_DESCRIBED).unlink(missing_ok=True)
     hosts = (f"{each.host} ({each.name})" for each in read_file(file)[0].members)
     run.user.tell(ADOPTION.format(", ".join(hosts)))
@@ -107,12 +109,15 @@ async def describe_rebuilt(installed: Sequence[InstalledMember], run: RepairRun)
         adoption = await describe(replace(run.adoption, hosts=tuple(hosts_of(installed, [()]))))
         file = write_file(adoption, run)
         write_private(file.with_name(ONLY_DESCRIBED), b"")
-        if record := next(filter(None, map(rebuild_record_of, installed)), None):
-            note_old_cluster(record, adoption, file)
+        note_old_cluster(installed, adoption, file)
 
 
-def note_old_cluster(record: RebuildRecord, adoption: Adoption, file: Path) -> None:
-    """Let the commands that are given this file recognize old members too."""
+def note_old_cluster(installed: Sequence[InstalledMember], adoption: Adoption, file: Path) -> None:
+    """Let the commands that are given this file recognize the members from before a rebuild."""
+    records = filter(None, map(rebuild_record_of, installed))
+    record = next((x for x in records if x.cluster_id == adoption.cluster.cluster_id), None)
+    if record is None:
+        return
     now, left = datetime.now(UTC), []
     present = {each.name for each in adoption.cluster.members}
     for name, url in record.left_out.items():

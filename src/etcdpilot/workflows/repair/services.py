@@ -11,7 +11,7 @@ from functools import partial
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.diagnosing.histories import answering_copies
 from etcdpilot.diagnosing.member_pictures import SeenMember
-from etcdpilot.diagnosing.option_edits import installed_as, target_of
+from etcdpilot.diagnosing.option_edits import target_of
 from etcdpilot.hosts.member_data import STAGING, MemberData
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.findings import Finding
@@ -85,9 +85,7 @@ class ServiceMembers(ForeignMembers):
         picture = self.picture
         has_started = self.attempts.has_made(Cure.START)
         can_start = any(map(is_start, self.editable)) and picture.can_have_quorum
-        faults = (fault for each in self.members if each.failed for fault in each.failed.faults)
-        has_cause = any(not each.fault.spoils_data for each in faults) and picture.can_have_quorum
-        is_early = (can_start and not has_started) or has_cause or picture.is_expired
+        is_early = (can_start and not has_started) or self.has_cause_outside_data
         if picture.has_quorum or (is_early and not picture.is_rebuilding):
             return picture
         silent = {each.name for each in self.members if gives_no_sign(each)}
@@ -95,6 +93,14 @@ class ServiceMembers(ForeignMembers):
             x._replace(host=HostState.SILENT) if x.name in silent else x for x in picture.members
         )
         return replace(picture, members=tuple(members))
+
+    @property
+    def has_cause_outside_data(self) -> bool:
+        """Tell whether the quorum may come back once an option or a host is corrected."""
+        picture = self.picture
+        faults = (fault for each in self.members if each.failed for fault in each.failed.faults)
+        has_cause = any(not each.fault.spoils_data for each in faults)
+        return picture.is_expired or (has_cause and picture.can_have_quorum)
 
     def with_old_members(self) -> Picture:
         """Describe only the copies, because the member list may be that of the old cluster."""
@@ -137,7 +143,7 @@ class ServiceMembers(ForeignMembers):
         left_out = evidence.rebuilt.left_out if evidence.rebuilt else {}
         urls = [each.peer_urls for each in self.members if not each.installed and each.peer_urls]
         urls += (
-            (left_out[x.name],) for x in evidence.returned if x.name in left_out and not x.place
+            (left_out[x.name],) for x in evidence.returned if x.name in left_out and not x.installed
         )
         return logins_for(urls, self.cluster.config)
 
@@ -199,18 +205,20 @@ class ServiceMembers(ForeignMembers):
     def task(self, fault: Finding) -> ManualTask:
         picture, evidence = self.picture, self.diagnosis.evidence
         is_unmanaged = any(not each.manager.can_start for each in evidence.installed)
-        has_other_cause = picture.histories or picture.is_expired or fault.rule == NO_LOGIN
+        has_other_cause = picture.histories or self.has_cause_outside_data or fault.rule == NO_LOGIN
         task = super().task(fault)
-        if picture.has_quorum or has_other_cause or not is_unmanaged:
+        sound = {
+            each.name for each in self.members if each.installed and each.picture.may_have_data
+        }
+        is_enough = picture.has_quorum or picture.has_majority(lambda each: each.name in sound)
+        if is_enough or has_other_cause or not is_unmanaged:
             return task
         steps = steps_around_data_dir(self.members, evidence)
         return replace(task, remedy=Remedy(task.remedy, steps))
 
     def old_members(self) -> dict[str, InstalledMember]:
         """Return those whose hosts were read, by the names of their copies."""
-        evidence = self.diagnosis.evidence
-        places = ((each.name, each.place) for each in evidence.returned if each.place)
-        found = ((name, installed_as(place, evidence)) for name, place in places)
+        found = ((each.name, each.installed) for each in self.diagnosis.evidence.returned)
         return {name: each for name, each in found if each and each.manager.can_start}
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:

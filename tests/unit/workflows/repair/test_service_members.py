@@ -97,13 +97,15 @@ async def test_unnamed_hosts_are_tried_and_probed_before_they_can_be_given_up(pr
 
 
 async def test_without_a_manager_the_steps_lead_to_the_newest_data_directory():
-    starts = (seen(1, data={"logged": 5, "applied": 5}), seen(2))
+    starts = (seen(1, data=DAMAGED | {"logged": 5, "applied": 5}), seen(2))
     _, step = await look(all_down(*starts, installed=three(Unmanaged(pid=7))[:2]), fault())
     commands = [str(each) for each in step.remedy.commands]
     assert commands[:2] == [
         str(Unmanaged(pid=7).stop)
     ] * 2 and "On h2, which has the newest" in str(step.remedy)
     assert "repair --data-dir /var/lib/etcd --rebuild" in commands[2]
+    _, step = await look(all_down(seen(1), seen(2), installed=three(Unmanaged())[:2]), fault())
+    assert "--data-dir" not in str(step.remedy)
 
 
 async def after_rebuild(monkeypatch, old, *, is_settled=False, recorded="new"):
