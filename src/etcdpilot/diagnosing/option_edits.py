@@ -12,7 +12,6 @@ from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.containers import Engine
-from etcdpilot.model.spec.other_managers import Supervisord, Unmanaged
 from etcdpilot.model.state.installed import FileRole, InstalledMember, StartFile
 
 if TYPE_CHECKING:
@@ -61,7 +60,7 @@ def restart_with(changes: Changes, evidence: ClusterEvidence, *names: str) -> Re
     """Change these members, or all. The remedy is empty unless their files were read."""
     members = [x for x in evidence.installed if x.files and (x.name in names or not names)]
     edits = Remedy(*(change_options(each, changes) for each in members))
-    if edits and isinstance(members[0].manager, Engine | Supervisord | Unmanaged):
+    if edits and (members[0].engine or members[0].manager.is_outside_systemd):
         return Remedy(edits, "Then, one at a time:", *(x.manager.with_changes for x in members))
     if not edits or not members[0].log.unit:
         return edits and Remedy("Change one member at a time. The kubelet restarts it.", edits)

@@ -66,6 +66,9 @@ class MemberFiles:
         setting = start.find(name)
         if start.is_configuration_file:
             return _config_edits(start, setting, name, value)
+        if self.files[0].role is FileRole.ENVIRONMENT and self.files[0].service:
+            line = f"{variable(name)}={value}"  # in an --env-file, quotes belong to the value
+            return [Edit(setting.place, line) if setting else _appended(start.place.document, line)]
         if setting is None or setting.name != setting.written:  # systemd skips `export`
             return self._addition(start, name, value)
         if passed_on := REFERENCE.fullmatch(setting.value_place.text):

@@ -6,6 +6,8 @@ import subprocess
 import pytest
 
 from etcdpilot.diagnosing.option_edits import change_options
+from etcdpilot.lint.member_files import MemberFiles
+from etcdpilot.model.state.installed import FileRole, StartFile
 from etcdpilot.observing.installed.adoptable_members import foreign_start, members_in_force
 from etcdpilot.observing.installed.edited_members import after_edits
 from etcdpilot.observing.installed.finder import explain_empty_search, find_members, nothing_found
@@ -129,14 +131,24 @@ def test_a_correction_shows_no_secret_that_stands_in_the_same_line(machine):
     assert 'ETCD_NAME="b"' in shown and "hush" not in shown
 
 
-def test_a_script_of_root_counts_once_its_log_exists(machine):
+def test_a_start_script_is_for_the_owner_of_its_log(machine):
     machine.write("/opt/go.sh", "cd /srv\nnohup /bin/etcd --data-dir d &\n")
     machine.outputs["findmnt"] = "/opt/go.sh\0"
     assert not find_members(machine)
-    machine.write("/srv/nohup.out", "")
+    machine.outputs["stat -c"] = "0 0"
     assert only(machine).data == "/srv/d" and change_options(only(machine), {"name": "b"}).edits
     machine.outputs["of_root"] = "another user can change it"
     assert not find_members(machine)
+    machine.outputs["stat -c"] = "999 1001"
+    assert not find_members(machine)
+    machine.outputs["stat -c"] = "999 0"
+    assert "runuser -u etcd" in str(only(machine).manager.start)
+
+
+def test_a_value_in_the_env_file_of_a_container_gets_no_quotes():
+    file = StartFile("/etcd.env", FileRole.ENVIRONMENT, "ETCD_NAME=${X}\n", service="etcd")
+    (changed,) = MemberFiles([file]).with_options({"name": "a", "data-dir": "/d"}).files
+    assert changed.text == "ETCD_NAME=a\nETCD_DATA_DIR=/d\n"
 
 
 def test_an_instance_takes_the_place_of_its_template(machine):

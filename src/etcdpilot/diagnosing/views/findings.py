@@ -21,7 +21,6 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import clean, listed
-from etcdpilot.model.spec.other_managers import Supervisord, Unmanaged
 
 ABOUT_VALUES = ("LINT-002", "LINT-004", "LINT-006")
 OF_CLUSTER = ("CLU-003", "CLU-022")
@@ -178,7 +177,7 @@ def remedy_for(member: MemberViews, mistakes: Sequence[Mistake]) -> Remedy:
     if installed.engine:
         lead = "Then, one member at a time:" if remedy else "Recreate one member at a time:"
         return Remedy(remedy, lead, installed.engine.with_changes)
-    if isinstance(installed.manager, Supervisord | Unmanaged):
+    if installed.manager.is_outside_systemd:
         return Remedy(remedy, "Restart one member at a time:", installed.manager.with_changes)
     if not installed.log.unit or not (edits or mistakes[0].rule == comparisons.NOT_IN_FORCE):
         return remedy or Remedy("Correct the file, and restart the member.")

@@ -69,6 +69,7 @@ class Engine(Manager):
     is_reproduced: bool = False  # Compose has shown them, or all of its `docker run` is known
     systemd_unit: str = ""  # that starts it
     unit_file: str = ""  # if that creates it at each start: the unit's own, or its quadlet
+    env_files: tuple[str, ...] = ()  # which that file names
     image: str = ""
     image_id: str = ""
     is_tag_moved: bool = False  # `image` names another one now, as after a pull of `latest`
@@ -149,9 +150,8 @@ class Engine(Manager):
             restart = Command.shell(
                 "systemctl daemon-reload && systemctl restart {}", self.systemd_unit
             )
-            return Remedy(
-                f"Make any change in {self.unit_file}, and run:", self.on_its_image(restart)
-            )
+            files = " or ".join((self.unit_file, *self.env_files))
+            return Remedy(f"Make any change in {files}, and run:", self.on_its_image(restart))
         image = f"Keep its image {self.image_id}: the tag has moved." if self.is_tag_moved else ""
         if not self.service:
             return Remedy(

@@ -15,6 +15,7 @@ class Supervisord(Manager):
 
     config: str = "/etc/supervisor/supervisord.conf"
     client: str = "supervisorctl"
+    is_outside_systemd = True
 
     def telling(self, verb: str) -> Command:
         program = self.unit or Placeholder("PROGRAM")
@@ -59,7 +60,8 @@ class Unmanaged(Manager):
     unit: str = ""
     pid: int = 0  # while it runs
     command: Command | None = None  # that starts it as before, if that is known
-    script: str = ""  # of root, which has its options
+    has_script: bool = False  # so that `command` also takes changed options
+    is_outside_systemd = True
 
     @property
     def name(self) -> str:
@@ -75,13 +77,11 @@ class Unmanaged(Manager):
 
     @property
     def start(self) -> Command:
-        if self.script:
-            return Command.shell("setsid -w bash {}", self.script, remark="# read it first")
         return self.command or OWN_START
 
     @property
     def with_changes(self) -> Remedy:
-        return Remedy(self.stop if self.pid else None, self.start if self.script else OWN_START)
+        return Remedy(self.stop if self.pid else None, self.start if self.has_script else OWN_START)
 
     @property
     def stop(self) -> Command:
@@ -91,5 +91,5 @@ class Unmanaged(Manager):
 
     @property
     def restart(self) -> Remedy:
-        is_down = not self.pid and bool(self.command or self.script)
+        is_down = not self.pid and self.command is not None
         return Remedy(None if is_down else self.stop, self.start)

@@ -103,7 +103,7 @@ class StartFile:
     path: str
     role: FileRole
     text: str = field(repr=False)
-    service: str = ""  # of a Compose file, or the program of supervisord
+    service: str = ""  # of a Compose file; supervisord's program; the container of an --env-file
 
 
 @dataclass(frozen=True, slots=True)

@@ -215,7 +215,9 @@ def only_env_file(unit: ContainerUnit, machine: MachineAccess) -> tuple[StartFil
     with suppress(OSError, ValueError):
         (path,) = unit.options["--env-file"]
         if not any(each.startswith("ETCD_") for each in unit.options["--env"]):
-            return (start_file(machine, path, FileRole.ENVIRONMENT),)
+            return (
+                replace(start_file(machine, path, FileRole.ENVIRONMENT), service=unit.container),
+            )
     return ()
 
 
@@ -344,7 +346,12 @@ def with_creator(
     is_left_over = b"failed" in state or (unit is not None and unit.may_leave(container))
     is_by_hand = "Id" in container and not has_unit and (engine.is_up or not is_left_over)
     if unit and not is_by_hand:
-        engine = replace(engine, systemd_unit=name, unit_file=unit.file)
+        engine = replace(
+            engine,
+            systemd_unit=name,
+            unit_file=unit.file,
+            env_files=tuple(unit.options["--env-file"]),
+        )
         if unit.file:
             return engine
     if (

@@ -9,7 +9,7 @@ from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.state.installed import MachineAccess
 
 PLACES = ("/", "/root", "/opt", "/opt/etcd", "/data", "/srv", "/var/lib", "/var/lib/etcd")
-# Prints data directories, logs and the start scripts of root. The shallow search ends in time.
+# Prints data directories, logs and start scripts. The shallow search ends in time.
 SEARCH = r"""
 disks=$(findmnt -rn -o TARGET -t ext2,ext3,ext4,xfs,btrfs,zfs,f2fs | grep -vE '^/(run/|var/lib/(docker|kubelet)|$)')
 for depth in 5 8; do
@@ -18,7 +18,7 @@ for depth in 5 8; do
         -o -type d -path '*/member/wal' -printf 'data %U %h\0' \
         -o -type f \( -name nohup.out -o -path '*etcd*.log' -o -path '*etcd*.out' \) ! -perm -002 \
         -printf 'log %Ts %U %p\0' \
-        -o -type f \( -name '*.sh' -o -name rc.local -o -path '*etcd*' -perm -100 \) -uid 0 -size -64 \
+        -o -type f \( -name '*.sh' -o -name rc.local -o -path '*etcd*' -perm -100 \) ! -perm -002 -size -64 \
         -exec grep -lIE -Z '(nohup|setsid) .*(etcd|ETCD)|etcd .*& *$' {} + || [ $? != 124 ] || break
 done 2>/dev/null
 exit 0

@@ -25,6 +25,7 @@ from etcdpilot.rendering.process_options import (
 )
 
 MAIN_PROCESS = 'systemctl show -p MainPID -- "$1" 2>/dev/null || :'
+OWNERS = 'stat -c %u -- "$@" 2>/dev/null || :'
 MOST_LOGS = 8
 
 
@@ -83,14 +84,16 @@ def start_command(member: InstalledMember, program: str, options: Mapping[str, s
 def stopped_by_hand(machine: MachineAccess) -> list[InstalledMember]:
     """A script has the options of the next start, so it counts before the log of the last one."""
     traces = search_disks(machine)
-    scripted = [x for path in sorted(traces.scripts)[:MOST_LOGS] for x in of_script(machine, path)]
+    scripted = [
+        x for path in sorted(traces.scripts)[:MOST_LOGS] for x in of_script(machine, path, traces)
+    ]
     logged = list(of_logs(machine, traces))
     if len(scripted) == 1 and all(each.log == scripted[0].log for each in logged):
         return scripted
     return logged
 
 
-def of_script(machine: MachineAccess, path: str) -> Iterator[InstalledMember]:
+def of_script(machine: MachineAccess, path: str, traces: DiskTraces) -> Iterator[InstalledMember]:
     """Yield the member that it leaves behind, if its log shows that the script was ever run."""
     from etcdpilot.observing.installed.launches import UNKNOWN, Launch, launched
     from etcdpilot.observing.installed.wrappers import unwrap
@@ -100,11 +103,23 @@ def of_script(machine: MachineAccess, path: str) -> Iterator[InstalledMember]:
         return
     bare = InstalledMember(path, {}, Unmanaged(), LogSource(), machine)
     member = launched(bare, replace(launch, output=launch.output or "nohup.out"))
-    folder, name = posixpath.split(member.log.file)
-    if member.is_data_guessed or member.has_unknown_options or name not in machine.names(folder):
+    if member.is_data_guessed or member.has_unknown_options:
         return
-    if not machine.ask("checking owners", NOT_OF_ROOT, *(each.path for each in launch.files)):
-        yield replace(member, manager=Unmanaged(script=path))
+    scripts = [each.path for each in launch.files]
+    owners = machine.ask("reading owners", OWNERS, member.log.file, *scripts).split()
+    if len(owners) <= len(scripts):
+        return
+    uid, *of_scripts = map(int, owners)  # the owner of the log has run it, and shall do so again
+    if uid == 0:
+        is_trusted = not machine.ask("checking owners", NOT_OF_ROOT, *scripts)
+    else:
+        is_trusted = {*of_scripts} <= {0, uid} and traces.data.get(member.data, uid) == uid
+    if is_trusted:
+        user = user_name(machine, uid)
+        runner = ["runuser", "-u", user, "--"] if uid else []
+        start = Command.shell("setsid -w {} bash {}", runner, path, remark="# read it first")
+        manager = Unmanaged(command=start, has_script=True)
+        yield replace(member, manager=manager, user=user or member.user, program="")
 
 
 def of_logs(machine: MachineAccess, traces: DiskTraces) -> Iterator[InstalledMember]:
@@ -132,7 +147,8 @@ def of_logs(machine: MachineAccess, traces: DiskTraces) -> Iterator[InstalledMem
             directory=directory,
             has_unknown_options=not is_complete,
         )
-        start = start_command(member, words[0], given) if words else None
+        is_faithful = words and all(each.isascii() for each in words)  # no dash of a web page
+        start = start_command(member, words[0], given) if is_faithful else None
         yield replace(member, manager=Unmanaged(command=start))
 
 

@@ -23,7 +23,6 @@ from etcdpilot.model.repair_picture import (
     ServiceState,
 )
 from etcdpilot.model.spec.embedded_etcd import Embedded
-from etcdpilot.model.spec.other_managers import Supervisord, Unmanaged
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.planning.repair.table import moves
 from etcdpilot.workflows.backup.salvage import not_in_use
@@ -67,7 +66,7 @@ class StoppedByUser:
         member = self.installed
         if member and member.engine:
             return member.engine.is_up
-        if member and not (member.obstacle or isinstance(member.manager, Supervisord | Unmanaged)):
+        if member and not (member.obstacle or member.manager.is_outside_systemd):
             return await has_active_unit(member)
         folder = Path(self.data.place.data)
         changed = folder.stat().st_mtime
