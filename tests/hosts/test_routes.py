@@ -85,6 +85,7 @@ def test_hosts_behind_nat_get_their_private_addresses(site, count):
         assert "through SSH" in shown(site, "apply", "--yes")
         site.run("backup", "save")
         assert rules(site, "doctor") == rules(site, "doctor", "--host", ",".join(public)) == []
+        assert rules(site, "doctor", "--deep", "--host", ",".join(public)) == []
 
 
 def test_a_jump_host_of_the_systems_configuration_gives_tunnels(site):

@@ -9,11 +9,12 @@ from __future__ import annotations
 
 import asyncio
 import math
+import re
 import time
 from collections.abc import Awaitable, Collection, Mapping
 from functools import partial
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from etcdpilot.etcd import dialer
 from etcdpilot.etcd.cluster_connection import (
@@ -39,7 +40,7 @@ from etcdpilot.model.reports.routes import (
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 
 if TYPE_CHECKING:
-    from etcdpilot.hosts.cluster_hosts import ClusterHosts
+    from etcdpilot.hosts.interface import Host
     from etcdpilot.hosts.ssh import SshHost
 
 NEAR_SECONDS = 0.01
@@ -53,10 +54,23 @@ Value = TypeVar("Value")
 Place = tuple[str, int, str, int]  # host and port for SSH, and those of the client URL
 
 
+class HostLogins(Protocol):
+    """Is the part of `ClusterHosts` that routes need."""
+
+    wanted: ClusterSpec
+
+    @property
+    def not_reached(self) -> frozenset[str]: ...
+
+    def login_to(self, name: str) -> asyncio.Task[Host] | None: ...
+
+    async def ssh(self, name: str) -> SshHost: ...
+
+
 class MemberRoutes:
     """Holds the routes for as long as the connections to the hosts."""
 
-    def __init__(self, hosts: ClusterHosts) -> None:
+    def __init__(self, hosts: HostLogins) -> None:
         self._hosts = hosts
         self._direct: set[Place] = set()
         self._ports: dict[Place, int] = {}
@@ -135,7 +149,7 @@ class MemberRoutes:
         leads_here = route_hints.wrongly_leads_here(member, addresses)
         if leads_here or not addresses:
             reason = TunnelReason.FOREIGN_NAME
-        elif await route_hints.is_behind_jump_host(member):
+        elif await is_behind_jump_host(member):
             reason = TunnelReason.JUMP_HOST
         else:
             return
@@ -307,6 +321,22 @@ async def addresses_of(url: MemberUrl) -> list[str]:
         [url.host]
         if is_address(url.host)
         else await asyncio.to_thread(route_hints.resolve, url.host)
+    )
+
+
+async def is_behind_jump_host(member: MemberSpec) -> bool:
+    if not route_hints.has_jump(member):
+        return False
+    from etcdpilot.hosts.login import SshLogin, jumps_of
+
+    login = SshLogin.of(member.host, member.ssh)
+    try:
+        settings = await login.settings()
+    except ValueError:
+        return False  # the login reports it
+    proxy = settings.get("proxycommand")
+    return bool(
+        jumps_of(login, settings) or (proxy and not re.search(route_hints.NO_PROXIES, proxy))
     )
 
 

@@ -22,20 +22,6 @@ def wrongly_leads_here(member: MemberSpec, addresses: list[str]) -> bool:
     return any(map(is_own_machine, addresses)) and not (runs_here and is_named)
 
 
-async def is_behind_jump_host(member: MemberSpec) -> bool:
-    if not has_jump(member):
-        return False
-    from etcdpilot.hosts.login import SshLogin, jumps_of
-
-    login = SshLogin.of(member.host, member.ssh)
-    try:
-        settings = await login.settings()
-    except ValueError:
-        return False  # the login reports it
-    proxy = settings.get("proxycommand")
-    return bool(jumps_of(login, settings) or (proxy and not re.search(NO_PROXIES, proxy)))
-
-
 def resolve(host: str) -> list[str]:
     try:
         return [str(answer[4][0]) for answer in socket.getaddrinfo(host, None)]

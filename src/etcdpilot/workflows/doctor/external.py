@@ -49,7 +49,7 @@ from etcdpilot.workflows.doctor.diagnose import (
 )
 from etcdpilot.workflows.doctor.earlier_repairs import with_earlier_repairs
 
-EACH_TIME = ("CLU-011", "TLS-021")  # unlike the other findings about certificates
+EACH_TIME = ("CLU-011", "CLU-018", "TLS-021")  # unlike the other findings about certificates
 
 
 async def diagnose_external_cluster(

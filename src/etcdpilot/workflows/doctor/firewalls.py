@@ -41,14 +41,16 @@ class ListeningPort:
     side: str  # a key of PORTS
     urls: Sequence[str]
     run: RunScript  # on its host
+    peer_urls: Sequence[str] | None = None  # only if no other host can try this port
 
 
 async def firewall_findings(installed: Sequence[InstalledMember]) -> list[Finding]:
     looks = []
     for (side, option), member in product(PORTS.items(), installed):
         sources = [each.machine for each in installed if each.machine is not member.machine]
+        peer_urls = None if sources else member.urls(PORTS["peer"])
         sources += [LocalMachine()] if side == "client" else []
-        port = ListeningPort(member.name, side, member.urls(option), member.machine.run)
+        port = ListeningPort(member.name, side, member.urls(option), member.machine.run, peer_urls)
         looks.append(blocked_port(port, {each.name: each.run for each in sources}))
     return await findings_of(looks)
 
@@ -90,6 +92,18 @@ async def blocked_port(port: ListeningPort, sources: Mapping[str, RunScript]) ->
     said = answers(printed)
     if not said["open"] or (side == "client" and any(said["users"])):
         return None
+    if (
+        port.peer_urls is not None
+        and not any(said["rule"])
+        and not await is_open_from_here(port.peer_urls)
+    ):
+        return Finding.warning(
+            "CLU-018",
+            port.member,
+            f"This machine reaches {url} only through SSH, and no client is connected.",
+            "That is usual behind NAT or a firewall. No other host could try the clients' way.",
+            f"If clients fail too, open TCP port {url.port} for them.",
+        )
     what = f"A firewall blocks its {side} port {url.port}: {url} can be reached from its own host, "
     what += f"but not from {listed(tuple(sources))}."
     why = "No client is connected." if side == "client" else "Members must reach each other."
@@ -100,3 +114,11 @@ async def blocked_port(port: ListeningPort, sources: Mapping[str, RunScript]) ->
     )
     isolated = (port.member,) if side == "peer" else ()
     return Finding("CLU-011", Severity.ERROR, port.member, what, why, remedy, isolates=isolated)
+
+
+async def is_open_from_here(urls: Sequence[str]) -> bool:
+    for url in (each for each in urls_in(*urls) if not each.is_loopback):
+        arguments = (url.host, str(url.port), str(scaled(2)))
+        if answers(await LocalMachine().run(f"connecting to {url}", KNOCK, *arguments))["open"]:
+            return True
+    return False
