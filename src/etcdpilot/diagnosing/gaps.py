@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.peer_urls import unconfirmed_peer_urls
 from etcdpilot.diagnosing.pod_rules import with_pod_gaps
-from etcdpilot.diagnosing.routes import route_gaps
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.etcd.capabilities import Capability
 from etcdpilot.model.etcd.comparison import TOO_LARGE
@@ -97,3 +96,8 @@ def missing(what: str, members: list[MemberEvidence], field: str) -> Iterator[Ad
     for why, names in reasons.items():
         where = "" if len(names) == len(members) else f" of {listed(tuple(names))}"
         yield f"{what}{where}: " + why
+
+
+def route_gaps(evidence: ClusterEvidence) -> Iterator[str]:
+    if names := tuple(each.member for each in evidence.tunnels if not each.is_refused):
+        yield f"the clients' way to {listed(names)}: etcdpilot used SSH tunnels"

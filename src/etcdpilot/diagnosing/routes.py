@@ -37,8 +37,3 @@ def with_missing_routes(found: list[Finding], evidence: ClusterEvidence) -> list
     if all(each.name in unasked & running for each in evidence.members):
         found = [each for each in found if each.rule not in OUTAGES]
     return [*causes, *found]
-
-
-def route_gaps(evidence: ClusterEvidence) -> Iterator[str]:
-    if names := tuple(each.member for each in evidence.tunnels if not each.is_refused):
-        yield f"the clients' way to {listed(names)}: etcdpilot used SSH tunnels"

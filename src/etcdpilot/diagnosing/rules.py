@@ -30,7 +30,6 @@ from etcdpilot.diagnosing.causes import (
 from etcdpilot.diagnosing.cluster_state import CLUSTER, with_workable_advice
 from etcdpilot.diagnosing.histories import with_histories, without_choosing_starts
 from etcdpilot.diagnosing.pod_rules import with_pod_findings
-from etcdpilot.diagnosing.routes import with_missing_routes
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.spec.managers import Kubeadm
@@ -130,7 +129,10 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
     found = peer_urls.with_moved_members(found, evidence)
     if not (evidence.desired and (evidence.desired.restoring or evidence.desired.being_destroyed)):
         found = membership.with_stops(found, evidence)
-    found = with_missing_routes(found, evidence)
+    if evidence.tunnels:
+        from etcdpilot.diagnosing.routes import with_missing_routes
+
+        found = with_missing_routes(found, evidence)
     down = {finding.where for finding in found if finding.rule in ("CLU-004", "DATA-001")}
     shown = (finding for finding in found if finding.rule != NOT_SHOWN or finding.where not in down)
     found = merged(with_workable_advice(shown, evidence), evidence)

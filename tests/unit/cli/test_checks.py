@@ -164,3 +164,9 @@ def test_a_slow_cluster_is_reported_with_the_reasons():
     slow = replace(good, reached=100.0, put=Times((0.001, 0.6)))
     assert [problem.split()[0] for problem in slow.problems] == ["It", "The", "The"]
     assert "100 of 150 writes per second" in speed_text(slow, "small")
+
+
+def test_a_member_cannot_listen_on_the_public_address_of_a_host_behind_nat():
+    host = replace(HOSTS[0], addresses=("10.0.0.1",), listeners=("10.0.0.1", "0.0.0.0", "::1"))
+    assert rules(host) == []
+    assert rules(replace(host, listeners=("203.0.113.1",))) == ["HOST-014 error etcd-0"]

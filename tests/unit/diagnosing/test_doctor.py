@@ -36,6 +36,7 @@ from etcdpilot.model.reports.evidence import ClusterEvidence, Consumer, Liveness
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
 from etcdpilot.model.reports.health import Proof
 from etcdpilot.model.reports.peers import OpenConnections, PeerListener, SigningCa
+from etcdpilot.model.reports.routes import NeededTunnel, TunnelReason
 from etcdpilot.model.reports.stream import Recording, StreamGap
 from etcdpilot.model.spec.backups import LastBackup, LastCopy
 from etcdpilot.model.state.auth_differences import OPEN, AuthDifferences
@@ -134,6 +135,11 @@ FAULTS: dict[str, Fault] = {
     "a member was killed": (
         cluster_evidence(dead(2)),
         "CLU-004",
+        "m2",
+    ),
+    "sshd refuses the tunnel to a member": (
+        replace(cluster_evidence(), tunnels=(NeededTunnel("m2", TunnelReason.CLOSED_PORT, True),)),
+        "HOST-013",
         "m2",
     ),
     "a machine is off": (
@@ -985,6 +991,7 @@ def test_every_rule_is_tested_with_a_fault() -> None:
     texts = "".join(path.read_text() for path in files if path.name != "machines.py")
     rules = set(re.findall(r'"([A-Z]{3,4}-\d{3})"', texts)) - {NOT_SHOWN}
     rules -= {"TLS-003", "TLS-004"}  # found by the checks of certificates, and only looked up here
+    rules -= {"TLS-010", "TLS-021"}  # likewise; see the next test
     rules -= {"CONS-012", "CONS-013", "CONS-014"}  # test_metrics.py, and with real members
     rules -= {"CLU-070", "CLU-072"}  # test_views.py, test_log_events.py
     rules -= {"CLU-073", "CLU-074"}  # test_kubeadm_nodes.py
@@ -993,6 +1000,14 @@ def test_every_rule_is_tested_with_a_fault() -> None:
     found = {each.rule for evidence, _, _ in FAULTS.values() for each in diagnose(evidence)}
     assert rules - found == set()
     assert rules <= set(EXPLANATIONS)
+
+
+def test_another_ca_explains_why_a_member_is_down_and_untrusted() -> None:
+    untrusted = Finding.error("TLS-010", "m2 https://10.0.0.12:2379", "It is not trusted.")
+    other_ca = Finding.error("TLS-021", "m2", "It has another CA.")
+    first, *rest = diagnose(replace(cluster_evidence(dead(2)), findings=(untrusted, other_ca)))
+    assert first.rule == "TLS-021"
+    assert {x.rule for x in rest if x.cause == ("TLS-021", "m2")} == {"TLS-010", "CLU-004"}
 
 
 @pytest.mark.parametrize(

@@ -122,7 +122,7 @@ def at_own_listeners(
             routed[place] = own.as_advertised_by(member)
             listeners.append(own)
             route_listener.get()(
-                f"Reaching {member.name} at {own.url}: it advertises {client_url(member)}, "
+                f"Asking the etcd of {member.machine.name} at {own.url}: it advertises {client_url(member)}, "
                 "which is not an address of its host."
             )
     return routed, listeners
