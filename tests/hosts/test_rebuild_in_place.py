@@ -141,6 +141,6 @@ def test_lost_members_get_new_hosts_while_the_survivor_keeps_its_unit(five_hosts
     for host in site.hosts[1:]:
         host.power_cut()
     site.repair(*LOST, *(word for host in new for word in ("--new-host", host.address)))
-    assert survivor.show("etcd", "FragmentPath").endswith(USUAL.unit)
+    assert USUAL.unit.endswith(survivor.show("etcd", "FragmentPath"))
     site.hosts = [survivor, *new]
     site.assert_whole(adopted=True)

@@ -9,8 +9,8 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import clean, listed
-from etcdpilot.model.spec.kubeadm import READS_ALL, EtcdManifest, choosing_manifest, moving_out
-from etcdpilot.model.spec.managers import MANIFEST, Kubeadm
+from etcdpilot.model.spec.kubeadm import READS_ALL, choosing_manifest, moving_out
+from etcdpilot.model.spec.managers import MANIFEST, EtcdManifest, Kubeadm
 from etcdpilot.model.state.installed import InstalledMember
 
 SECOND_MANIFEST = "CLU-073"

@@ -39,7 +39,7 @@ def remedy(names: tuple[str, ...], evidence: ClusterEvidence) -> Remedy:
     """A voter of this cluster whose host has gone back to the old data has lost its own."""
     if evidence.rebuilt:
         unread = "If etcdpilot cannot log in to their hosts, stop and disable etcd there."
-        are_read = all(each.installed for each in evidence.returned)
+        are_read = all(each.place for each in evidence.returned)
         return Remedy(
             "Stop the old members, and compare their data:",
             Command("repair"),

@@ -31,6 +31,7 @@ from etcdpilot.diagnosing.cluster_state import CLUSTER, with_workable_advice
 from etcdpilot.diagnosing.histories import with_histories, without_choosing_starts
 from etcdpilot.diagnosing.pod_rules import with_pod_findings
 from etcdpilot.model.findings import Finding
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.generations import Outdatedness
@@ -92,7 +93,8 @@ def with_causes_on_hosts(found: list[Finding], evidence: ClusterEvidence) -> lis
         from etcdpilot.diagnosing.memory_kills import with_memory_kills
 
         found = with_memory_kills(found, evidence)
-    if evidence.hosts or isinstance(evidence.manager, Kubeadm):
+    hosts = (each.observed.value for each in evidence.hosts if isinstance(each.observed, Known))
+    if any(each.node for each in hosts) or isinstance(evidence.manager, Kubeadm):
         from etcdpilot.diagnosing.kubeadm_nodes import with_node_faults
 
         found = with_node_faults(found, evidence)

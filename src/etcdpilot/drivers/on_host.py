@@ -8,7 +8,6 @@ from pathlib import Path
 
 from etcdpilot.drivers.host_facts import host_observation, question_for
 from etcdpilot.drivers.interface import Driver
-from etcdpilot.hosts import separate_wal
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.interface import Host, HostQuery, Restoration
 from etcdpilot.hosts.probe_listener import Trial
@@ -81,6 +80,8 @@ class HostDriver(Driver):
         return bytes(content)
 
     async def configure(self, files: Sequence[FileToWrite], *, with_data: bool = False) -> None:
+        from etcdpilot.hosts import separate_wal
+
         data = self.member.paths.data if with_data else ""
         await (await self.host()).write(files, user=self.member.service.user, data=data)
         if with_data and (wal := self.member.paths.wal):
@@ -112,6 +113,8 @@ class HostDriver(Driver):
         await (await self.host()).free(installed)
 
     async def set_aside(self, place: str, suffix: str) -> str:
+        from etcdpilot.hosts import separate_wal
+
         host, paths = await self.host(), self.member.paths
         if place != paths.data or not paths.wal:
             return await host.move_aside(place, suffix)
@@ -133,6 +136,8 @@ class HostDriver(Driver):
         await (await self.host()).prepare_data(restoration)
 
     async def activate_data(self, mark: str) -> None:
+        from etcdpilot.hosts import separate_wal
+
         paths, user = self.member.paths, self.member.service.user
         if paths.wal:
             await self._for_wal(separate_wal.STAGE, paths.data, paths.wal, user)

@@ -1,8 +1,6 @@
 """The driver of a member."""
 
 from etcdpilot.drivers.interface import Driver
-from etcdpilot.drivers.local import LocalDriver
-from etcdpilot.drivers.systemd import SystemdDriver
 from etcdpilot.hosts.cluster_hosts import ClusterHosts, not_managed
 from etcdpilot.model.spec.cluster import ClusterSpec, HostKind
 
@@ -12,8 +10,12 @@ def driver_of(wanted: ClusterSpec, name: str, hosts: ClusterHosts) -> Driver:
     member = wanted.machine(name)
     match wanted.kind:
         case HostKind.LOCAL:
+            from etcdpilot.drivers.local import LocalDriver
+
             return LocalDriver(wanted, member, name, hosts)
         case HostKind.SSH:
+            from etcdpilot.drivers.systemd import SystemdDriver
+
             return SystemdDriver(wanted, member, name, hosts)
         case HostKind.KUBEADM:
             from etcdpilot.drivers.kubeadm import KubeadmDriver

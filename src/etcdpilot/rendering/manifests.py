@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.spec.kubeadm import EtcdManifest
+from etcdpilot.model.spec.managers import EtcdManifest
 from etcdpilot.rendering.process_options import flag_options
 
 IMAGE = re.compile(r"""\bimage"?:\s*["']?\S*etcd\S*?:v?(3\.\d+\.\d+)""")

@@ -12,9 +12,6 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.client_paths import Addresses, ClientAdmission, ClientApi
-from etcdpilot.model.reports.memory_kills import MemoryKills
-from etcdpilot.model.reports.moved_node import MovedNode
-from etcdpilot.model.reports.routes import NeededTunnel
 from etcdpilot.model.state.generations import Outdatedness
 from etcdpilot.model.state.installed import InstalledMember, manager_of
 from etcdpilot.model.state.member_state import Signs, Standing, standings
@@ -36,8 +33,11 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.reports.handshakes import Handshake
     from etcdpilot.model.reports.health import Proof
     from etcdpilot.model.reports.log_events import LogEvent, RecentLog
+    from etcdpilot.model.reports.memory_kills import MemoryKills
+    from etcdpilot.model.reports.moved_node import MovedNode
     from etcdpilot.model.reports.peers import OpenConnections, PeerListener
     from etcdpilot.model.reports.pods import PodsEvidence
+    from etcdpilot.model.reports.routes import NeededTunnel
     from etcdpilot.model.reports.sightings import Sightings
     from etcdpilot.model.reports.starts import StartEvidence
     from etcdpilot.model.spec.cluster import ClusterSpec

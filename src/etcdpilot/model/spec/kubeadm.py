@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 
 if TYPE_CHECKING:
@@ -32,30 +31,6 @@ READS_ALL = (
     "The kubelet reads every file in that directory whose name does not begin with a dot. "
     "So editing the original may have no effect, and moving it away does not stop the pod."
 )
-
-
-@dataclass(frozen=True, slots=True)
-class EtcdManifest:
-    """Describes a file from which the kubelet starts an etcd."""
-
-    path: str
-    name: str  # of its static pod
-    image: str
-    options: tuple[tuple[str, str], ...]  # with the paths of the host
-
-    @property
-    def settings(self) -> tuple[tuple[str, str], ...]:
-        return (("image", self.image), *self.options)
-
-    def value(self, name: str) -> str:
-        return dict(self.settings).get(name, "")
-
-    @property
-    def peer_port(self) -> str:
-        return self.value("listen-peer-urls").rpartition(":")[2] or "2380"
-
-    def competes_with(self, other: EtcdManifest) -> bool:
-        return self.name == other.name or self.peer_port == other.peer_port
 
 
 def moving_out(paths: Iterable[str]) -> Command:

@@ -15,7 +15,6 @@ from typing import ClassVar, Concatenate, ParamSpec, TypeVar
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Placeholder, Remedy, Word
-from etcdpilot.model.spec.kubeadm import EtcdManifest
 
 MANIFESTS = "/etc/kubernetes/manifests"
 MANIFEST = f"{MANIFESTS}/etcd.yaml"
@@ -273,6 +272,30 @@ class Manager:
         if self.stop in Remedy(advice).commands and not has_caveat:
             return self.with_caveat(steps)
         return steps
+
+
+@dataclass(frozen=True, slots=True)
+class EtcdManifest:
+    """Describes a file from which the kubelet starts an etcd."""
+
+    path: str
+    name: str  # of its static pod
+    image: str
+    options: tuple[tuple[str, str], ...]  # with the paths of the host
+
+    @property
+    def settings(self) -> tuple[tuple[str, str], ...]:
+        return (("image", self.image), *self.options)
+
+    def value(self, name: str) -> str:
+        return dict(self.settings).get(name, "")
+
+    @property
+    def peer_port(self) -> str:
+        return self.value("listen-peer-urls").rpartition(":")[2] or "2380"
+
+    def competes_with(self, other: EtcdManifest) -> bool:
+        return self.name == other.name or self.peer_port == other.peer_port
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,13 +6,8 @@ cluster, they continue it and acknowledge writes that this cluster never gets.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.knowledge import Unknown
-
-if TYPE_CHECKING:
-    from etcdpilot.model.state.installed import InstalledMember
 
 BEFORE = "from before a restore or recovery"
 
@@ -36,4 +31,4 @@ class ReturnedMember:
     name: str
     cluster_id: str  # hex
     has_leader: bool = False
-    installed: InstalledMember | None = None  # without a cluster file, if its host was read
+    place: tuple[str, str] | None = None  # `host` and `where` of its InstalledMember, if it has one

@@ -4,8 +4,7 @@ whatever its name is. Of several files with one pod, the last in the order of na
 from collections.abc import Iterator
 from contextlib import suppress
 
-from etcdpilot.model.spec.kubeadm import EtcdManifest
-from etcdpilot.model.spec.managers import MANIFEST, MANIFESTS
+from etcdpilot.model.spec.managers import MANIFEST, MANIFESTS, EtcdManifest
 from etcdpilot.model.state.installed import MachineAccess
 
 

@@ -45,7 +45,7 @@ async def with_earlier_repairs(
             each.name,
             each.cluster_id,
             bool(each.leader),
-            each.place and installed_as(each.place, evidence),
+            (each.place.host, each.place.where) if each.place else None,
         )
         for each in marked
         if each.kind is CopyKind.RETURNED

@@ -143,7 +143,7 @@ class ServiceMembers(ForeignMembers):
         left_out = evidence.rebuilt.left_out if evidence.rebuilt else {}
         urls = [each.peer_urls for each in self.members if not each.installed and each.peer_urls]
         urls += (
-            (left_out[x.name],) for x in evidence.returned if x.name in left_out and not x.installed
+            (left_out[x.name],) for x in evidence.returned if x.name in left_out and not x.place
         )
         return logins_for(urls, self.cluster.config)
 
@@ -218,7 +218,11 @@ class ServiceMembers(ForeignMembers):
 
     def old_members(self) -> dict[str, InstalledMember]:
         """Return those whose hosts were read, by the names of their copies."""
-        found = ((each.name, each.installed) for each in self.diagnosis.evidence.returned)
+        installed = {(each.host, each.where): each for each in self.cluster.config.installed}
+        found = (
+            (each.name, each.place and installed.get(each.place))
+            for each in self.diagnosis.evidence.returned
+        )
         return {name: each for name, each in found if each and each.manager.can_start}
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
