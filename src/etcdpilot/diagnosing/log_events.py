@@ -158,7 +158,8 @@ def finding_for(events: Sequence[LogEvent], evidence: ClusterEvidence) -> Findin
         rule, what = SLOW_DISK, f"The disk stalled: {event.meaning}."
         remedy = "Give etcd an SSD of its own. Check what else used the disk at that time."
     elif event.ends_process:
-        what = f"The member crashed, and serves again: {event.meaning}."
+        state = "serves" if quorum_of(evidence).holds else "runs"
+        what = f"The member crashed, and {state} again: {event.meaning}."
         remedy = "Unless you know why, read its log: " + Command("logs {}", event.member)
     elif event.entry == UNREACHABLE:
         what = "It lost contact with a peer, although no member has restarted."

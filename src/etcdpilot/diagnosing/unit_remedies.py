@@ -153,6 +153,8 @@ def file_repair(file: BadFile, member: FailedMember, evidence: ClusterEvidence) 
         is_guess = not (served and served.items() <= options.items())
         return set_directive(member.seen, file.role, f"-{file.path}", lines[0], is_guess=is_guess)
     task = "copy it from another member" if file.role in SHARED_FILES else "put it back"
+    if file.role == "ExecStart":
+        task += " (in a script, change that member's name and addresses)"
     return f"{on_host(member)}, {file.path}: {task}, or correct its path."
 
 

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from functools import partial
+from itertools import takewhile
 from typing import TYPE_CHECKING, Protocol
 
 from etcdpilot.libs.values import dataclass
@@ -32,6 +33,7 @@ journalctl -q --no-pager -a -o cat --show-cursor -u "$2" "$1"
 
 # With --since, older releases of systemd count --lines from the beginning, unless it is reversed.
 RECENT_JOURNAL = 'journalctl -q --no-pager -a -o short-unix -r -S -1h -n "$1" -u "$2" | tac'
+CHANGED_AT = 'date -u -r "$1" +%Y-%m-%dT%H:%M:%SZ 2>/dev/null || :'
 RECENT_ENGINE = 'engine_log "$2" --since 1h --tail "$1" "$3"'
 # $1 how many lines, $2 the time of the last line that was read, $3 the engine, $4 the container.
 READ_ENGINE = r"""
@@ -102,7 +104,9 @@ class HostLog:
 
     async def recent(self, lines: int) -> str:
         log = self.log
-        if log.file or log.pods or not (log.container or log.unit):
+        if log.file:
+            return await self._dated(await self.tail(lines))
+        if log.pods or not (log.container or log.unit):
             return await self.tail(lines)
         script = RECENT_JOURNAL if log.unit else OWN_ENGINE + ENGINE_LOG + RECENT_ENGINE
         source = (log.unit,) if log.unit else log.container
@@ -116,6 +120,18 @@ class HostLog:
             if whole:
                 yield whole.decode(errors="replace")
             await asyncio.sleep(PAUSE)
+
+    async def _dated(self, text: str) -> str:
+        """Give the last lines the time of the file if they have none, as after a wrong flag."""
+        from etcdpilot.libs.log_formats import parse_record, unwrap
+
+        lines = text.splitlines()
+        undated = len([*takewhile(lambda x: not parse_record(unwrap(x)).time, reversed(lines))])
+        if not undated:
+            return text
+        time = (await self.run(DOING, CHANGED_AT, self.log.file)).decode(errors="replace").strip()
+        lines[-undated:] = (f"{time} {each}" if time else each for each in lines[-undated:])
+        return "\n".join(lines)
 
     async def _read(self, lines: int, last: LogPiece) -> LogPiece:
         log = self.log

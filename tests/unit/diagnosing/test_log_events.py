@@ -1,5 +1,6 @@
 """`doctor` reports the last hour, and names a line as a cause only if it can be one."""
 
+import os
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -186,3 +187,14 @@ def test_a_kill_that_etcdpilot_has_announced_is_no_crash():
     ]
     assert any(each.ends_process for each in events_in("m1", killed, NOW))
     assert not events_in("m1", [f"{at} logger[9]: {OWN_KILL}", *killed], NOW)
+
+
+@pytest.mark.parametrize(("age", "entries"), [(60, ["unknown-flag"]), (7200, [])])
+async def test_lines_without_a_time_have_that_of_their_file(tmp_path, age, entries):
+    file, now = tmp_path / "etcd.log", datetime.now(UTC)
+    file.write_text(
+        '{"level":"info","ts":"2020-01-01T00:00:00Z","msg":"closed etcd server"}\nflag provided but not defined: -nam\nUsage:\n'
+    )
+    os.utime(file, (now.timestamp() - age,) * 2)
+    text = await HostLog(LocalMachine().run, LogSource(file=str(file)), "").recent(50)
+    assert [each.entry for each in events_in("m1", text.splitlines(), now)] == entries
