@@ -122,6 +122,7 @@ class Calls:
         self._preferred = 0
         self._current: Connection | None = None
         self.pinned = False
+        self.has_proxy = False  # `members` has found etcd's gRPC proxy among the endpoints
         self.members: FollowsMembers | None = None
         self._cluster = self  # for pinned calls, those that any member may answer
 

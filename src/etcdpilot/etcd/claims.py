@@ -153,15 +153,29 @@ class LockClaim:
             )
 
     async def _notice_deletion(self, held: Held, lease: KeptLease) -> None:
-        """Set `lost` if somebody deletes our key, because the next client has the lock then."""
+        """Set `lost` if somebody deletes our key, because the next client has the lock then.
+        Also set it if etcd refuses to show the key, because a deletion would go unnoticed."""
         own = KeyValue(held.key.encode(), b"", held.revision, held.revision, 1, held.lease)
-        with suppress(Rejected):
-            while True:
-                with suppress(Unavailable):
-                    await until_deleted(self._client, own, held.revision)
-                    lease.lost.set()
-                    return
+        while True:
+            try:
+                await until_deleted(self._client, own, held.revision)
+                break
+            except Unavailable:
                 await asyncio.sleep(PAUSE)
+            except Rejected:
+                await asyncio.sleep(PAUSE)
+                if await self._is_deleted_or_hidden(held):
+                    break
+        lease.lost.set()
+
+    async def _is_deleted_or_hidden(self, held: Held) -> bool:
+        try:
+            own = await self._client.kv.get(held.key)
+        except Unavailable:  # in an outage, the lease decides
+            return False
+        except Rejected:
+            return True
+        return own is None or own.create_revision != held.revision
 
     def _too_late(self) -> TimeoutError:
         text = f"{self._name} is still held by another"
@@ -280,6 +294,6 @@ def lock_lost(name: str) -> Lost:
     return Lost(
         "Lease/LeaseKeepAlive",
         f"{name} could not be kept.",
-        why="Its lease was not renewed in time, or its key was deleted.",
+        why="Its lease was not renewed in time, or its key was deleted or may no longer be read.",
         remedy="Start the work again; another process may have it now.",
     )

@@ -9,7 +9,7 @@ from contextlib import aclosing
 
 from etcdpilot.etcd.calls import cancel_and_wait
 from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import Compacted, EtcdError
+from etcdpilot.etcd.errors import Compacted, Denied, EtcdError
 from etcdpilot.etcd.keep_alive import now
 from etcdpilot.etcd.keys import queue_of
 from etcdpilot.etcd.watch import Watcher, after_read
@@ -17,6 +17,7 @@ from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import EventType, WatchEvent
 
 PAUSE = 0.2
+SLOW_TO_COPY = 5000  # keys
 
 
 class PrefixCopy:
@@ -44,8 +45,9 @@ class PrefixCopy:
             self.restores += 1
         self.keys, self.revision, self._read_at = keys, revision, now()
 
-    async def changes(self) -> AsyncGenerator[None, None]:
-        """Follow the cluster after `load`. Yields after each revision that changed something."""
+    async def changes(self, *, raise_denied: bool = False) -> AsyncGenerator[None, None]:
+        """Follow the cluster after `load`. Yields after each revision that changed something.
+        `raise_denied` is for readers who cannot see `trouble`."""
         while True:
             watch = self._client.watch(self._prefix, prefix=True, start_revision=self.revision + 1)
             self._watch = after_read(watch, self._equals_cluster, self._read_at)
@@ -53,11 +55,14 @@ class PrefixCopy:
                 async for events in watch.revisions():
                     self._apply(events)
                     yield
+                    if len(events) > 1 and len(self.keys) > SLOW_TO_COPY:
+                        # A backlog of transactions takes seconds, in which leases need renewal.
+                        await asyncio.sleep(0)
             except EtcdError as error:
                 self._trouble = "" if isinstance(error, Compacted) else str(error)
             finally:
                 await watch.aclose()
-            await self._load_again()
+            await self._load_again(raise_denied=raise_denied)
             yield
 
     async def _equals_cluster(self, revision: int) -> bool:
@@ -78,13 +83,15 @@ class PrefixCopy:
                 keys.pop(event.kv.key, None)
         self.keys, self.revision = keys, events[0].revision
 
-    async def _load_again(self) -> None:
+    async def _load_again(self, *, raise_denied: bool) -> None:
         while True:
             try:
                 await self.load()
                 self._trouble = ""
                 return
             except EtcdError as error:
+                if raise_denied and isinstance(error, Denied):
+                    raise
                 self._trouble = str(error)
                 await asyncio.sleep(PAUSE)
 
@@ -168,7 +175,7 @@ async def follow_leader(client: CoreClient, name: str) -> AsyncGenerator[KeyValu
     await copy.load()
     shown = _oldest(copy)
     yield shown
-    async for _ in copy.changes():
+    async for _ in copy.changes(raise_denied=True):
         present = _oldest(copy)
         if present != shown:
             shown = present

@@ -55,6 +55,8 @@ class JoinedMembers:
         before = beside.current.endpoint
         answer = await beside.unary(MEMBER_LIST, request, LIMIT_SECONDS)
         self._calls.follow(beside, before)
+        if any(not member.id for member in answer.members):  # a proxy lists itself, without an ID
+            self._calls.has_proxy = True
         urls = {
             member.id: endpoints_of(member) for member in answer.members if not member.is_learner
         }

@@ -42,14 +42,17 @@ class KeptKey:
         if is_first:
             await self._client.kv.put(self._key, self._value, lease=lease, repeat=True)
             self.written.set_result(None)
-        try:
-            with suppress(TimeoutError):
-                async with CancelWhen(lease.lost):
+        with suppress(TimeoutError):
+            async with CancelWhen(lease.lost):
+                with suppress(Denied):
                     await self._rewrite_when_missing(lease)
-        except Denied:  # a user who may only write cannot see whether the key is missing
-            if not is_first:
-                await self._client.kv.put(self._key, self._value, lease=lease, repeat=True)
-            await lease.lost.wait()
+                # A user who may only write cannot see whether the key is missing.
+                if not is_first:
+                    await self._client.kv.put(self._key, self._value, lease=lease, repeat=True)
+                while True:  # the permission may come back
+                    await asyncio.sleep(lease.ttl)
+                    with suppress(Denied):
+                        await self._rewrite_when_missing(lease)
 
     async def _rewrite_when_missing(self, lease: KeptLease) -> None:
         kv, put = self._client.kv, Put(self._key, self._value, lease)

@@ -34,6 +34,7 @@ from etcdpilot.model.etcd.answers import WatchEvent, WatchProgress
 
 FAR_BEHIND = 100  # revisions
 LARGE_EVENT = 1024  # bytes; a thousand of them are worth splitting
+AUDIT_SECONDS = 15.0
 SAMPLE = 8  # keys
 LARGE_ANSWER = 1024 * 1024  # bytes
 Item = TypeVar("Item", bound=WatchEvent | WatchProgress, covariant=True)
@@ -85,6 +86,10 @@ class Watcher(Generic[Item]):
         self._reader = WatchReader(calls, interest, start_revision)
         # Events that were received but not returned yet.
         self.received: deque[Item] = deque()
+        # The same for `revisions`, whose loop may be left and entered again: whole revisions, and
+        # the first events of the next one.
+        self._groups: deque[tuple[WatchEvent, ...]] = deque()
+        self._gathered: list[WatchEvent] = []
         self._reading: asyncio.Task[None] | None = None
         self._writing = asyncio.Lock()
 
@@ -126,26 +131,31 @@ class Watcher(Generic[Item]):
     async def revisions(self) -> AsyncGenerator[tuple[WatchEvent, ...], None]:
         """All events of one revision at a time, such as those of a transaction. Use either this or
         the watch itself."""
-        gathered: list[WatchEvent] = []
-        backlog = self._reader.backlog
+        groups, gathered, backlog = self._groups, self._gathered, self._reader.backlog
         while True:
-            try:
-                while not backlog.answers:
+            while groups:
+                yield groups.popleft()
+            if not backlog.answers:
+                try:
                     await self._arrival()
-            except StopAsyncIteration:
-                return
+                except StopAsyncIteration:
+                    return
+                continue
             items = backlog.take()
-            is_complete = not backlog.is_within_revision
+            is_alone = len(items) == 1 and not gathered and not backlog.is_within_revision
+            if is_alone and isinstance(items[0], WatchEvent):  # the usual case needs no queue
+                yield (items[0],)
+                continue
             for item in items:
                 if not isinstance(item, WatchEvent):
                     continue
-                if gathered and item.revision != gathered[0].revision:
-                    yield tuple(gathered)
-                    gathered = []
+                if gathered and item.kv.mod_revision != gathered[0].kv.mod_revision:
+                    groups.append(tuple(gathered))
+                    gathered.clear()
                 gathered.append(item)
-            if gathered and is_complete:
-                yield tuple(gathered)
-                gathered = []
+            if gathered and not backlog.is_within_revision:
+                groups.append(tuple(gathered))
+                gathered.clear()
 
     def _arrival(self) -> asyncio.Future[None]:
         """Return what to wait for while the backlog is empty, or raise what ended the watch."""
@@ -241,15 +251,37 @@ class WatchReader:
     async def run(self) -> None:
         """Follow one member after the other, until there is an error to raise or the watch is
         closed."""
+        auditing = self._calls.spawn(self._audit_behind_proxy(asyncio.current_task()))
         try:
             while True:
                 await self._follow_a_member()
         except Exception as error:  # Watcher raises it
             self.ended_by = error
         finally:
+            auditing.cancel()
             self.ended_by = self.ended_by or StopAsyncIteration()
             self.begun.set()
             self.backlog.wake()
+
+    async def _audit_behind_proxy(self, reading: asyncio.Task[None] | None) -> None:
+        """End the watch after a restore that broke no stream: etcd's gRPC proxy keeps ours open,
+        and resumes its own without a check."""
+        assert reading is not None
+        while True:
+            await asyncio.sleep(AUDIT_SECONDS)
+            if not self._calls.has_proxy or self.endpoint is None:
+                continue
+            try:
+                await self.history.audit(self.point.revision)
+            except Compacted as error:
+                self.ended_by = error
+                reading.cancel()
+                return
+            except EtcdError as error:
+                self.trouble = str(error)
+            else:
+                if self.endpoint is not None:
+                    self.trouble = ""
 
     async def _follow_a_member(self) -> None:
         connection = self._calls.current
@@ -335,6 +367,8 @@ class WatchReader:
         if is_behind and not self._fragments and await self._expects_large_events():
             raise NeedsFragments
         await self.history.join(answer.header, self.point.revision)
+        if self.begun.is_set() and self._interest.deletes:
+            await self.history.require_deletions(self.point.revision)
         self._watch_id, self.endpoint = answer.watch_id, connection.endpoint
         self._pause, self.trouble, self._logged_in = FIRST_PAUSE, "", False
         self.begun.set()
@@ -394,12 +428,12 @@ class ResumePoint:
     the watch has begun.
 
     etcd splits a large revision into fragments. If the stream ends between two of them, the watch
-    requests the same revision again. `received` has the keys whose events were already delivered.
-    (No key changes twice in one revision.)
+    requests the same revision again. `received` has the key and type of each delivered event.
+    The key alone is not enough: a transaction may delete all keys, and write some of them again.
     """
 
     revision: int
-    received: set[bytes] = field(default_factory=set)
+    received: set[tuple[bytes, int]] = field(default_factory=set)
 
     def anchor(self, present: int) -> None:
         """A watch "from now" has begun: it delivers all changes after the revision `present`, from
@@ -420,15 +454,19 @@ class ResumePoint:
         return events
 
     def _is_new(self, event: pb.Event) -> bool:
-        at = event.kv.mod_revision
-        return at > self.revision or (at == self.revision and event.kv.key not in self.received)
+        kv = event.kv
+        at = kv.mod_revision
+        if at != self.revision:
+            return at > self.revision
+        return (kv.key, event.type) not in self.received
 
     def _stop_within(self, last: int, answer: pb.WatchResponse) -> None:
         self._move_to(last)
         if last == self.revision:
-            self.received.update(
-                event.kv.key for event in answer.events if event.kv.mod_revision == last
-            )
+            for event in answer.events:
+                kv = event.kv
+                if kv.mod_revision == last:
+                    self.received.add((kv.key, event.type))
 
     def _move_to(self, revision: int) -> None:
         if revision > self.revision:

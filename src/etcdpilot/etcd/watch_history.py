@@ -9,6 +9,7 @@ answer. So a watch keeps a witness, and reads it again: its last event, or a sum
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -17,12 +18,17 @@ from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd.calls import Calls
 from etcdpilot.etcd.errors import Compacted, EtcdError, Rejected
 from etcdpilot.etcd.keep_alive import now
-from etcdpilot.etcd.methods import RANGE, RANGE_LOCAL, WATCH
+from etcdpilot.etcd.methods import RANGE, RANGE_LOCAL, STATUS, WATCH
 from etcdpilot.etcd.txn import SortBy, set_order
 
 MOST_SORTED = 1000  # keys; etcd loads all keys of a range to find the newest one
 SUMMARY_SECONDS = 1.0  # a watch rather begins without a witness than late
 FRESH_SECONDS = 0.1  # no restore is faster
+# Before these releases, a compaction also drops the deletions of its own revision (etcd #18089).
+KEEPS_DELETIONS_SINCE: dict[tuple[int, ...], tuple[int, ...]] = {
+    (3, 4): (3, 4, 34),
+    (3, 5): (3, 5, 16),
+}
 READ_AGAIN = "Read the present state, and watch from the revision after it."
 # Tells whether the cluster had, at this revision, what the reader of a watch believes.
 Recheck = Callable[[int], Awaitable[bool]]
@@ -47,6 +53,7 @@ class WatchedHistory:
         self._cluster_id = 0
         self._recheck: Recheck | None = None
         self._fresh_until = 0.0
+        self._audited: tuple[WatchedHistory, int] | None = None
 
     def begin_after_read(self, revision: int, recheck: Recheck, read_at: float) -> None:
         self.highest_revision, self._recheck = revision, recheck
@@ -58,15 +65,57 @@ class WatchedHistory:
         Raises Unavailable if that cannot be checked now."""
         if isinstance(self.witness, pb.Event):
             self.highest_revision = max(self.highest_revision, self.witness.kv.mod_revision)
-        if header.revision < self.highest_revision:
+        elif self.witness is not None:
+            self.highest_revision = max(self.highest_revision, self.witness.revision)
+        # If etcd's gRPC proxy adds a watch to an equal one, it makes up a header: without a cluster
+        # ID, and with the requested revision, which the cluster may not have reached.
+        reached = header.revision if header.cluster_id else 0
+        if reached < self.highest_revision:
             await self._require_highest_revision()
         seen = next_revision - 1
         if await self._is_contradicted(header, seen) or await self._fails_recheck(seen):
             raise restored(f"its revision {seen} is not the one that the watch has seen")
-        self._cluster_id = header.cluster_id
-        self.highest_revision = max(self.highest_revision, header.revision)
+        self._cluster_id = header.cluster_id or self._cluster_id
+        self.highest_revision = max(self.highest_revision, reached)
         if self.witness is None and seen > 0:
             await self._take_summary(seen, is_local=seen <= header.revision)
+
+    async def audit(self, next_revision: int) -> None:
+        """Raise Compacted if the cluster was restored under a running watch.
+
+        The present witness may already be from the new history, so that of the last audit is read
+        too. Both are copies, because events arrive meanwhile."""
+        present = WatchedHistory(self._calls, self._key, self._range_end)
+        present.witness, present.highest_revision = self.witness, self.highest_revision
+        if self._audited is not None:
+            earlier, revision = self._audited
+            await earlier.join(pb.Header(), revision)
+            if revision == next_revision:
+                return
+        await present.join(pb.Header(), next_revision)
+        self._audited = present, next_revision
+
+    async def require_deletions(self, revision: int) -> None:
+        """Raise Compacted if etcd accepts a watch from this revision, but omits its deletions."""
+        if self._recheck is not None:  # it has read the revision before
+            return
+        try:
+            if not await self._is_compacted(revision - 1) or await self._is_compacted(revision):
+                return
+            version = (await self._calls.unary(STATUS, pb.StatusRequest())).version
+        except Rejected:  # a future revision, or a newer release that restricts its status
+            return
+        release = tuple(int(part) for part in re.findall(r"\d+", version))
+        if release < KEEPS_DELETIONS_SINCE.get(release[:2], ()):
+            what = f"Revision {revision} was compacted, and etcd {version} drops its deletions."
+            raise Compacted(WATCH.name, what, revision=revision, remedy=READ_AGAIN)
+
+    async def _is_compacted(self, revision: int) -> bool:
+        try:
+            await self._key_at(self._key, revision)
+        except Compacted:
+            return True
+        return False
 
     async def pass_quietly(self, revision: int, *, is_filtered: bool) -> None:
         """Note that there was no event up to this revision. An older witness would say nothing
@@ -119,7 +168,9 @@ class WatchedHistory:
         stored = await self._key_at(key, revision)
         if event.type == pb.Event.PUT:
             return stored == event.kv
-        return stored is None and await self._key_at(key, revision - 1) is not None
+        # The same transaction may have created the key again.
+        is_gone = stored is None or stored.create_revision == revision
+        return is_gone and await self._key_at(key, revision - 1) is not None
 
     async def _has_summary(self, known: RangeSummary) -> bool:
         stored = await self._summary_at(known.revision)

@@ -6,13 +6,14 @@ import asyncio
 from contextlib import nullcontext
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from etcdpilot.etcd import etcd_pb2 as pb
-from etcdpilot.etcd.errors import Compacted
+from etcdpilot.etcd.errors import Compacted, Unavailable
 from etcdpilot.etcd.watch import Interest, ResumePoint, Watcher
 from etcdpilot.etcd.watch_backlog import PORTION, WAITING_ANSWERS, WAITING_BYTES
 from etcdpilot.libs.key_value import KeyValue
@@ -96,6 +97,7 @@ def watch_of(answers: list[pb.WatchResponse]) -> Watcher[WatchEvent]:
 
     calls: Any = SimpleNamespace(
         current=SimpleNamespace(endpoint="a"),
+        has_proxy=True,
         spawn=asyncio.create_task,
         stream=lambda *_: nullcontext(Stream()),
     )
@@ -159,3 +161,29 @@ async def test_an_event_is_like_any_other_frozen_value() -> None:
     with pytest.raises(AttributeError):
         event.kv.key = b"b"
     await watch.aclose()
+
+
+def test_a_key_that_one_transaction_deletes_and_writes_has_two_events() -> None:
+    point, deletion = ResumePoint(2), answer([(2, b"a")], fragment=True)
+    deletion.events[0].type = pb.Event.DELETE
+    answers = (deletion, deletion, answer([(2, b"a")]))
+    assert [len(point.take_new(each)) for each in answers] == [1, 0, 1]
+
+
+async def test_a_second_loop_over_revisions_continues_where_the_first_was_left() -> None:
+    first = answer([(2, b"a"), (3, b"a"), (4, b"a")], fragment=True)
+    watch = watch_of([first, answer([(4, b"b")])])
+    for expected in ([2], [3], [4, 4]):
+        assert [event.revision for event in await anext(watch.revisions())] == expected
+    await watch.aclose()
+
+
+async def test_a_watch_behind_a_proxy_reports_an_outage_and_ends_at_a_restore(monkeypatch) -> None:
+    monkeypatch.setattr("etcdpilot.etcd.watch.AUDIT_SECONDS", 0)
+    watch: Any = watch_of([])
+    watch._reader.endpoint = "proxy"
+    audits = [None, Unavailable("KV/Range", "down"), Compacted("Watch/Watch", "restored")]
+    watch._reader.history.audit = AsyncMock(side_effect=audits)
+    with pytest.raises(Compacted):
+        await anext(watch)
+    assert "down" in watch.trouble

@@ -1,5 +1,8 @@
 """A watch tells a restored cluster from its own, although revision and cluster ID are the same."""
 
+from contextlib import nullcontext
+from unittest.mock import AsyncMock
+
 import pytest
 
 from etcdpilot import Compacted, Unavailable
@@ -27,6 +30,8 @@ class PastStore:
     async def unary(self, method, request):
         if self.is_down:
             raise Unavailable(method.name, "down")
+        if isinstance(request, pb.StatusRequest):
+            return pb.StatusResponse(version=self.version)
         if 0 < request.revision < self.compacted:
             raise Compacted(method.name, "compacted")
         last = {each.kv.key: each for each in map(self.event, range(1, request.revision + 1))}
@@ -102,3 +107,49 @@ async def test_a_reader_that_disagrees_with_the_cluster_has_to_read_again():
     history.begin_after_read(2, disagree, read_at=0)
     with pytest.raises(Compacted, match="restored"):
         await history.join(store.header(), 3)
+
+
+async def test_a_header_that_a_proxy_made_up_neither_feigns_nor_hides_a_restore():
+    store = PastStore("a1 z1")
+    history = WatchedHistory(store, b"a", b"z")
+    await history.join(pb.Header(revision=3), 3)
+    await history.join(store.header(), 3)
+    store.changes = ["a1"]
+    with pytest.raises(Compacted, match="went back"):
+        await history.join(pb.Header(revision=3), 3)
+
+
+async def test_a_key_that_one_transaction_deleted_and_created_is_no_sign_of_a_restore():
+    store, history = await followed("a1 a-", 0)
+    reads = [pb.RangeResponse(kvs=[pb.KeyValue(create_revision=at)]) for at in (2, 1)]
+    store.unary = AsyncMock(side_effect=reads)
+    await history.join(store.header(), 3)
+
+
+@pytest.mark.parametrize(
+    ("version", "compacted", "is_lost"),
+    [
+        ("3.4.33", 2, True),
+        ("3.5.15", 2, True),
+        ("3.5.15", 1, False),
+        ("3.5.16", 2, False),
+        ("3.6.0", 2, False),
+    ],
+)
+async def test_a_watch_does_not_resume_where_etcd_has_dropped_deletions(
+    version, compacted, is_lost
+):
+    store, history = await followed("a1 a-", 0)
+    store.version, store.compacted = version, compacted
+    with pytest.raises(Compacted) if is_lost else nullcontext():
+        await history.require_deletions(2)
+
+
+async def test_an_audit_finds_a_restore_although_the_last_event_is_from_the_new_history():
+    store, history = await followed("a1 a2", 0)
+    await history.audit(3)
+    await history.audit(3)
+    store.changes = ["a1", "b1", "a3"]
+    history.witness = store.event(3)
+    with pytest.raises(Compacted, match="restored"):
+        await history.audit(4)
