@@ -15,6 +15,7 @@ from tests.hosts.host_option import problems
 from tests.hosts.story import Ledger, Reader
 from tests.hosts.tutorial_cluster import Tutorial
 
+CLIENTS = ("Requires", "BindsTo")  # units that depend on etcd in these ways
 DOCTOR = ("existing-clusters", "etcdpilot doctor --host 10.0.1.10")
 REPAIR = ("repairs", "etcdpilot repair --host 10.0.1.10")
 
@@ -75,7 +76,14 @@ def lose_the_majority(reader: Reader, ledger: Ledger) -> None:
     assert "etcdpilot repair" in reader.follow(*DOCTOR, code=1)
     assert "--rebuild" in reader.follow(*REPAIR, "--yes </dev/null", code=3)
     assert state_of(survivor) == before
+    for client in CLIENTS:
+        unit = f"[Unit]\n{client}=etcd.service\n[Service]\nExecStart=/bin/sleep 999"
+        survivor.run(
+            f"echo '{unit}' >/run/systemd/system/{client}.service; systemctl start {client}"
+        )
     reader.follow(*REPAIR)
+    assert [survivor.show(each, "ActiveState") for each in CLIENTS] == ["active"] * 2
+    survivor.run(f"systemctl stop {' '.join(CLIENTS)}")
     assert [files_of(host) for host in ledger.hosts] == files
     (cluster_file,) = adoptions(reader)
     assert not any(

@@ -54,26 +54,40 @@ mv -T -- "$new" "$path"
 sync -- "${path%/*}"
 """
 
-# Without a quorum the start job does not end, so it is not awaited. Both halves of a restart happen
-# even if the connection is lost.
-STOP_UNIT = KILL_SUSPENDED + 'kill_suspended "$1"; systemctl stop -- "$1"'
-START_UNIT = r"""
-systemctl daemon-reload || exit
-systemctl -q reset-failed -- "$1" 2>/dev/null
-systemctl start --no-block -- "$1" || :
+# A stop is passed on to the units that require etcd, such as Patroni's, but a start is not. So they
+# are left running. Those with BindsTo= end anyway, and are noted for the start.
+# Without a quorum the start job does not end, so it is not awaited.
+UNIT_FUNCTIONS = (
+    KILL_SUSPENDED
+    + r"""
+bound=/run/etcdpilot-bound-to-$1
+stop_unit() {
+    for each in $(systemctl show -p BoundBy -- "$1" | cut -d = -f 2-); do
+        ! systemctl -q is-active -- "$each" || printf '%s\n' "$each" >>"$bound"
+    done
+    kill_suspended "$1"
+    systemctl -q stop --job-mode=ignore-dependencies -- "$1"
+}
+start_unit() {
+    systemctl -q reset-failed -- "$1" 2>/dev/null
+    systemctl start --no-block -- "$1" $(cat -- "$bound" 2>/dev/null)
+    rm -f -- "$bound"
+}
 """
+)
+STOP_UNIT = UNIT_FUNCTIONS + 'stop_unit "$1"'
+START_UNIT = UNIT_FUNCTIONS + 'systemctl daemon-reload && start_unit "$1"'
 SUPERVISOR_STOP = '"$@" >&2'  # it prints its errors on stdout
 # A unit may end only the client of its engine. $1 the engine, $2 the container.
 STOP_LEFTOVER = OWN_ENGINE + 'up=$("$1" ps -qf "name=^$2$") && { [ -z "$up" ] || "$1" stop "$2"; }'
 # To stop a paused container, its engine resumes it. A former leader then revokes leases.
 KILL_PAUSED = """[ "$("$1" inspect -f '{{.State.Paused}}' "$2")" != true ] || "$1" kill "$2" || :"""
-RESTART_UNIT = rf"""{KILL_SUSPENDED}
+# Both halves happen even if the connection is lost.
+RESTART_UNIT = rf"""{UNIT_FUNCTIONS}
 trap '' HUP PIPE
 systemctl daemon-reload || exit
-kill_suspended "$1"
-systemctl -q stop -- "$1"
-systemctl -q reset-failed -- "$1" 2>/dev/null
-systemctl start --no-block -- "$1" || :
+stop_unit "$1"
+start_unit "$1"
 """
 # The kubelet starts no pod while it waits for an API server that hangs without this member.
 RESTART_POD = rf"""{FUNCTIONS}trap '' HUP PIPE
@@ -259,8 +273,10 @@ class ForeignMember:
             script = OWN_ENGINE + KILL_PAUSED
             await self.run("checking its container", script, *self.installed.log.container)
         doing = f"running {program} {words[0]} {name}"
+        stops_unit = self.unit and words == ("stop",)
+        words += ("--job-mode=ignore-dependencies",) if stops_unit else ()
         said = await self.run(doing, OWN_ENGINE + '"$@"', program, *words, name)
-        if self.unit and words == ("stop",):
+        if stops_unit:
             await self.run("stopping its container", STOP_LEFTOVER, *self.installed.log.container)
         return said.decode().strip()
 

@@ -59,6 +59,7 @@ block() {
 LOOK = r"""
 for each in stamp written; do printf '%s\0' "$each" "$(cat -- "$new/$each" 2>/dev/null)"; done
 [ ! -e "$blocker" ] && [ ! -e "$new/blocked" ] || printf 'blocked\0\0'
+[ ! -s "$new/stamp" ] || [ ! -e "${volume:-$data}/member.$(cat -- "$new/stamp")" ] || printf 'moving\0\0'
 [ ! -e "$new/moved" ] || printf 'moved\0\0'
 for each in "$snap"/* "$wal"/*.wal; do
     [ ! -f "$each" ] || stat -L --printf 'file\0%s %.9Y %n\0' -- "$each"
@@ -173,6 +174,7 @@ class SwapState:
     has_begun: bool
     is_done: bool
     written: WrittenCluster | None = None
+    has_moved_files: bool = False  # at least some of the old ones
 
 
 @dataclass(frozen=True, slots=True)
@@ -207,7 +209,14 @@ class MemberData:
         is_done = has_begun and not said["blocked"]
         cluster_id, _, revision = said.first("written").partition(" ")
         written = WrittenCluster(cluster_id, int(revision)) if revision.isdecimal() else None
-        return SwapState(tuple(said["file"]), said["stamp"][0], has_begun, is_done, written)
+        return SwapState(
+            tuple(said["file"]),
+            said["stamp"][0],
+            has_begun,
+            is_done,
+            written,
+            bool(said["moving"] or said["moved"]),
+        )
 
     async def copy_data(self, into: Path) -> None:
         for size, _, path in (each.split(" ", 2) for each in (await self.look()).files):

@@ -8,7 +8,10 @@ from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.hosts.ssh import SshHost
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.model.state.adoptable import hosts_of
+from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.observing.installed.adoptable_members import members_on
 from etcdpilot.workflows.members.adopt import logged_in, logins_of
 from etcdpilot.workflows.repair.interface import RepairRun
 
@@ -30,13 +33,13 @@ def hosts_read(config: ClientConfig) -> list[str]:
 
 
 async def add_hosts(hosts: Sequence[str], config: ClientConfig, run: RepairRun) -> None:
-    """Let the next looks include those that accept the login. They need SSH to this machine too."""
+    """Let the next looks include those that have a member. They need SSH to this machine too."""
     own = [] if any(each.host for each in config.installed) else hosts_read(config)
     async with logged_in(logins_of([*own, *hosts]), run.adoption) as opened:
-        reasons = await asyncio.gather(*map(why_no_login, opened.values()))
+        reasons = await asyncio.gather(*(why_not_used(*x, config) for x in opened.items()))
     failures = {host: why for host, why in zip((*own, *hosts), reasons, strict=True) if why}
     for host, why in failures.items():
-        run.user.tell(f"Not examined: {host}. {why}")
+        run.user.tell(f"Not used: {host}. {why}")
     reached = tuple(each for each in hosts if each not in failures)
     if reached and not failures.keys() & own:
         run.user.tell(f"Also using {listed(reached)}, because the cluster has members there.")
@@ -44,11 +47,27 @@ async def add_hosts(hosts: Sequence[str], config: ClientConfig, run: RepairRun) 
     run.has_tried_other_hosts = True
 
 
-async def why_no_login(host: SshHost) -> str:
+async def why_not_used(login: HostArgument, host: SshHost, config: ClientConfig) -> str:
     try:
         await asyncio.wait_for(host.shell.open(), scaled(LOGIN_SECONDS))
+        members = await members_on(host, login)
+    except ValueError:
+        return "The options of its etcd cannot be read."
     except TimeoutError:
         return "It did not answer in time."
     except HostFailed as failed:
         return (failed.why or failed.what).splitlines()[0]
+    if not any(were_founded_together(x, known) for x in members for known in config.installed):
+        return "No etcd there is configured for this cluster. If it has a member, add it to --host."
     return ""
+
+
+def were_founded_together(one: InstalledMember, other: InstalledMember) -> bool:
+    """An address proves nothing: the host of a lost member may serve another cluster now.
+
+    A member that has joined later names the earlier ones, although these do not name it.
+    """
+    tokens = {each.options.get("initial-cluster-token", "") for each in (one, other)} - {""}
+    own, others = (set(each.urls("initial-cluster")) for each in (one, other))
+    names_other = any(each.partition("=")[0] == other.name for each in own & others)
+    return len(tokens) < 2 and bool(names_other or (own and own <= others))

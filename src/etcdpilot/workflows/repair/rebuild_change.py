@@ -57,7 +57,8 @@ class RebuildChange:
             finally:
                 report.kept += self.rebuild.rescued
         report.unverified |= self.rebuild.written
-        for name, member in self.rebuild.members.items() if context.done else ():
+        done = (each.action for each in context.done if isinstance(each, ChangeVolumes))
+        for name, member in self.rebuild.members.items() if VolumeAction.SWAP in done else ():
             report.changes.append(f"replace the data in {member.place.data}")
             if self.rebuild.before[name].files or self.rebuild.before[name].has_begun:
                 report.kept.append((member.place.host, member.aside(self.rebuild.stamp)))

@@ -9,12 +9,14 @@ import asyncio
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.save import save_to_store
 from etcdpilot.backups.v2_keys import export_v2
-from etcdpilot.diagnosing.cluster_state import statuses_of
+from etcdpilot.diagnosing.cluster_state import quorum_of, statuses_of
+from etcdpilot.diagnosing.histories import answering_copies
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.files.atomic_writes import write_private
@@ -25,11 +27,12 @@ from etcdpilot.model.advice import REPAIR_ON_HOSTS, Command, Remedy
 from etcdpilot.model.corrections import MemberCorrection
 from etcdpilot.model.edits import MemberEdit
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, Refused, StalePlanError
-from etcdpilot.model.etcd.peer_urls import urls_in
+from etcdpilot.model.etcd.peer_urls import may_lead_to, urls_in
 from etcdpilot.model.etcd.versions import PATTERN, Version
 from etcdpilot.model.next_step import ACCEPT_LOSS, REBUILD, Option, Topic
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.rebuild_record import rebuild_record_of
 from etcdpilot.model.state.restore_record import Programs, RestoreSource
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
@@ -85,6 +88,11 @@ class ServiceRebuild(RebuildChange):
 
     async def source_from(self, remains: Remains) -> tuple[str, RestoreSource, list[str]]:
         best, source, lost = await super().source_from(remains)
+        for copy in () if remains.is_split else answering_copies(self.evidence):
+            if copy.name in remains.members and (copy.revision or 0) > source.revision and not lost:
+                lost.append(
+                    f"{copy.name} has served revision {copy.revision}, but {source.name} ends at {source.revision}."
+                )
         if self.run.backup:
             require_readable(source, self.evidence)
         if self.programs is None:
@@ -100,11 +108,15 @@ class ServiceRebuild(RebuildChange):
     def peer_urls(
         self, remains: Remains, best: str, source: RestoreSource
     ) -> dict[str, tuple[str, ...]]:
-        """A member's options count, because its host may have a new address."""
+        """A member's options count, because its host may have a new address. But etcd ignores them
+        after its first start, so the member list counts if only that leads to the member."""
         peer_urls = super().peer_urls(remains, best, source)
-        for name, member in self.rebuild.members.items():
-            if PEER_URLS in member.place.options:
-                peer_urls[name] = member.place.peer_urls
+        for member in self.evidence.installed:
+            if member.name in peer_urls and PEER_URLS in member.options:
+                own = self.rebuild.members[member.name].place.peer_urls
+                peer_urls[member.name] = max(
+                    own, peer_urls[member.name], key=partial(fit_of, member)
+                )
         require_distinct(peer_urls, {x.place.host for x in self.rebuild.members.values()})
         return peer_urls
 
@@ -118,6 +130,7 @@ class ServiceRebuild(RebuildChange):
         return needs
 
     async def choose(self) -> NewCluster | None:
+        await self.supervisor.require_data_in_use()
         if (new := await super().choose()) is None:
             return None
         former = {report.cluster_id for _, report in self.remains.reports.values()}
@@ -132,6 +145,12 @@ class ServiceRebuild(RebuildChange):
     # The steps.
 
     async def steps(self) -> list[ChangeVolumes]:
+        if await self.is_overtaken():
+            self.run.user.tell(
+                "The interrupted rebuild is called off: members of the old cluster are back."
+            )
+            self.rebuild.stamp = await self.rebuild.unfinished()
+            return [ChangeVolumes(VolumeAction.CLEAN, tuple(self.rebuild.members))]
         steps, nodes = [], self.supervisor.control_planes
         for step in await super().steps():
             is_of_nodes = nodes and step.action is VolumeAction.STOP
@@ -139,6 +158,13 @@ class ServiceRebuild(RebuildChange):
             if nodes and step.action is VolumeAction.START:
                 steps.append(ChangeVolumes(VolumeAction.START_CONTROL_PLANE, nodes))
         return steps
+
+    async def is_overtaken(self) -> bool:
+        """Tell whether unread data has appeared, and the old files are still in place."""
+        states = (await self.rebuild.look()).values()
+        if not any(x.has_begun for x in states) or any(x.has_moved_files for x in states):
+            return False
+        return quorum_of(self.evidence).holds or any(x.files and not x.stamp for x in states)
 
     async def make(self, action: VolumeAction) -> None:
         await self.locks.confirm()
@@ -238,6 +264,15 @@ class ServiceRebuild(RebuildChange):
                 "old members accepts writes. Then run this at once, with the old and the present hosts:",
                 REPAIR_ON_HOSTS,
             )
+
+
+def fit_of(member: InstalledMember, peer_urls: tuple[str, ...]) -> tuple[bool, bool]:
+    """Tell whether the member listens at these URLs, and whether its host has their address."""
+    urls, listeners = urls_in(*peer_urls), urls_in(*member.urls("listen-peer-urls"))
+    listens = any(
+        may_lead_to(url, each) and not url.is_loopback for url in urls for each in listeners
+    )
+    return listens, any(url.host in member.seen.addresses for url in urls)
 
 
 def require_distinct(peer_urls: Mapping[str, tuple[str, ...]], hosts: set[str]) -> None:

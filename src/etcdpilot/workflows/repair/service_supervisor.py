@@ -18,6 +18,8 @@ from etcdpilot.workflows.context.cluster_context import ClusterContext
 EXIT_SECONDS = 15  # for an etcd whose wrapper has ended before it
 # etcd locks its database, whoever has started it.
 IS_LOCKED = '[ ! -f "$1" ] || { flock -n -s 9 9<"$1"; case $? in 0) ;; 1) echo locked ;; *) exit 1 ;; esac; }'
+# $1 the database of a process, as it sees it, $2 the one that its files name.
+IS_OTHER_FILE = '[ ! -e "$1" ] || [ "$1" -ef "$2" ] || echo other'
 
 
 @dataclass(frozen=True)
@@ -43,6 +45,23 @@ class ServiceSupervisor:
 
     async def start(self, name: str) -> None:
         await ForeignMember(self.members[name]).start()
+
+    async def require_data_in_use(self) -> None:
+        """Refuse if the files of a running member name other data, such as an earlier copy."""
+        for member in self.members.values():
+            if not (member.process and (opened := member.process.data)):
+                continue
+            files = (
+                f"/proc/{member.process.pid}/root{opened}/member/snap/db",
+                question_about(member).database,
+            )
+            if await member.machine.run("comparing its databases", IS_OTHER_FILE, *files):
+                raise Refused(
+                    f"{member.name} runs with the data in {opened}, but its files name {member.data}.",
+                    why="A rebuild from there would lose the writes that it has accepted since.",
+                    remedy=f"On {member.machine.name}, set `data-dir` back to {opened}. Run this again, without a restart.",
+                    code="I7",
+                )
 
     async def is_in_use(self, name: str) -> bool:
         member = self.members[name]

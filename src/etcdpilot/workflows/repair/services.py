@@ -272,7 +272,7 @@ def why_not_rebuilt(member: InstalledMember, everyone: Sequence[InstalledMember]
     if twins := tuple(
         x.machine.name for x in everyone if x.name == member.name and x is not member
     ):
-        return f"the member on {listed(twins)} has the same name. Give each its own `name`."
+        return f"the member on {listed(twins)} has the same name. Give each its own `name`, or name one host only once."
     if member.is_data_guessed or member.shares_data:
         return f"its data directory is not certain. Give it its own `data-dir` in {member.where}."
     if not manager.allows_repair:

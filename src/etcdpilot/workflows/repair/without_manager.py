@@ -1,7 +1,9 @@
 """Words the rebuild of members that only a person can stop and start, as under nohup."""
 
+import sys
 from collections.abc import Sequence
 
+from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.member_pictures import SeenMember
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -34,9 +36,11 @@ def steps_around_data_dir(members: Sequence[SeenMember], evidence: ClusterEviden
 
 
 def progress_of(member: SeenMember, evidence: ClusterEvidence) -> tuple[int, int]:
-    """Return the term and the index at which its log ends. Only the copies show a running one's."""
-    for copy in evidence.copies:
-        if copy.name == member.name and copy.log.last:
-            return copy.log.term, copy.log.last
+    """Return the term and the index at which its log ends. The files of a running member are not
+    read, so one that does not answer counts as the newest."""
+    if status := statuses_of(evidence).get(member.name):
+        return status.raft_term, status.raft_index
+    if member.installed and member.installed.process:
+        return sys.maxsize, 0
     data = member.failed.data if member.failed else None
     return (data.log.term, max(data.logged, data.applied)) if data else (0, 0)

@@ -15,6 +15,7 @@ from etcdpilot.workflows.doctor.diagnose import diagnosis_of
 from etcdpilot.workflows.repair.external import foreign_step
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.interface import Attempts
+from etcdpilot.workflows.repair.other_hosts import were_founded_together
 from etcdpilot.workflows.repair.services import LOOK_FURTHER
 from tests.unit.doctor_evidence import cluster_evidence, entry
 from tests.unit.start_evidence import all_down, seen
@@ -94,6 +95,24 @@ async def test_unnamed_hosts_are_tried_and_probed_before_they_can_be_given_up(pr
     assert probe.call_args.args[1] == {f"m{x}": entry(x).peer_urls for x in (2, 3)}
     probe.return_value = Sightings({"m3": ("h1", entry(3).peer_urls[0])})
     assert outcome((await look(evidence, fault(), run=run))[1]) == "a person"
+
+
+@cases(
+    "peers, token, is_used",
+    {
+        "a founder": ("m1=u1,m2=u2", "a", True),
+        "it has joined later": ("m1=u1,m2=u2,m3=u3", "", True),
+        "it was the first": ("m2=u2", "", True),
+        "another name at its address": ("billing=u2", "", False),
+        "its name, with other peers": ("m1=v1,m2=u2", "", False),
+        "another token": ("m2=u2", "b", False),
+        "a fresh package": ("", "", False),
+    },
+)
+def test_an_unnamed_host_is_used_only_if_its_member_is_of_this_cluster(peers, token, is_used):
+    known = installed(1, options={"initial-cluster": "m1=u1,m2=u2", "initial-cluster-token": "a"})
+    found = installed(2, options={"initial-cluster": peers, "initial-cluster-token": token})
+    assert were_founded_together(found, known) is is_used
 
 
 async def test_without_a_manager_the_steps_lead_to_the_newest_data_directory():

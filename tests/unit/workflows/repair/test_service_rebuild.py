@@ -2,6 +2,7 @@
 
 import fcntl
 import os
+import shutil
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock
@@ -21,12 +22,14 @@ from etcdpilot.model.errors import (
     StalePlanError,
 )
 from etcdpilot.model.next_step import Repair
+from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.sightings import Sightings
 from etcdpilot.model.spec.managers import PLAIN
 from etcdpilot.model.state.installed import InstalledMember, LogSource
+from etcdpilot.model.state.observation import Process
 from etcdpilot.model.state.rebuild_record import has_joined_as, rebuild_record_of
 from etcdpilot.model.steps.volume_steps import VolumeAction
-from etcdpilot.workflows.repair import service_supervisor
+from etcdpilot.workflows.repair import service_rebuild, service_supervisor
 from etcdpilot.workflows.repair.machine_locks import machines_locked
 from etcdpilot.workflows.repair.rebuild import Rebuild
 from etcdpilot.workflows.repair.service_rebuild import (
@@ -57,6 +60,9 @@ class Kubelet:
 
     async def start(self, name):
         self.notes.append(f"start {name}")
+
+    async def require_data_in_use(self):
+        await ServiceSupervisor(self.members).require_data_in_use()
 
     async def stop_control_planes(self):
         self.notes.append("stop control plane")
@@ -146,6 +152,55 @@ async def test_no_directory_is_created_while_its_member_could_start_in_it(change
     change.rebuild.members["new"] = replace(data, place=place)
     await change.take((await change.steps())[0])
     assert "stop new" in change.supervisor.notes and not (tmp_path / "gone").exists()
+
+
+async def test_an_earlier_copy_is_not_taken_for_the_data_of_a_running_member(
+    change, data, tmp_path
+):
+    def running_in(folder):
+        process = Process(os.getpid(), "etcd", (), (), data=str(folder))
+        change.supervisor.members["old"] = replace(as_installed(data), process=process)
+
+    (tmp_path / "link").symlink_to(data.place.data)
+    running_in(tmp_path / "link")
+    assert await change.steps()
+    running_in(shutil.copytree(data.place.data, tmp_path / "real"))
+    with pytest.raises(Refused, match="runs with the data in"):
+        await change.steps()
+
+
+async def test_data_that_is_behind_what_a_member_has_served_needs_consent(change, monkeypatch):
+    monkeypatch.setattr(
+        service_rebuild, "answering_copies", lambda _: [DataCopy("old", "1", revision=9)]
+    )
+    with pytest.raises(Refused):
+        await change.steps()
+    assert asked(change.run) == ["--accept-data-loss"]
+
+
+@pytest.mark.parametrize(("taken", "is_called_off"), [(3, True), (4, False)])
+async def test_a_returned_member_calls_an_interrupted_rebuild_off_until_the_swap(
+    change, data, tmp_path, taken, is_called_off
+):
+    before = await data.look()
+    for step in (await change.steps())[:taken]:
+        await change.take(step)
+    change.rebuild.members["new"] = stopped_member(tmp_path, "new", 3, [])
+    await take_all(change)
+    assert (await data.look() == before) is is_called_off
+    assert BLOCKER not in os.listdir(data.place.wal)
+
+
+@pytest.mark.parametrize("port", [2380, 2390])
+async def test_the_peer_url_at_which_a_member_listens_counts(change, data, port):
+    options = {
+        "name": "old",
+        "initial-advertise-peer-urls": "http://old:2390",
+        "listen-peer-urls": f"http://0.0.0.0:{port}",
+    }
+    change.rebuild.members["old"] = replace(data, place=replace(data.place, options=options))
+    change.evidence = all_down(installed=(replace(as_installed(data), options=options),))
+    assert (await change.choose()).peer_urls == {"old": (f"http://old:{port}",)}
 
 
 async def test_yes_alone_rebuilds_nothing(change):
