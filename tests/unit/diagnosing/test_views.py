@@ -29,7 +29,7 @@ from tests.unit.diagnosing.installed_files import (
 )
 from tests.unit.diagnosing.recent_logs import line, log
 from tests.unit.diagnosing.sound_members import DATA, member, sound, start_of
-from tests.unit.doctor_evidence import cluster_evidence, dead
+from tests.unit.doctor_evidence import cluster_evidence, dead, entry
 from tests.unit.features.lint.lint_runs import check
 from tests.unit.start_evidence import EMPTY, SERVES, STOPS, all_down, fatal, seen
 
@@ -419,3 +419,12 @@ def test_members_without_names_keep_their_findings(tmp_path: Path) -> None:
 def test_an_empty_key_in_a_section_is_not_set(tmp_path: Path) -> None:
     files = layouts({"name": "m1", "peer-transport-security": "\n  cert-file:"})["config"]
     assert "peer-cert-file" not in install(tmp_path, files).options
+
+
+@pytest.mark.parametrize(("listed", "is_blamed"), [(2390, False), (2380, True)])
+def test_the_member_list_outvotes_the_options_of_the_first_start(tmp_path, listed, is_blamed):
+    second = member(tmp_path, 2, {"listen-peer-urls": "https://10.0.0.12:2390"})
+    stored = (replace(entry(2), peer_urls=(f"https://10.0.0.12:{listed}",)),)
+    start = start_of(second, data={"stored": stored}, runs=True)
+    findings = diagnose(all_down(start, installed=(second,)))
+    assert any(each.rule == "CLU-070" for each in findings) is is_blamed

@@ -2,6 +2,7 @@
 
 import json
 import subprocess
+from unittest.mock import Mock
 
 import pytest
 
@@ -14,6 +15,7 @@ from etcdpilot.observing.installed.finder import explain_empty_search, find_memb
 from etcdpilot.observing.installed.last_starts import parse_last_start
 from etcdpilot.observing.installed.launches import Launch
 from etcdpilot.observing.installed.own_machine import is_of_stranger
+from etcdpilot.observing.installed.unmanaged import is_main_process
 from etcdpilot.observing.installed.wrappers import unwrap
 from tests.unit.observing.fake_machine import FakeMachine
 
@@ -226,3 +228,9 @@ def test_an_engine_that_does_not_answer_may_still_have_a_member(machine, silent,
     error = nothing_found({"node": explain_empty_search(machine)})
     assert ("No etcd" in error.what) != bool(silent)
     assert str(error.advice.commands[-1]).endswith(last)
+
+
+@pytest.mark.parametrize("transient", [b"yes", b"no"])
+def test_a_unit_that_its_stop_deletes_is_no_manager(transient):
+    machine = Mock(ask=Mock(return_value=b"MainPID=7\nTransient=%s\n" % transient))
+    assert is_main_process(machine, Mock(pid=7, unit="etcd.service")) == (transient == b"no")

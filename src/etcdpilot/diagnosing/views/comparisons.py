@@ -52,7 +52,7 @@ def wrong_urls(member: MemberViews) -> Iterator[Mistake]:
         yield from lost_address(member)
         return
     has_peers = member.first_peers or PEER_URLS[0] in member.options
-    if has_peers and (member.fails or member.is_deaf_to_peers):
+    if has_peers and (member.fails or member.is_deaf_to_peers) and not member.has_moved_properly:
         yield from other_than(member.peer_url, member, *PEER_URLS)
     advertised, listeners = map(member.urls, CLIENT_URLS)
     is_local = [all(url.is_loopback for url in each) for each in (advertised, listeners)]

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from etcdpilot.diagnosing.cluster_state import standing
 from etcdpilot.diagnosing.options import is_on
-from etcdpilot.diagnosing.start_faults import NOT_READ, FailedMember
+from etcdpilot.diagnosing.start_faults import NOT_READ, FailedMember, entries_of
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Advice
@@ -143,6 +143,16 @@ class MemberViews:
         votes += urls_in(*self.failed.stored_urls) if self.failed else ()
         votes += urls_in(self.options.get("initial-advertise-peer-urls", ""))
         return self.elected(votes, self.urls("listen-peer-urls"))
+
+    @property
+    def has_moved_properly(self) -> bool:
+        """Tell whether it listens where the member list has it, unlike at its first start."""
+        entries = (x.peer_urls for x in entries_of(self.evidence) if x.name == self.installed.name)
+        listed = urls_in(*next(entries, self.failed.stored_urls if self.failed else ()))
+        moved = (x for x in listed if x != self.peer_url and x.scheme == self.peer_url.scheme)
+        own = [each for each in moved if each.host in self.seen.addresses]
+        listeners = () if self.crash else self.urls("listen-peer-urls")
+        return any(self.leads_to(url, each) for url in own for each in listeners)
 
     @property
     def is_located(self) -> bool:

@@ -20,6 +20,7 @@ class RebuildRecord:
     cluster_id: str  # hex
     former_ids: tuple[str, ...]  # also those from before earlier rebuilds
     left_out: dict[str, str] = field(default_factory=dict)  # client URLs by name; "" if unknown
+    revision: int = 0  # with which the new cluster began
     format: int = 1
 
     @property

@@ -20,6 +20,13 @@ class EmptySearch(NamedTuple):
     advice: Remedy
 
     @property
+    def summary(self) -> str:
+        """Nobody may give a host up without knowing that it has data."""
+        if self.reason == NONE_THERE and self.advice:
+            return "it has data of etcd, but no service for it. Name only this host to see where."
+        return self.reason
+
+    @property
     def last_resort(self) -> Remedy:
         if any(each.verb == "repair" for each in self.advice.commands):
             return Remedy()

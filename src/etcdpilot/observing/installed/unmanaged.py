@@ -24,7 +24,7 @@ from etcdpilot.rendering.process_options import (
     flag_options,
 )
 
-MAIN_PROCESS = 'systemctl show -p MainPID -- "$1" 2>/dev/null || :'
+MAIN_PROCESS = 'systemctl show -p MainPID -p Transient -- "$1" 2>/dev/null || :'
 OWNERS = 'stat -c %u -- "$@" 2>/dev/null || :'
 MOST_LOGS = 8
 
@@ -57,12 +57,13 @@ def of_process(machine: MachineAccess, process: Process) -> InstalledMember:
 
 
 def is_main_process(machine: MachineAccess, process: Process) -> bool:
-    """systemd counts a process that was started by hand to the service of sshd or of cron."""
+    """systemd counts a process that was started by hand to the service of sshd or of cron. A unit
+    of `systemd-run` does not count either: its stop deletes it, so nothing could start it again."""
     if process.unit in ("", "ssh.service", "sshd.service", "rc-local.service"):
         return False
     with suppress(HostFailed):
         shown = machine.ask("asking systemd", MAIN_PROCESS, process.unit)
-        return shown.strip() == b"MainPID=%d" % process.pid
+        return b"MainPID=%d" % process.pid in shown.split() and b"Transient=yes" not in shown
     return False
 
 

@@ -103,7 +103,7 @@ def through_hosts(asked: HostsAsked, endpoints: tuple[str, ...] = ()) -> Iterato
         routed, listeners = at_own_listeners(members, seen)
         stack.enter_context(by_way_of(SshRoutes(routed, hosts, thread, listeners)))
         unread = [(each.host, each.why.splitlines()[0]) for each in failed]
-        unread += [(x.machine.name, x.search.reason) for x in seen if x.search]
+        unread += [(x.machine.name, x.search.summary) for x in seen if x.search]
         yield ClientConfig(
             endpoints if endpoints and not members[0].engine else endpoints_for(routed),
             credentials_for(routed, seen, thread),

@@ -73,13 +73,13 @@ class Rebuild:
         """Return the steps that are left, and change nothing. `choose` reads the data and asks."""
         self.stamp, self.before = await self.unfinished(), await self.look()
         actions = [VolumeAction.BLOCK, VolumeAction.SWAP, VolumeAction.START, VolumeAction.CLEAN]
-        staged = [each for each in self.before.values() if each.stamp == self.stamp]
-        if not (self.stamp and all(each.has_begun for each in staged)):
+        names = tuple(name for name, each in self.before.items() if each.stamp == self.stamp)
+        if not (self.stamp and all(self.before[name].has_begun for name in names)):
             if (new := await choose()) is None:
                 return []
-            self.choose, self.new = choose, new
+            self.choose, self.new, names = choose, new, tuple(self.members)
             actions = [VolumeAction.STOP, VolumeAction.STAGE, *actions]
-        return [ChangeVolumes(each, tuple(self.members)) for each in actions]
+        return [ChangeVolumes(each, names) for each in actions]
 
     async def take(self, action: VolumeAction) -> None:
         """If it fails before the first member is blocked, they start again with their old data."""
@@ -135,7 +135,9 @@ class Rebuild:
         new_id = as_hex(cluster_id(each.id for each in founders))
         shared = {"written": f"{new_id} {new.revision}".encode()}
         if new.former_ids is not None:
-            shared["record"] = RebuildRecord(new_id, new.former_ids, new.left_out).content
+            shared["record"] = RebuildRecord(
+                new_id, new.former_ids, new.left_out, new.revision
+            ).content
         with writing(database):
             write_database(new.snapshot, database, founders, new.revision)
         await self.run_on([*self.members], "cleaning", CLEAR)

@@ -57,8 +57,9 @@ class RebuildChange:
             finally:
                 report.kept += self.rebuild.rescued
         report.unverified |= self.rebuild.written
-        done = (each.action for each in context.done if isinstance(each, ChangeVolumes))
-        for name, member in self.rebuild.members.items() if VolumeAction.SWAP in done else ():
+        done = {x.action: x.members for x in context.done if isinstance(x, ChangeVolumes)}
+        for name in done.get(VolumeAction.SWAP, ()):
+            member = self.rebuild.members[name]
             report.changes.append(f"replace the data in {member.place.data}")
             if self.rebuild.before[name].files or self.rebuild.before[name].has_begun:
                 report.kept.append((member.place.host, member.aside(self.rebuild.stamp)))

@@ -116,7 +116,11 @@ class ServiceMembers(ForeignMembers):
             service = ServiceState.WORKS if copy.leader else ServiceState.DOWN
             members.append(MemberPicture(copy.name, HostState.UP, service, Data.SOUND, Seat.VOTER))
         has_quorum = any(each.leader for each in present)
-        stops_first = has_quorum and self.do_old_members_run  # or their data would keep changing
+        # Two clusters must not take writes. But if the new one has none, clients may need the old.
+        first = evidence.rebuilt.revision if evidence.rebuilt else 0
+        is_used = any((each.revision or 0) > first for each in present)
+        do_old_serve = any(each.has_leader for each in evidence.returned)
+        stops_first = has_quorum and self.do_old_members_run and (is_used or not do_old_serve)
         return Picture(tuple(members), has_quorum, () if stops_first else self.picture.histories)
 
     @property

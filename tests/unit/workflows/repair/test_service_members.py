@@ -127,9 +127,9 @@ async def test_without_a_manager_the_steps_lead_to_the_newest_data_directory():
     assert "--data-dir" not in str(step.remedy)
 
 
-async def after_rebuild(monkeypatch, old, *, is_settled=False, recorded="new"):
+async def after_rebuild(monkeypatch, old, *, is_settled=False, recorded="new", first=5):
     """m1 was rebuilt alone, and m2 has the `old` data."""
-    record = RebuildRecord(recorded, ("old",))
+    record = RebuildRecord(recorded, ("old",), revision=first)
     monkeypatch.setattr(earlier_repairs, "rebuild_record_of", lambda _: record)
     monkeypatch.setattr(earlier_repairs, "is_in_old_data", AsyncMock(return_value=is_settled))
     copies = (
@@ -154,6 +154,14 @@ async def test_old_members_are_stopped_and_lose_no_write_unasked(
     platform, step = await look(await after_rebuild(monkeypatch, old, is_settled=is_settled))
     assert "CLU-027" in [each.rule for each in platform.faults] and outcome(step) == expected
     assert platform.end_of_old_members(unattended()).may_have_run == bool(old)
+
+
+@pytest.mark.parametrize(("first", "is_stopped"), [(5, True), (10**9, False)])
+async def test_yes_stops_no_serving_cluster_for_one_that_nobody_has_used(
+    monkeypatch, first, is_stopped
+):
+    _, step = await look(await after_rebuild(monkeypatch, {"runs": True, "leader": 2}, first=first))
+    assert outcome(step) == ("SET_ASIDE m2" if is_stopped else "--member m1 or --member m2")
 
 
 async def test_neither_an_empty_member_nor_a_stale_record_makes_an_old_member(monkeypatch):
