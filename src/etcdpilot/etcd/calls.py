@@ -20,10 +20,10 @@ from etcdpilot.etcd import dialer
 from etcdpilot.etcd.connection_problems import hanging, no_answer, not_sent
 from etcdpilot.etcd.connections import STREAMS, Connection, Connections
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.etcd.errors import EtcdError, Failure, Unavailable
-from etcdpilot.etcd.failures import FailureMeaning, classify_failure, error_of
+from etcdpilot.etcd.errors import EtcdError, Failure, NotFound, Unavailable
+from etcdpilot.etcd.failures import FailureMeaning, classify_failure, error_of, require_not_done
 from etcdpilot.etcd.login import TokenLogin
-from etcdpilot.etcd.methods import AUTHENTICATE, Answer, Request, RpcMethod
+from etcdpilot.etcd.methods import AUTHENTICATE, LEASE_REVOKE, Answer, Request, RpcMethod
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.libs.request_log import is_tracing, traced
 from etcdpilot.model.unreachable import NoAnswer
@@ -208,12 +208,17 @@ class Calls:
             tries = Tries(method.name, deadline, len(self.endpoints), repeatable=repeatable)
             tries.failures.append(failed.failure)
         while True:
-            await self._wait_or_raise(connection, method, request, tries)
-            connection = self.current
             try:
+                await self._wait_or_raise(connection, method, request, tries)
+                connection = self.current
                 return await self._try(connection, method, request, tries.next_limit())
             except TryFailed as failed:
                 tries.failures.append(failed.failure)
+            except EtcdError as error:
+                is_revoked = method is LEASE_REVOKE and isinstance(error, NotFound)
+                if not method.repeatable and not is_revoked:
+                    require_not_done(method.name, tries.failures, error)
+                raise
 
     async def _wait_or_raise(
         self,

@@ -79,8 +79,9 @@ class LockClaim:
                             stack.callback(HELD_HERE.discard, held.key.encode())
                             self._cleanup = stack.pop_all()
                             return held
-                except (Unavailable, UnknownOutcome):
-                    if not self._queued:
+                except (Unavailable, UnknownOutcome) as error:
+                    lease_ended = isinstance(error.__cause__, NotFound)
+                    if not self._queued and not lease_ended:
                         raise
                     if until is not None and asyncio.get_running_loop().time() > until:
                         raise self._too_late() from None

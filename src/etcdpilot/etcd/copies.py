@@ -4,19 +4,23 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, Iterator, Mapping
+import logging
+from collections.abc import AsyncGenerator, ItemsView, Iterator, Mapping, ValuesView
 from contextlib import aclosing
+from functools import update_wrapper
 
 from etcdpilot.etcd.calls import cancel_and_wait
 from etcdpilot.etcd.client import CoreClient
-from etcdpilot.etcd.errors import Compacted, Denied, EtcdError
+from etcdpilot.etcd.errors import Denied, EtcdError
 from etcdpilot.etcd.keep_alive import now
 from etcdpilot.etcd.keys import queue_of
 from etcdpilot.etcd.watch import Watcher, after_read
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import EventType, WatchEvent
 
+LOG = logging.getLogger("etcdpilot.client")
 PAUSE = 0.2
+REPORT_SECONDS = 5.0
 SLOW_TO_COPY = 5000  # keys
 
 
@@ -59,7 +63,7 @@ class PrefixCopy:
                         # A backlog of transactions takes seconds, in which leases need renewal.
                         await asyncio.sleep(0)
             except EtcdError as error:
-                self._trouble = "" if isinstance(error, Compacted) else str(error)
+                self._trouble = str(error)
             finally:
                 await watch.aclose()
             await self._load_again(raise_denied=raise_denied)
@@ -96,7 +100,42 @@ class PrefixCopy:
                 await asyncio.sleep(PAUSE)
 
 
-class Mirror(Mapping[str, bytes]):
+class RevisionMapping(Mapping[str, bytes]):
+    """A loop over its items or values shows one revision, whatever changes meanwhile."""
+
+    _copy: PrefixCopy
+
+    def items(self) -> ItemsView[str, bytes]:
+        return RevisionItems(self)
+
+    def values(self) -> ValuesView[bytes]:
+        return RevisionValues(self)
+
+    # The reference omits the standard methods of a mapping.
+    update_wrapper(items, Mapping.items, ("__module__", "__doc__"))
+    update_wrapper(values, Mapping.values, ("__module__", "__doc__"))
+
+
+class RevisionItems(ItemsView[str, bytes]):
+    _mapping: RevisionMapping
+
+    def __iter__(self) -> Iterator[tuple[str, bytes]]:
+        for each in self._mapping._copy.keys.copy().values():
+            yield each.key.decode(errors="surrogateescape"), each.value
+
+
+class RevisionValues(ValuesView[bytes]):
+    _mapping: RevisionMapping
+
+    def __iter__(self) -> Iterator[bytes]:
+        for each in self._mapping._copy.keys.copy().values():
+            yield each.value
+
+    def __contains__(self, value: object) -> bool:
+        return any(each == value for each in self)
+
+
+class Mirror(RevisionMapping):
     """`async with client.mirror("config/") as config: config["config/colour"]`
 
     A mapping from whole keys to values that follows the cluster while the block runs. It shows one
@@ -135,6 +174,8 @@ class Mirror(Mapping[str, bytes]):
     @property
     def trouble(self) -> str:
         """Why it may be out of date; empty while a member sends changes."""
+        if self._following is not None and self._following.done():
+            return "This mirror is closed."
         return self._copy.trouble
 
     async def changed(self, after: int | None = None) -> int:
@@ -175,11 +216,25 @@ async def follow_leader(client: CoreClient, name: str) -> AsyncGenerator[KeyValu
     await copy.load()
     shown = _oldest(copy)
     yield shown
-    async for _ in copy.changes(raise_denied=True):
-        present = _oldest(copy)
-        if present != shown:
-            shown = present
-            yield shown
+    reporting = client._calls.spawn(_log_outages(copy, name))
+    try:
+        async for _ in copy.changes(raise_denied=True):
+            present = _oldest(copy)
+            if present != shown:
+                shown = present
+                yield shown
+    finally:
+        reporting.cancel()
+
+
+async def _log_outages(copy: PrefixCopy, name: str) -> None:
+    """Warn once for each outage, because the reader of `leaders` cannot see `trouble`."""
+    is_reported = False
+    while True:
+        await asyncio.sleep(REPORT_SECONDS)
+        if copy.trouble and not is_reported:
+            LOG.warning("The leader of %r may have changed unnoticed: %s", name, copy.trouble)
+        is_reported = bool(copy.trouble)
 
 
 def _oldest(copy: PrefixCopy) -> KeyValue | None:

@@ -121,6 +121,16 @@ def error_of(
     return _unavailable(call, failures)
 
 
+def require_not_done(call: str, failures: Iterable[errors.Failure], last: errors.EtcdError) -> None:
+    """Raise UnknownOutcome if an attempt at this write may have been carried out. A refusal or a
+    failed login that ends the retries says nothing about the attempts before it."""
+    if isinstance(last, errors.UnknownOutcome):
+        return
+    unknown = tuple(each for each in failures if classify_failure(each) is FailureMeaning.UNKNOWN)
+    if unknown:
+        raise error_of(call, unknown, changes_something=True) from last
+
+
 def _rejected(call: str, last: errors.Failure, request: object) -> errors.Rejected:
     what = f"etcd refused {call}: {last.text or last.code}"
     if "has been compacted" in last.text:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
@@ -10,10 +11,12 @@ from etcdpilot.etcd.calls import cancel_and_wait
 from etcdpilot.etcd.claims import CancelWhen, until_deleted
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import Denied, EtcdError, Unavailable, UnknownOutcome
-from etcdpilot.etcd.keep_alive import KeptLease
+from etcdpilot.etcd.keep_alive import KeptLease, now
 from etcdpilot.etcd.txn import If, Put
 
+LOG = logging.getLogger("etcdpilot.client")
 PAUSE = 0.2
+REPORT_SECONDS = 60.0
 
 
 class KeptKey:
@@ -27,13 +30,17 @@ class KeptKey:
         self.written: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
     async def run(self) -> None:
+        next_report = 0.0
         while True:
             try:
                 async with self._client.leases.keep(self._ttl) as lease:
                     await self._keep_with(lease)
-            except EtcdError:
+            except EtcdError as error:
                 if not self.written.done():
                     raise
+                if now() >= next_report:
+                    next_report = now() + REPORT_SECONDS
+                    LOG.warning("Cannot keep %r registered, still trying: %s", self._key, error)
                 await asyncio.sleep(PAUSE)
 
     async def _keep_with(self, lease: KeptLease) -> None:

@@ -12,7 +12,7 @@ import functools
 import os
 import sys
 import threading
-from collections.abc import AsyncGenerator, Callable, Coroutine, Iterable, Iterator, Mapping
+from collections.abc import AsyncGenerator, Callable, Coroutine, Iterable, Iterator
 from contextlib import AbstractAsyncContextManager, AbstractContextManager, contextmanager
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Self, TypeVar, cast
 
@@ -22,7 +22,7 @@ from etcdpilot.etcd.channels import Tls
 from etcdpilot.etcd.claims import CancelWhen, Held, LockClaim, lock_lost
 from etcdpilot.etcd.client import TIMEOUT_SECONDS
 from etcdpilot.etcd.cluster import Cluster
-from etcdpilot.etcd.copies import Mirror
+from etcdpilot.etcd.copies import Mirror, RevisionMapping
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.keep_alive import KeptLease
 from etcdpilot.etcd.leases import Leases
@@ -269,11 +269,12 @@ class SyncWatcher(Generic[Item]):
         self.close()
 
 
-class SyncMirror(Mapping[str, bytes]):
+class SyncMirror(RevisionMapping):
     """A mapping from keys to values that follows the cluster."""
 
     def __init__(self, worker: Worker, mirror: Mirror) -> None:
         self._worker, self._mirror = worker, mirror
+        self._copy = mirror._copy
 
     def __getitem__(self, key: str | bytes) -> bytes:
         return self._mirror[key]

@@ -12,12 +12,13 @@ behind and its events are large, because etcd then sends a thousand revisions at
 from __future__ import annotations
 
 import asyncio
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import suppress
 from copy import deepcopy
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Generic, Self, TypeVar
+from weakref import WeakKeyDictionary
 
 import grpc.aio
 
@@ -27,7 +28,8 @@ from etcdpilot.etcd.connections import Connection
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import Compacted, EtcdError, Failure, Unavailable
 from etcdpilot.etcd.failures import FailureMeaning, classify_failure, error_of
-from etcdpilot.etcd.methods import RANGE_LOCAL, WATCH
+from etcdpilot.etcd.keep_alive import now
+from etcdpilot.etcd.methods import RANGE, RANGE_LOCAL, WATCH
 from etcdpilot.etcd.watch_backlog import WatchBacklog
 from etcdpilot.etcd.watch_history import READ_AGAIN, Recheck, WatchedHistory
 from etcdpilot.model.etcd.answers import WatchEvent, WatchProgress
@@ -35,6 +37,7 @@ from etcdpilot.model.etcd.answers import WatchEvent, WatchProgress
 FAR_BEHIND = 100  # revisions
 LARGE_EVENT = 1024  # bytes; a thousand of them are worth splitting
 AUDIT_SECONDS = 15.0
+PROBE_SECONDS = 5.0
 SAMPLE = 8  # keys
 LARGE_ANSWER = 1024 * 1024  # bytes
 Item = TypeVar("Item", bound=WatchEvent | WatchProgress, covariant=True)
@@ -226,6 +229,31 @@ class NeedsFragments(Exception):
     """The watch is to be requested again, from the same member."""
 
 
+class MemberProbe:
+    """Asks whether a member still applies changes, once for all watches of a client."""
+
+    def __init__(self) -> None:
+        self._asking = asyncio.Lock()
+        self._valid_until = 0.0
+        self._is_current = True
+
+    async def is_current(self, member: Calls, key: bytes) -> bool:
+        """A member answers a linearizable read only after it has applied all earlier changes."""
+        async with self._asking:
+            if now() >= self._valid_until:
+                request = pb.RangeRequest(key=key, count_only=True)
+                try:
+                    await member.unary(RANGE, request, PROBE_SECONDS)
+                    self._is_current = True
+                except EtcdError as error:  # a refusal is no sign of a stall
+                    self._is_current = not isinstance(error, Unavailable)
+                self._valid_until = now() + AUDIT_SECONDS / 2
+            return self._is_current
+
+
+PROBES: WeakKeyDictionary[Calls, defaultdict[Endpoint, MemberProbe]] = WeakKeyDictionary()
+
+
 class WatchReader:
     """Reads the events of a watch from one member after the other. It has no reference to the
     Watcher, so that the watch can end when the program has dropped that."""
@@ -240,6 +268,7 @@ class WatchReader:
         self.stream: Any = None
         self.endpoint: Endpoint | None = None
         self._watch_id = 0
+        self._stream_limit: asyncio.Timeout | None = None
         # One key has one event in a revision, so its fragments cost nothing.
         self._always_fragments = interest.previous or not interest.range_end
         self._fragments = self._always_fragments
@@ -251,7 +280,7 @@ class WatchReader:
     async def run(self) -> None:
         """Follow one member after the other, until there is an error to raise or the watch is
         closed."""
-        auditing = self._calls.spawn(self._audit_behind_proxy(asyncio.current_task()))
+        auditing = self._calls.spawn(self._audit(asyncio.current_task()))
         try:
             while True:
                 await self._follow_a_member()
@@ -263,13 +292,16 @@ class WatchReader:
             self.begun.set()
             self.backlog.wake()
 
-    async def _audit_behind_proxy(self, reading: asyncio.Task[None] | None) -> None:
-        """End the watch after a restore that broke no stream: etcd's gRPC proxy keeps ours open,
-        and resumes its own without a check."""
+    async def _audit(self, reading: asyncio.Task[None] | None) -> None:
+        """Look for what breaks no stream: a stalled member, and a restore behind etcd's gRPC
+        proxy, which keeps our stream open and resumes its own without a check."""
         assert reading is not None
         while True:
             await asyncio.sleep(AUDIT_SECONDS)
-            if not self._calls.has_proxy or self.endpoint is None:
+            if self.endpoint is None:
+                continue
+            if not self._calls.has_proxy:
+                await self._leave_if_stalled(self.endpoint)
                 continue
             try:
                 await self.history.audit(self.point.revision)
@@ -282,6 +314,32 @@ class WatchReader:
             else:
                 if self.endpoint is not None:
                     self.trouble = ""
+
+    async def _leave_if_stalled(self, endpoint: Endpoint) -> None:
+        """Report a member that answers pings but applies nothing, as with a blocked disk or log.
+
+        A quiet watch that resumes may find its revision compacted. So it leaves only after two
+        failed probes in a row, and only if another member is current."""
+        limit = self._stream_limit
+        if self._calls.pinned or limit is None:
+            return
+        is_stalled = not await self._is_current(endpoint)
+        leaves = is_stalled and bool(self.trouble) and await self._has_alternative_to(endpoint)
+        if limit is not self._stream_limit:  # the stream has ended meanwhile
+            return
+        self.trouble = f"{endpoint} answers no linearizable read" if is_stalled else ""
+        if leaves and not limit.expired():
+            limit.reschedule(asyncio.get_running_loop().time())
+
+    async def _has_alternative_to(self, stalled: Endpoint) -> bool:
+        for endpoint in self._calls.endpoints:
+            if endpoint != stalled and await self._is_current(endpoint):
+                return True
+        return False
+
+    async def _is_current(self, endpoint: Endpoint) -> bool:
+        probe = PROBES.setdefault(self._calls, defaultdict(MemberProbe))[endpoint]
+        return await probe.is_current(self._calls.only(endpoint), self._interest.key)
 
     async def _follow_a_member(self) -> None:
         connection = self._calls.current
@@ -317,8 +375,9 @@ class WatchReader:
     async def _follow(self, connection: Connection) -> None:
         """Deliver what this member sends until the stream ends."""
         request = self._interest.request(self.point.revision, fragments=self._fragments)
+        self._stream_limit = limit = asyncio.timeout(None)
         try:
-            async with self._calls.stream(connection, WATCH) as self.stream:
+            async with limit, self._calls.stream(connection, WATCH) as self.stream:
                 await self.stream.write(request)
                 while (answer := await self.stream.read()) is not grpc.aio.EOF:
                     if not self._keep_events(answer):
@@ -326,8 +385,11 @@ class WatchReader:
                     del answer  # it may be large, and the next one may take a while
                     if self.backlog.is_full:
                         await self._wait_for_reader()
+        except TimeoutError:
+            if not limit.expired():
+                raise
         finally:
-            self.stream = self.endpoint = None
+            self.stream = self.endpoint = self._stream_limit = None
 
     def _keep_events(self, answer: pb.WatchResponse) -> bool:
         """Add the events of this answer to the backlog. False if it has none."""

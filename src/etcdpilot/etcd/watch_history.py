@@ -22,6 +22,8 @@ from etcdpilot.etcd.methods import RANGE, RANGE_LOCAL, STATUS, WATCH
 from etcdpilot.etcd.txn import SortBy, set_order
 
 MOST_SORTED = 1000  # keys; etcd loads all keys of a range to find the newest one
+MOST_SORTED_BYTES = 16 * 1024 * 1024  # it loads their values too
+FEW_KEYS, SIZE_SAMPLE = 10, 4
 SUMMARY_SECONDS = 1.0  # a watch rather begins without a witness than late
 FRESH_SECONDS = 0.1  # no restore is faster
 # Before these releases, a compaction also drops the deletions of its own revision (etcd #18089).
@@ -144,7 +146,7 @@ class WatchedHistory:
                 return not await self._has_event(witness)
             if witness is not None and not await self._has_summary(witness):
                 return True
-            if witness is not None and witness.count <= MOST_SORTED:
+            if witness is not None and (witness.newest is not None or not witness.count):
                 return False
         # Without a good witness, the ID decides. A proxy may leave it out.
         if self._cluster_id and header.cluster_id not in (0, self._cluster_id):
@@ -206,6 +208,12 @@ class WatchedHistory:
         )
         answer = await self._calls.unary(method, request)
         if request.count_only and 0 < answer.count <= MOST_SORTED:
+            if answer.count > FEW_KEYS:
+                request.count_only, request.limit = False, SIZE_SAMPLE
+                sample = (await self._calls.unary(method, request)).kvs
+                size = sum(len(each.value) for each in sample)
+                if size * answer.count > MOST_SORTED_BYTES * len(sample):
+                    return RangeSummary(revision, answer.count, None)
             request.count_only, request.limit = False, 1
             set_order(request, SortBy.MOD_REVISION, True)
             answer = await self._calls.unary(method, request)

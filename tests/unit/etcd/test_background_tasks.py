@@ -6,8 +6,9 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from etcdpilot import Denied, Unavailable
+from etcdpilot import Compacted, Denied, Unavailable
 from etcdpilot.etcd import claims, copies, registration
+from etcdpilot.etcd.sync_client import SyncMirror
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.model.etcd.answers import EventType, WatchEvent
 
@@ -21,7 +22,7 @@ def kept_lease():
 
 def client_with_watch(revisions):
     watch = Mock(next_revision=1, revisions=revisions, aclose=AsyncMock())
-    return Mock(watch=Mock(return_value=watch))
+    return Mock(watch=Mock(return_value=watch), _calls=Mock(spawn=asyncio.create_task))
 
 
 @pytest.mark.parametrize("last_read", [DENIED, None])
@@ -68,3 +69,46 @@ async def test_a_large_mirror_lets_other_tasks_run_between_transactions(monkeypa
     await anext(changes)
     renew.assert_called_once()
     await changes.aclose()
+
+
+async def test_a_registration_that_keeps_failing_warns_once(monkeypatch, caplog):
+    monkeypatch.setattr(registration, "PAUSE", 0)
+    client = Mock()
+    client.leases.keep.side_effect = [DENIED, DENIED, RuntimeError("closed")]
+    kept = registration.KeptKey(client, "a", "1", 10)
+    kept.written.set_result(None)
+    with pytest.raises(RuntimeError):
+        await kept.run()
+    assert caplog.text.count("permission denied") == 1
+
+
+async def test_following_a_leader_warns_once_while_it_is_out_of_date(monkeypatch, caplog):
+    async def load(copy):
+        for _ in range(5):
+            await asyncio.sleep(0)
+        if copy._watch is not None:
+            copy.keys = {KEY.key: KEY}
+
+    monkeypatch.setattr(copies, "REPORT_SECONDS", 0)
+    monkeypatch.setattr(copies.PrefixCopy, "load", load)
+    client = client_with_watch(Mock(side_effect=Compacted("Watch/Watch", "was compacted")))
+    leaders = copies.follow_leader(client, "a")
+    assert [await anext(leaders), await anext(leaders)] == [None, KEY]
+    await leaders.aclose()
+    assert caplog.text.count("was compacted") == 1
+
+
+async def test_a_closed_mirror_has_trouble(monkeypatch):
+    monkeypatch.setattr(copies.PrefixCopy, "load", AsyncMock())
+    async with copies.Mirror(client_with_watch(None), "a/") as mirror:
+        assert not mirror.trouble
+    assert mirror.trouble
+
+
+def test_a_loop_over_a_mirror_shows_one_revision():
+    mirror = copies.Mirror(Mock(), "")
+    mirror._copy.keys = {key: KeyValue(key, b"old", 2, 2, 1, 0) for key in (b"a", b"b")}
+    items, values = iter(SyncMirror(Mock(), mirror).items()), iter(mirror.values())
+    assert (next(items), next(values)) == (("a", b"old"), b"old")
+    mirror._copy.keys.clear()
+    assert (list(items), list(values)) == ([("b", b"old")], [b"old"])

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from unittest.mock import AsyncMock, Mock
+
 import pytest
 
-from etcdpilot.etcd import errors
+from etcdpilot.etcd import errors, methods
+from etcdpilot.etcd.calls import Calls, TryFailed
 from etcdpilot.etcd.errors import EtcdError, Failure
 from etcdpilot.etcd.failures import FailureMeaning, classify_failure, error_of
 from etcdpilot.model.errors import ClusterFailed
@@ -134,3 +137,23 @@ def test_what_a_member_answers_cannot_look_like_advice() -> None:
     for code in ("FAILED_PRECONDITION", "PERMISSION_DENIED", "UNAVAILABLE"):
         found = error_of("KV/Put", (Failure("https://a:2379", code, text),), changes_something=True)
         assert not any(line.strip().startswith("curl") for line in str(found).splitlines())
+
+
+NO_LEASE = TryFailed(Failure("b", "NOT_FOUND", "etcdserver: requested lease not found"))
+
+
+@pytest.mark.parametrize(
+    ("method", "first", "second", "expected"),
+    [
+        (methods.PUT, "Socket closed", NO_LEASE, errors.UnknownOutcome),
+        (methods.PUT, "Socket closed", errors.Denied("Auth", "login"), errors.UnknownOutcome),
+        (methods.PUT, REFUSED, NO_LEASE, errors.NotFound),
+        (methods.RANGE, "Socket closed", NO_LEASE, errors.NotFound),
+        (methods.LEASE_REVOKE, "Socket closed", NO_LEASE, errors.NotFound),
+    ],
+)
+async def test_a_refused_retry_does_not_hide_an_unanswered_write(method, first, second, expected):
+    calls = Calls(Mock(), ("a", "b"), None, 60)
+    calls._send = AsyncMock(side_effect=[TryFailed(Failure("a", "UNAVAILABLE", first)), second])
+    with pytest.raises(expected):
+        await calls.unary(method, method.request(), repeat=True)
