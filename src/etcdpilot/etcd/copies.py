@@ -7,7 +7,6 @@ import asyncio
 import logging
 from collections.abc import AsyncGenerator, ItemsView, Iterator, Mapping, ValuesView
 from contextlib import aclosing
-from functools import update_wrapper
 
 from etcdpilot.etcd.calls import cancel_and_wait
 from etcdpilot.etcd.client import CoreClient
@@ -106,14 +105,12 @@ class RevisionMapping(Mapping[str, bytes]):
     _copy: PrefixCopy
 
     def items(self) -> ItemsView[str, bytes]:
+        """Return the keys with their values. Each loop over them shows one revision."""
         return RevisionItems(self)
 
     def values(self) -> ValuesView[bytes]:
+        """Return the values. Each loop over them shows one revision."""
         return RevisionValues(self)
-
-    # The reference omits the standard methods of a mapping.
-    update_wrapper(items, Mapping.items, ("__module__", "__doc__"))
-    update_wrapper(values, Mapping.values, ("__module__", "__doc__"))
 
 
 class RevisionItems(ItemsView[str, bytes]):
