@@ -71,6 +71,12 @@ def recover_cluster(
 def compared(other: Survivor, chosen: Survivor | None) -> str:
     if chosen is None or other is chosen:
         return "used" if chosen else ""
+    if (
+        not other.copy.may_share_lineage(chosen.copy)
+        and chosen.copy.kind.has_log
+        and other.copy.kind.has_log
+    ):
+        return "of another cluster"
     if not other.is_exact:
         return "has gaps"
     behind = chosen.source.revision - other.source.revision

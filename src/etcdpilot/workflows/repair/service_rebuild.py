@@ -130,7 +130,9 @@ class ServiceRebuild(RebuildChange):
         return needs
 
     async def choose(self) -> NewCluster | None:
-        await self.supervisor.require_data_in_use()
+        failed = failed_members(self.evidence)
+        served = {x.asked.name: x.log.served_with.get("data-dir", "") for x in failed}
+        await self.supervisor.require_data_in_use(served)
         if (new := await super().choose()) is None:
             return None
         former = {report.cluster_id for _, report in self.remains.reports.values()}

@@ -1,6 +1,7 @@
 """Stops and starts members through systemd, supervisord or the kubelet, and the control planes."""
 
 import asyncio
+import posixpath
 from collections.abc import Mapping
 from dataclasses import dataclass
 
@@ -18,8 +19,9 @@ from etcdpilot.workflows.context.cluster_context import ClusterContext
 EXIT_SECONDS = 15  # for an etcd whose wrapper has ended before it
 # etcd locks its database, whoever has started it.
 IS_LOCKED = '[ ! -f "$1" ] || { flock -n -s 9 9<"$1"; case $? in 0) ;; 1) echo locked ;; *) exit 1 ;; esac; }'
-# $1 the database of a process, as it sees it, $2 the one that its files name.
-IS_OTHER_FILE = '[ ! -e "$1" ] || [ "$1" -ef "$2" ] || echo other'
+# $1 the database that a member has used, $2 the one that its files name.
+IS_NEWER = '[ ! -e "$1" ] || { [ -e "$2" ] && [ ! "$1" -nt "$2" ]; } || echo newer'
+IS_OTHER = '[ ! -e "$1" ] || [ "$1" -ef "$2" ] || echo other'
 
 
 @dataclass(frozen=True)
@@ -46,20 +48,32 @@ class ServiceSupervisor:
     async def start(self, name: str) -> None:
         await ForeignMember(self.members[name]).start()
 
-    async def require_data_in_use(self) -> None:
-        """Refuse if the files of a running member name other data, such as an earlier copy."""
-        for member in self.members.values():
-            if not (member.process and (opened := member.process.data)):
+    async def require_data_in_use(self, last_served: Mapping[str, str]) -> None:
+        """Refuse if a member's files name other data than it has used, such as an earlier copy.
+
+        `last_served` has the directories that the logs show, for members that do not run.
+        """
+        for name, member in self.members.items():
+            if member.process and member.process.data:
+                used, root, script = (
+                    member.process.data,
+                    f"/proc/{member.process.pid}/root",
+                    IS_OTHER,
+                )
+            elif last_served.get(name) and not member.engine:
+                used, root, script = (
+                    posixpath.join(member.directory, last_served[name]),
+                    "",
+                    IS_NEWER,
+                )
+            else:
                 continue
-            files = (
-                f"/proc/{member.process.pid}/root{opened}/member/snap/db",
-                question_about(member).database,
-            )
-            if await member.machine.run("comparing its databases", IS_OTHER_FILE, *files):
+            files = f"{root}{used}/member/snap/db", question_about(member).database
+            if await member.machine.run("comparing its databases", script, *files):
                 raise Refused(
-                    f"{member.name} runs with the data in {opened}, but its files name {member.data}.",
-                    why="A rebuild from there would lose the writes that it has accepted since.",
-                    remedy=f"On {member.machine.name}, set `data-dir` back to {opened}. Run this again, without a restart.",
+                    f"{name} has last used the data in {used}, but its files name {member.data}.",
+                    why="A rebuild from there would lose its newest writes.",
+                    remedy=f"On {member.machine.name}, set `data-dir` back to {used}. Run this again, without a restart.",
                     code="I7",
                 )
 

@@ -21,9 +21,11 @@ from etcdpilot.model.errors import (
     Refused,
     StalePlanError,
 )
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import Repair
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.sightings import Sightings
+from etcdpilot.model.reports.starts import LogReport
 from etcdpilot.model.spec.managers import PLAIN
 from etcdpilot.model.state.installed import InstalledMember, LogSource
 from etcdpilot.model.state.observation import Process
@@ -40,7 +42,7 @@ from etcdpilot.workflows.repair.service_rebuild import (
 from etcdpilot.workflows.repair.service_supervisor import ServiceSupervisor
 from etcdpilot.workflows.repair.symptoms import INTERRUPTED
 from tests.unit.doctor_evidence import cluster_evidence
-from tests.unit.start_evidence import all_down
+from tests.unit.start_evidence import all_down, seen
 from tests.unit.workflows.repair.broken_clusters import Host
 from tests.unit.workflows.repair.runs import asked, unattended
 from tests.unit.workflows.stopped_members import request, stopped_member
@@ -61,8 +63,8 @@ class Kubelet:
     async def start(self, name):
         self.notes.append(f"start {name}")
 
-    async def require_data_in_use(self):
-        await ServiceSupervisor(self.members).require_data_in_use()
+    async def require_data_in_use(self, served):
+        await ServiceSupervisor(self.members).require_data_in_use(served)
 
     async def stop_control_planes(self):
         self.notes.append("stop control plane")
@@ -165,7 +167,17 @@ async def test_an_earlier_copy_is_not_taken_for_the_data_of_a_running_member(
     running_in(tmp_path / "link")
     assert await change.steps()
     running_in(shutil.copytree(data.place.data, tmp_path / "real"))
-    with pytest.raises(Refused, match="runs with the data in"):
+    with pytest.raises(Refused, match="has last used the data in"):
+        await change.steps()
+
+
+async def test_the_log_leads_to_the_newer_data_of_a_stopped_member(change, data, tmp_path):
+    real = shutil.copytree(data.place.data, tmp_path / "real")
+    log = Known(LogReport(served_with={"data-dir": str(real)}))
+    change.evidence = all_down(seen(1, asked=data.place, log=log))
+    assert await change.steps()
+    os.utime(data.place.database, (1, 1))
+    with pytest.raises(Refused, match="has last used the data in"):
         await change.steps()
 
 
