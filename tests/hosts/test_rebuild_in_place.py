@@ -2,10 +2,12 @@
 
 import json
 import signal
+from itertools import pairwise
 
 import pytest
 
 from lab.hosts.installations import field_layouts
+from lab.hosts.kubernetes.cluster import install_etcdpilot
 from lab.support.extent import only_long
 from lab.support.waits import until
 from tests.hosts.broken_cluster import USUAL, WIPE, Broken, files_of
@@ -144,3 +146,15 @@ def test_lost_members_get_new_hosts_while_the_survivor_keeps_its_unit(five_hosts
     assert USUAL.unit.endswith(survivor.show("etcd", "FragmentPath"))
     site.hosts = [survivor, *new]
     site.assert_whole(adopted=True)
+
+
+def test_the_printed_steps_rebuild_a_member_under_nohup(three_hosts, tmp_path):
+    site = Broken(three_hosts, tmp_path, field_layouts.NOHUP, members=2)
+    survivor, lost = site.hosts
+    install_etcdpilot(survivor)
+    lose_data(site, lost)
+    steps = site.repair("--rebuild", code=1).partition("rebuild the cluster.")[2].splitlines()
+    for before, line in pairwise(steps):
+        if before.strip().startswith((f"On {survivor.address}", "Start ")):
+            survivor.run(line + " --yes" * ("--rebuild" in line), timeout=200)
+    until(lambda: site.etcdctl("get /kept/0 | grep -qx x"), 60)

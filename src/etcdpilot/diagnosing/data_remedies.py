@@ -296,6 +296,8 @@ def last_resort(
     manager = evidence.manager_of(member.asked.name)
     has_others = len(spoiled) < voters
     is_reached = voters > 1 or member.asked.host or member.asked.log.container
+    if has_others and not all(each.manager.can_start for each in evidence.installed):
+        return "Too few members have sound data for a quorum. Keep their data, and rebuild by hand."
     if manager.allows_repair and (damaged or has_others) and is_reached:
         return by_repair(member, spoiled, evidence)
     if has_others:

@@ -91,6 +91,23 @@ def with_only_copies_apart(history: History, leaving: Sequence[DataCopy]) -> lis
     return [staying, only_copies] if only_copies else [history]
 
 
+def strangers_among(copies: Sequence[DataCopy]) -> list[DataCopy]:
+    """Return the members of unrelated clusters that answer at the address of a lost member.
+
+    Their hosts were not read, and their lists have none of the names that the others have.
+    """
+    own = [each for each in copies if each.place]
+    names = {x.name for each in own for x in each.members} | {each.name for each in own}
+    others = (x for x in copies if x.members and not (x.place or x.kind is CopyKind.RETURNED))
+    return [
+        each
+        for each in others
+        if own
+        and names.isdisjoint(x.name for x in each.members)
+        and not any(map(each.may_share_lineage, own))
+    ]
+
+
 def names_in(history: History) -> str:
     return listed(tuple(sorted(each.name for each in history)))
 

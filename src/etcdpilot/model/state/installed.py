@@ -70,7 +70,8 @@ class LogSource:
     @property
     def place(self) -> str:
         of_engine = "" if self.unit else " logs ".join(self.container)
-        return self.file or self.pods or of_engine or f"the journal of {self.unit}"
+        journal = f"the journal of {self.unit}" if self.unit else "its output, which is no file"
+        return self.file or self.pods or of_engine or journal
 
     @property
     def command(self) -> Command:

@@ -127,6 +127,7 @@ async def step_on(platform: ForeignMembers) -> NextStep | None:
         step = replace(step, answers=(wait, *others))
         lost = {name for each in repairs for name in each.move.members}
         silent = [each for each in platform.members if each.name in lost]
+        silent = [x for x in silent if platform.peer_urls_of_strangers.isdisjoint(x.peer_urls)]
         return await probed_external(step, silent, platform.diagnosis.evidence)
     return step
 

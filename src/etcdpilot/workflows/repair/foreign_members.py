@@ -37,6 +37,7 @@ from etcdpilot.model.next_step import REPAIR, ManualTask, NextStep, Repair
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Cure, Data, Move, Picture, Seat, ServiceState
 from etcdpilot.model.reports.certificate_rows import is_blocking
+from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.installed import InstalledMember
@@ -95,6 +96,7 @@ class ForeignMembers:
         self.faults = [
             x for x in diagnosis.findings if x.severity.is_bad or x.rule == STUCK_LEARNER
         ]
+        self.strangers: Sequence[DataCopy] = ()
         self.unfinished = unfinished_edits(config)
         self.has_hosts = bool(config.installed) and evidence.manager.allows_repair
         self.has_hosts = self.has_hosts and not is_ours(config)
@@ -262,13 +264,21 @@ class ForeignMembers:
     def answering(self) -> tuple[str, ...]:
         return tuple(each.name for each in answering_copies(self.diagnosis.evidence))
 
+    @property
+    def peer_urls_of_strangers(self) -> frozenset[str]:
+        """What listens there is known not to be a member."""
+        return frozenset(
+            url for x in self.strangers for each in x.members for url in each.peer_urls
+        )
+
     async def needs_rebuild(self, run: RepairRun, _remains: object) -> bool:
         """Return False if a cluster that had no quorum serves now."""
         if not self.diagnosis.quorum.holds:
             with suppress(EtcdpilotError):
                 async with open_members(self.cluster.config) as (_, connection):
                     members = (await look_at_members(connection, effort=Effort.NONE)).members
-                    if any(isinstance(each.read, Known) for each in members):
+                    foreign = {each.url for each in self.strangers}
+                    if any(isinstance(x.read, Known) and x.url not in foreign for x in members):
                         run.user.tell("The cluster has a quorum again, so it is not rebuilt.")
                         return False
         return True

@@ -60,7 +60,8 @@ async def require_left_out_lost(
     known |= {each.name or f"{each.id:x}": each.peer_urls for each in stored}
     taken = {url for each in members for url in each.place.peer_urls}
     shells = {each.place.host or "this machine": each.run_script for each in members}
-    sightings = await look_from(shells, {x: set(known.get(x, ())) - taken for x in left_out})
+    asked = (x for x in left_out if rebuild.foreign_urls.isdisjoint(known.get(x, ())))
+    sightings = await look_from(shells, {x: set(known.get(x, ())) - taken for x in asked})
     if sightings.alive:
         raise sightings.refusal(ways)
     return sightings.caution

@@ -49,6 +49,7 @@ class Rebuild:
     members: Mapping[str, MemberData]
     supervisor: MemberSupervisor
     trusts_options: bool = False  # their peer URLs count, and not those in the data
+    foreign_urls: frozenset[str] = frozenset()  # of peers, where another cluster answers now
     stamp: str = ""  # of the new files, once all members have them
     stopped: list[str] = field(default_factory=list)
     rescued: list[tuple[str, str]] = field(default_factory=list)  # host, copy of deleted files

@@ -22,7 +22,6 @@ from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.hosts.foreign_member import ForeignMember
 from etcdpilot.hosts.member_data import new_stamp
-from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import REPAIR_ON_HOSTS, Command, Remedy
 from etcdpilot.model.corrections import MemberCorrection
 from etcdpilot.model.edits import MemberEdit
@@ -136,7 +135,9 @@ class ServiceRebuild(RebuildChange):
         if (new := await super().choose()) is None:
             return None
         former = {report.cluster_id for _, report in self.remains.reports.values()}
-        former |= {as_hex(each.cluster_id) for each in statuses_of(self.evidence).values()}
+        former |= {
+            x.cluster_id for x in answering_copies(self.evidence) if x.name in self.rebuild.members
+        }
         urls = {each.name: each.client_urls[0] for each in self.stored if each.client_urls}
         left_out = {name: urls.get(name, "") for name in self.left_out}
         for record in filter(None, map(rebuild_record_of, self.supervisor.members.values())):

@@ -28,6 +28,7 @@ from etcdpilot.model.repair_picture import (
 )
 from etcdpilot.model.reports.certificate_rows import is_blocking
 from etcdpilot.model.reports.copies import CopyKind
+from etcdpilot.model.reports.histories import strangers_among
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.managers import Kubeadm
@@ -63,6 +64,10 @@ class ServiceMembers(ForeignMembers):
         self.may_look_further = self.has_hosts and not (run and run.has_tried_other_hosts)
         if self.has_hosts:
             self.picture = replace(self.picture, is_rebuilding=await self.is_rebuilding())
+            if not (self.may_look_further or self.picture.has_quorum):
+                self.strangers = strangers_among(self.diagnosis.evidence.copies)
+                self.rebuild.foreign_urls = self.peer_urls_of_strangers
+                self.picture = self.without_strangers()
             has_returned = self.diagnosis.evidence.returned
             self.picture = self.with_old_members() if has_returned else self.with_silent_hosts()
 
@@ -79,6 +84,21 @@ class ServiceMembers(ForeignMembers):
             return False
         begun = [each for each in (await self.rebuild.look()).values() if each.has_begun]
         return bool(begun) and not (self.picture.has_mistakes and all(x.is_done for x in begun))
+
+    def without_strangers(self) -> Picture:
+        """Their data is no choice, and the members whose addresses they have give no sign."""
+        picture, names = self.picture, {each.name for each in self.strangers}
+        urls = self.peer_urls_of_strangers
+        gone = {x.name for x in self.members if not x.installed and urls.intersection(x.peer_urls)}
+        members = (
+            x._replace(host=HostState.SILENT, service=ServiceState.DOWN) if x.name in gone else x
+            for x in picture.members
+            if x.name not in names
+        )
+        histories = tuple(each for each in picture.histories if not names.issuperset(each))
+        return replace(
+            picture, members=tuple(members), histories=histories if histories[1:] else ()
+        )
 
     def with_silent_hosts(self) -> Picture:
         """Without a quorum, ask about unread hosts once nothing else is left to try."""

@@ -6,6 +6,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.histories import strangers_among
 from etcdpilot.model.reports.sightings import Sightings
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.spec.other_managers import Supervisord, Unmanaged
@@ -113,6 +114,21 @@ def test_an_unnamed_host_is_used_only_if_its_member_is_of_this_cluster(peers, to
     known = installed(1, options={"initial-cluster": "m1=u1,m2=u2", "initial-cluster-token": "a"})
     found = installed(2, options={"initial-cluster": peers, "initial-cluster-token": token})
     assert were_founded_together(found, known) is is_used
+
+
+@cases(
+    "name, other, is_stranger",
+    {
+        "another cluster": ("billing", {}, True),
+        "a member that has begun alone": ("m2", {}, False),
+        "the same cluster ID": ("billing", {"cluster_id": "c1"}, False),
+        "the user has named its host": ("billing", {"place": seen(2).asked}, False),
+    },
+)
+def test_only_an_unrelated_cluster_at_a_lost_address_is_ignored(name, other, is_stranger):
+    own = DataCopy("m1", "c1", members=(entry(1), entry(2)), place=seen(1).asked)
+    there = replace(DataCopy(name, "c2", members=(replace(entry(2), name=name),)), **other)
+    assert strangers_among([own, there]) == [there] * is_stranger
 
 
 async def test_without_a_manager_the_steps_lead_to_the_newest_data_directory():
