@@ -29,7 +29,7 @@ from etcdpilot.model.state.installed import (
 from etcdpilot.model.state.locks import printable
 from etcdpilot.model.state.observation import Process
 from etcdpilot.model.state.used_certificates import UsedCertificate, certificates_in, named_files
-from etcdpilot.observing.installed.etcd_processes import options_of_process, running_etcds
+from etcdpilot.observing.installed.etcd_processes import is_etcd, options_of_process, running_etcds
 from etcdpilot.observing.installed.installations import MENTIONS, find_etcds
 from etcdpilot.observing.installed.launches import ENGINES
 from etcdpilot.observing.installed.machine_files import user_name
@@ -116,7 +116,9 @@ def foreign_start(member: InstalledMember) -> str:
         return "in a container"
     if any(each.role is FileRole.SUPERVISOR for each in member.files):
         return "under supervisord"
-    if member.has_unknown_options:
+    # A script in etcd's place gets the options of its unit, and its last start has logged the rest.
+    is_stand_in = is_etcd(member.wrapper) and not member.is_data_guessed
+    if member.has_unknown_options and not is_stand_in:
         return "with options that its files do not show"
     if member.is_static_pod or member.manager.can_be_adopted or not member.manager.can_start:
         is_engine = posixpath.basename(member.program) in ENGINES and "etcd" not in member.wrapper
