@@ -1,0 +1,124 @@
+"""Compares the keys of two sides by prefix, with bounded memory and time. Changes nothing."""
+
+import asyncio
+from contextlib import ExitStack
+from pathlib import Path
+
+from etcdpilot.etcd.client import CoreClient
+from etcdpilot.etcd.errors import Compacted, Denied
+from etcdpilot.etcd.keys import key_range
+from etcdpilot.etcd.range_pages import LARGEST_PAGE, Pager
+from etcdpilot.libs.key_tally import HashedKeys, KeyTally
+from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
+from etcdpilot.libs.snapshot.mvcc import read_revisions, records
+from etcdpilot.libs.snapshot.records import is_tombstone, key_value
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.key_counts import KeyCounts, PrefixCount
+from etcdpilot.observing.keys.snapshot_comparison import OWN
+
+# A snapshot file, or a member. It needs no quorum, and answers with what it has applied.
+Side = Path | CoreClient
+
+QUESTION_SECONDS = 4.0  # with the work around it, a question waits at most 5 s
+REQUEST_SECONDS = 30.0
+BEST_BYTES_PER_SECOND = 250e6  # what cannot be done even at this speed is not begun
+BYTES_BETWEEN_PAUSES = 256 << 10
+# etcd limits a page by keys, not by bytes, and large values can follow small ones.
+SMALL_DATABASE, CAUTIOUS_PAGE = 32 << 20, 128
+TOO_SLOW = Unknown("it would take too long")
+
+
+async def count_differences(
+    before: Side, after: Side, *, seconds: float | None = QUESTION_SECONDS, prefix: bytes = b""
+) -> Known[KeyCounts] | Unknown:
+    """Count what happens to the keys of `before` if `after` replaces it.
+
+    Values are compared, not revisions, so the sides may be of different clusters. The keys of our
+    own locks and test writes do not count.
+    """
+    try:
+        async with asyncio.timeout(seconds):
+            size = await size_of(before) + await size_of(after)
+            if seconds is not None and size > seconds * BEST_BYTES_PER_SECOND:
+                return TOO_SLOW
+            return Known(await counted(before, after, prefix))
+    except TimeoutError:
+        return TOO_SLOW
+    except Denied:
+        return Unknown("this user may not read all keys")
+    except EtcdpilotError as error:
+        return Unknown(error.what.rstrip("."))
+    except Corrupt as error:
+        return Unknown(f"a database is damaged: {error}")
+    except OSError as error:
+        return Unknown(f"{error.filename or 'a temporary file'}: {error.strerror}")
+
+
+async def size_of(side: Side) -> int:
+    if isinstance(side, Path):
+        return side.stat().st_size
+    return (await side.maintenance.status(timeout=REQUEST_SECONDS)).most_in_use
+
+
+async def counted(before: Side, after: Side, prefix: bytes) -> KeyCounts:
+    with ExitStack() as files:
+        tally = KeyTally(files)
+        revision_before = await read_side(before, prefix, tally.before)
+        revision_after = await read_side(after, prefix, tally.after)
+        for _ in tally.count():
+            await asyncio.sleep(0)
+    rows = tuple(PrefixCount(*row) for row in tally.rows())
+    return KeyCounts(rows, tally.keys_before, tally.keys_after, revision_before, revision_after)
+
+
+async def read_side(side: Side, prefix: bytes, into: HashedKeys) -> int:
+    """Return the revision that was read."""
+    if isinstance(side, Path):
+        return await read_snapshot(side, prefix, into)
+    return await read_member(side, prefix, into)
+
+
+async def read_snapshot(path: Path, prefix: bytes, into: HashedKeys) -> int:
+    """Read it in the event loop, with pauses: a thread would go on after a timeout."""
+    since_pause = 0
+    with BoltFile.open(path) as database:
+        for name, record in records(database):
+            pair = key_value(record)
+            # A restore that raises the revision leaves the empty key, which no client can read.
+            if pair.key and pair.key.startswith(prefix) and not pair.key.startswith(OWN):
+                into.add(pair.key, None if is_tombstone(name) else pair.value)
+            since_pause += len(record)
+            if since_pause > BYTES_BETWEEN_PAUSES:
+                since_pause = 0
+                await asyncio.sleep(0)
+        return read_revisions(database).current
+
+
+async def read_member(member: CoreClient, prefix: bytes, into: HashedKeys) -> int:
+    """Read all keys at one revision. If that is compacted meanwhile, go on at a newer one."""
+    is_small = await size_of(member) <= SMALL_DATABASE
+    pager = Pager(*key_range(prefix, True, b""), LARGEST_PAGE if is_small else CAUTIOUS_PAGE)
+    first_revision = revision = 0
+    while not pager.is_done:
+        try:
+            page = await member.kv.range(
+                pager.start,
+                range_end=pager.end,
+                limit=pager.limit,
+                revision=revision,
+                serializable=True,
+                timeout=REQUEST_SECONDS,
+            )
+        except Compacted:
+            if not revision:
+                raise
+            revision = 0
+            continue
+        for pair in page.kvs:
+            if not pair.key.startswith(OWN):
+                into.add(pair.key, pair.value)
+        revision = revision or page.header.revision
+        first_revision = first_revision or revision
+        pager.turn(page)
+    return first_revision
