@@ -47,6 +47,15 @@ class MemberCorrection:
         return (*moved, *(each.path for each in self.edits if isinstance(each, BinaryEdit)))
 
     @property
+    def set_aside(self) -> tuple[str, ...]:
+        return tuple(path for x in self.edits if isinstance(x, SetAside) for path in x.paths)
+
+    @property
+    def sets_wal_aside(self) -> bool:
+        wal = posixpath.normpath(self.wal) + "/"
+        return any(wal.startswith(posixpath.normpath(each) + "/") for each in self.set_aside)
+
+    @property
     def rejoins(self) -> bool:
         return any(isinstance(each, Rejoin) for each in self.edits)
 

@@ -2,7 +2,15 @@
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.steps.step_facts import HasReason, KeepsMembership, OfMember, Trait
+from etcdpilot.model.steps.step_facts import (
+    NO_EFFECT,
+    DataEffect,
+    Effects,
+    HasReason,
+    KeepsMembership,
+    OfMember,
+    Trait,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -22,6 +30,10 @@ class MoveIntoService(OfMember, KeepsMembership, HasReason):
     )
 
     @property
+    def effects(self) -> Effects:
+        return {DataEffect.STOPS: self.hosts, DataEffect.STARTS: self.hosts}
+
+    @property
     def action(self) -> str:
         return f"restart {self.member} as a service"
 
@@ -36,6 +48,7 @@ class TryServices(KeepsMembership):
 
     traits = Trait.HARMLESS | Trait.NEEDS_NO_MEMBERS | Trait.PART_OF_ROTATION
     hosts = ()
+    effects = NO_EFFECT
 
     @property
     def members(self) -> tuple[str, ...]:

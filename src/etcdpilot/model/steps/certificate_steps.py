@@ -5,7 +5,7 @@ from typing import assert_never
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.rotation import RotationPhase
-from etcdpilot.model.steps.step_facts import HasReason, KeepsMembership, Trait
+from etcdpilot.model.steps.step_facts import NO_EFFECT, HasReason, KeepsMembership, Trait
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,6 +18,7 @@ class CreateAuthorities(KeepsMembership):
 
     traits = Trait.NONE
     hosts = ()
+    effects = NO_EFFECT
 
     @property
     def signs(self) -> bool:
@@ -49,6 +50,7 @@ class IssueOperatorCertificate(KeepsMembership, HasReason):
 
     traits = Trait.PART_OF_RENEWAL | Trait.SIGNS
     hosts = ()
+    effects = NO_EFFECT
 
     @property
     def action(self) -> str:
@@ -65,6 +67,7 @@ class AdvanceCaRotation(KeepsMembership):
 
     traits = Trait.SIGNS
     hosts = ()
+    effects = NO_EFFECT
 
     def __str__(self) -> str:
         match self.to:

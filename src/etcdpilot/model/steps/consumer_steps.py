@@ -5,7 +5,7 @@
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.files import FileSpec, LeafCertificate
-from etcdpilot.model.steps.step_facts import HasReason, KeepsMembership, Trait
+from etcdpilot.model.steps.step_facts import NO_EFFECT, HasReason, KeepsMembership, Trait
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,6 +28,7 @@ class UpdateConsumer(KeepsMembership, HasReason):
 
     traits = Trait.HARMLESS | Trait.PART_OF_RENEWAL
     hosts = ()
+    effects = NO_EFFECT
 
     @property
     def signs(self) -> bool:
@@ -49,6 +50,7 @@ class UpdateKubeadm(KeepsMembership):
 
     traits = Trait.HARMLESS | Trait.PART_OF_RENEWAL | Trait.PART_OF_ROTATION
     hosts = ()
+    effects = NO_EFFECT
 
     def __str__(self) -> str:
         return "write the members into kubeadm's ClusterConfiguration"
@@ -63,6 +65,7 @@ class RenewClients(KeepsMembership):
 
     traits = Trait.SIGNS
     hosts = ()
+    effects = NO_EFFECT
 
     def __str__(self) -> str:
         places = tuple(f"{name} in {directory}" for name, directory in self.clients)
@@ -78,6 +81,7 @@ class PauseFailover(KeepsMembership, HasReason):
     because = "members of etcd stop, or Patroni restarts"
     traits = Trait.HARMLESS | Trait.SWITCHES_FAILOVER | Trait.PART_OF_ROTATION
     hosts = ()
+    effects = NO_EFFECT
 
     @property
     def action(self) -> str:
@@ -98,6 +102,7 @@ class ResumeFailover(KeepsMembership):
         | Trait.PART_OF_RENEWAL
     )
     hosts = ()
+    effects = NO_EFFECT
 
     def __str__(self) -> str:
         return f"resume the automatic failover of {listed(self.programs)}"

@@ -7,7 +7,14 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.corrections import MemberCorrection
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import Membership, MemberState
-from etcdpilot.model.steps.step_facts import KeepsMembership, OfMembers, Trait
+from etcdpilot.model.steps.step_facts import (
+    NO_EFFECT,
+    DataEffect,
+    Effects,
+    KeepsMembership,
+    OfMembers,
+    Trait,
+)
 
 AFTER_START = {MemberState.DOWN: MemberState.VOTING, MemberState.ADDED: MemberState.LEARNING}
 
@@ -20,6 +27,7 @@ class RecordCorrections(OfMembers, KeepsMembership):
     corrections: tuple[MemberCorrection, ...] = field(default=(), compare=False)
 
     traits = Trait.HARMLESS
+    effects = NO_EFFECT
 
     def __str__(self) -> str:
         return f"prepare {listed(self.members)}, and keep a copy of each file that changes"
@@ -34,6 +42,10 @@ class EmptyMembers(OfMembers, KeepsMembership):
 
     traits = Trait.NONE
 
+    @property
+    def effects(self) -> Effects:
+        return {DataEffect.DISMISSES: self.hosts, DataEffect.SETS_ASIDE: self.hosts}
+
     def __str__(self) -> str:
         return f"stop {listed(self.members)}, and set any data of it aside"
 
@@ -46,6 +58,16 @@ class CorrectMembers(OfMembers):
     corrections: tuple[MemberCorrection, ...] = field(default=(), compare=False)
 
     traits = Trait.PAUSES_MEMBER | Trait.STARTS
+
+    @property
+    def effects(self) -> Effects:
+        renaming = [each for each in self.corrections if each.set_aside]
+        return {
+            DataEffect.STOPS: self.members,
+            DataEffect.SETS_ASIDE: tuple(x.name for x in renaming if x.sets_wal_aside),
+            DataEffect.REPLAYS: tuple(x.name for x in renaming if not x.sets_wal_aside),
+            DataEffect.STARTS: self.members,
+        }
 
     def __str__(self) -> str:
         if self.corrections and all(x.rejoins and not x.files for x in self.corrections):

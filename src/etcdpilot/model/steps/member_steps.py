@@ -4,7 +4,16 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.member_refs import MemberRole, plain_name, role_of
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import Membership, MemberState
-from etcdpilot.model.steps.step_facts import HasReason, KeepsMembership, OfMember, StepFacts, Trait
+from etcdpilot.model.steps.step_facts import (
+    NO_EFFECT,
+    DataEffect,
+    Effects,
+    HasReason,
+    KeepsMembership,
+    OfMember,
+    StepFacts,
+    Trait,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -16,6 +25,7 @@ class MoveLeader(KeepsMembership):
 
     traits = Trait.HARMLESS | Trait.ONLY_REQUESTS | Trait.PART_OF_ROTATION
     hosts = ()
+    effects = NO_EFFECT
 
     def __str__(self) -> str:
         return f"hand the leadership of {self.leader} to {self.to}"
@@ -31,6 +41,7 @@ class ProbePeer(OfMember, KeepsMembership):
     voters: tuple[tuple[str, tuple[str, ...]], ...]  # name, peer URLs
 
     traits = Trait.HARMLESS
+    effects = NO_EFFECT
 
     def __str__(self) -> str:
         names = tuple(name for name, _ in self.voters)
@@ -49,6 +60,10 @@ class AddLearner(StepFacts):
     traits = Trait.NEEDS_MAJORITY | Trait.BLOCKED_BY_ALARM | Trait.MEETS_PEERS_AGAIN
     hosts = ()
 
+    @property
+    def effects(self) -> Effects:
+        return {DataEffect.ADMITS: (self.member,)}
+
     def after(self, before: Membership) -> Membership:
         return before.with_state(self.member, MemberState.ADDED)
 
@@ -64,6 +79,10 @@ class StartLearner(OfMember):
 
     traits = Trait.STARTS
 
+    @property
+    def effects(self) -> Effects:
+        return {DataEffect.FILLS: self.hosts, DataEffect.STARTS: self.hosts}
+
     def after(self, before: Membership) -> Membership:
         return before.with_state(self.member, MemberState.LEARNING)
 
@@ -77,6 +96,7 @@ class PromoteLearner(StepFacts):
 
     traits = Trait.NEEDS_MAJORITY | Trait.BLOCKED_BY_ALARM | Trait.MEETS_PEERS_AGAIN
     hosts = ()
+    effects = NO_EFFECT
 
     def after(self, before: Membership) -> Membership:
         return before.with_state(self.member, MemberState.VOTING)
@@ -94,6 +114,10 @@ class RemoveMember(HasReason):
     # Possible during an alarm: a dead or damaged member may prevent its repair.
     traits = Trait.NEEDS_MAJORITY | Trait.MEETS_PEERS_AGAIN | Trait.INTERRUPTS_CLIENTS
     hosts = ()
+
+    @property
+    def effects(self) -> Effects:
+        return {DataEffect.REMOVES: (self.member,)}
 
     def after(self, before: Membership) -> Membership:
         return before.with_state(self.member, MemberState.ABSENT)
@@ -114,6 +138,7 @@ class UpdateMember(KeepsMembership):
 
     traits = Trait.NEEDS_MAJORITY | Trait.BLOCKED_BY_ALARM
     hosts = ()
+    effects = NO_EFFECT
 
     def __str__(self) -> str:
         return f"change the address of {self.member} in the member list to {listed(self.peer_urls)}"

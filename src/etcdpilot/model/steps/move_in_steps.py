@@ -2,7 +2,15 @@
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.state.membership import Membership, MemberState
-from etcdpilot.model.steps.step_facts import KeepsMembership, StepFacts, Trait, stopped
+from etcdpilot.model.steps.step_facts import (
+    NO_EFFECT,
+    DataEffect,
+    Effects,
+    KeepsMembership,
+    StepFacts,
+    Trait,
+    stopped,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -11,6 +19,7 @@ class TryAlias(KeepsMembership):
 
     traits = Trait.HARMLESS
     hosts = ()
+    effects = NO_EFFECT
 
     def __str__(self) -> str:
         return "check that DNS can lead the names of the old pods to the new members"
@@ -25,6 +34,7 @@ class CopyTokenKey(KeepsMembership):
 
     traits = Trait.HARMLESS
     hosts = ()
+    effects = NO_EFFECT
 
     def __str__(self) -> str:
         return f"copy the key for tokens from secret/{self.source} to secret/{self.target}"
@@ -39,6 +49,7 @@ class SwitchService(KeepsMembership):
 
     traits = Trait.NEEDS_MAJORITY
     hosts = ()
+    effects = NO_EFFECT
 
     def __str__(self) -> str:
         return f"lead the clients of service/{self.service} to the new members"
@@ -60,6 +71,10 @@ class RetireOldPod(StepFacts):
 
     traits = Trait.NEEDS_MAJORITY | Trait.INTERRUPTS_CLIENTS
     hosts = ()
+
+    @property
+    def effects(self) -> Effects:
+        return {DataEffect.DISMISSES: (self.member,), DataEffect.REMOVES: (self.member,)}
 
     @property
     def pod(self) -> str:

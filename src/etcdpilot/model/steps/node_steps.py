@@ -2,7 +2,7 @@
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.steps.step_facts import HasReason, KeepsMembership, OfMembers, Trait
+from etcdpilot.model.steps.step_facts import NO_EFFECT, HasReason, KeepsMembership, OfMembers, Trait
 
 
 @dataclass(frozen=True, slots=True)
@@ -12,6 +12,7 @@ class StopControlPlane(OfMembers, KeepsMembership):
     members: tuple[str, ...]
 
     traits = Trait.NEEDS_NO_MEMBERS
+    effects = NO_EFFECT
 
     def __str__(self) -> str:
         return f"stop kube-apiserver, controller manager and scheduler on {listed(self.members)}"
@@ -25,6 +26,7 @@ class StartControlPlane(OfMembers, KeepsMembership):
     ends_restore: bool = False
 
     traits = Trait.HARMLESS | Trait.NEEDS_NO_MEMBERS | Trait.AFTER_FAILURE
+    effects = NO_EFFECT
 
     def __str__(self) -> str:
         return f"start the control plane on {listed(self.members)}, and wait for kube-apiserver"
@@ -39,6 +41,7 @@ class RenewOnNodes(KeepsMembership, HasReason):
     because: str
 
     traits = Trait.HARMLESS | Trait.PART_OF_RENEWAL
+    effects = NO_EFFECT
 
     @property
     def hosts(self) -> tuple[str, ...]:

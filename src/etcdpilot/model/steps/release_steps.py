@@ -2,7 +2,14 @@
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.steps.step_facts import HasReason, KeepsMembership, Trait
+from etcdpilot.model.steps.step_facts import (
+    NO_EFFECT,
+    DataEffect,
+    Effects,
+    HasReason,
+    KeepsMembership,
+    Trait,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -12,6 +19,7 @@ class CancelDowngrade(KeepsMembership):
 
     traits = Trait.HARMLESS
     hosts = ()
+    effects = NO_EFFECT
 
     def __str__(self) -> str:
         return "cancel the downgrade of the cluster, if there is one"
@@ -25,6 +33,7 @@ class CheckOldRelease(KeepsMembership):
 
     traits = Trait.HARMLESS
     hosts = ()
+    effects = NO_EFFECT
 
     def __str__(self) -> str:
         return f"check the conditions for an upgrade from etcd {self.release}"
@@ -41,6 +50,10 @@ class DropV2Store(KeepsMembership):
     traits = Trait.NEEDS_MAJORITY | Trait.ONLY_REQUESTS | Trait.TAKES_ACCESS
     hosts = ()
 
+    @property
+    def effects(self) -> Effects:
+        return {DataEffect.DROPS_V2_STORE: ()}
+
     def __str__(self) -> str:
         return f"delete {self.content} from the v2 store"
 
@@ -55,6 +68,7 @@ class SaveRaftSnapshots(KeepsMembership, HasReason):
 
     traits = Trait.HARMLESS
     hosts = ()
+    effects = NO_EFFECT
 
     @property
     def action(self) -> str:
@@ -67,6 +81,7 @@ class EnableDowngrade(KeepsMembership):
 
     traits = Trait.BLOCKED_BY_ALARM
     hosts = ()
+    effects = NO_EFFECT
 
     def __str__(self) -> str:
         return f"allow the cluster to downgrade to {self.version.rpartition('.')[0]}"
@@ -82,6 +97,7 @@ class CheckStoredMembership(KeepsMembership):
 
     traits = Trait.HARMLESS
     hosts = ()
+    effects = NO_EFFECT
 
     def __str__(self) -> str:
         names = listed(self.members)

@@ -3,7 +3,16 @@
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import Membership, MemberState
-from etcdpilot.model.steps.step_facts import HasReason, KeepsMembership, OfMember, OfMembers, Trait
+from etcdpilot.model.steps.step_facts import (
+    NO_EFFECT,
+    DataEffect,
+    Effects,
+    HasReason,
+    KeepsMembership,
+    OfMember,
+    OfMembers,
+    Trait,
+)
 
 RESCUED = "-rescued"  # ends the name of a copy of deleted files
 
@@ -16,6 +25,7 @@ class PrepareData(OfMembers, KeepsMembership):
     source: str
 
     traits = Trait.NEEDS_NO_MEMBERS
+    effects = NO_EFFECT
 
     def __str__(self) -> str:
         return f"copy {self.source} to {listed(self.members)}, check it there, and unpack it next to the old data"
@@ -36,6 +46,10 @@ class KeepDeletedFiles(OfMember, KeepsMembership, HasReason):
     is_repeated: bool = False  # an earlier copy exists, so the plan goes on if this one fails
 
     traits = Trait.NEEDS_NO_MEMBERS
+
+    @property
+    def effects(self) -> Effects:
+        return {DataEffect.RESCUES: self.hosts}
 
     def repeated(self) -> "KeepDeletedFiles":
         because = "clients may have written since the first"
@@ -62,6 +76,10 @@ class SwitchToRestoredCluster(HasReason):
     because: str
 
     traits = Trait.MAY_COST_QUORUM | Trait.NEEDS_NO_MEMBERS | Trait.ENDS_CLUSTER
+
+    @property
+    def effects(self) -> Effects:
+        return {DataEffect.STOPS: self.hosts, DataEffect.ABANDONS: self.hosts}
 
     @property
     def hosts(self) -> tuple[str, ...]:
@@ -92,6 +110,10 @@ class ActivateRestoredData(OfMembers, KeepsMembership):
 
     traits = Trait.NONE
 
+    @property
+    def effects(self) -> Effects:
+        return {DataEffect.RESTORES: self.hosts}
+
     def __str__(self) -> str:
         return f"activate the restored data of {listed(self.members)}"
 
@@ -106,6 +128,11 @@ class ProveRestored(KeepsMembership):
 
     traits = Trait.HARMLESS
     hosts = ()
+
+    @property
+    def effects(self) -> Effects:
+        """Mark also the rest of an interrupted restore, whose data is in place already."""
+        return {DataEffect.RESTORES: self.members}
 
     def __str__(self) -> str:
         return f"check that {listed(self.members)} have the keys of {self.source} and accept writes"

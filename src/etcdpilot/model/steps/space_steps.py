@@ -2,7 +2,15 @@
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.steps.step_facts import HasReason, KeepsMembership, OfMember, Trait
+from etcdpilot.model.steps.step_facts import (
+    NO_EFFECT,
+    DataEffect,
+    Effects,
+    HasReason,
+    KeepsMembership,
+    OfMember,
+    Trait,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -14,6 +22,10 @@ class CompactHistory(KeepsMembership, HasReason):
 
     traits = Trait.ONLY_REQUESTS
     hosts = ()
+
+    @property
+    def effects(self) -> Effects:
+        return {DataEffect.DROPS_HISTORY: ()}
 
     @property
     def action(self) -> str:
@@ -30,6 +42,10 @@ class DefragmentMember(OfMember, KeepsMembership, HasReason):
     traits = Trait.PAUSES_MEMBER | Trait.HARMLESS | Trait.ONLY_REQUESTS
 
     @property
+    def effects(self) -> Effects:
+        return {DataEffect.REOPENS: self.hosts}
+
+    @property
     def action(self) -> str:
         return f"defragment {self.member}"
 
@@ -43,6 +59,7 @@ class DisarmNoSpace(KeepsMembership):
 
     traits = Trait.ONLY_REQUESTS
     hosts = ()
+    effects = NO_EFFECT
 
     def __str__(self) -> str:
         return f"disarm the alarm NOSPACE of {listed(self.members)}"
@@ -52,6 +69,7 @@ class DisarmNoSpace(KeepsMembership):
 class DisarmCorrupt(KeepsMembership):
     traits = Trait.ONLY_REQUESTS
     hosts = ()
+    effects = NO_EFFECT
 
     def __str__(self) -> str:
         return "disarm the alarm CORRUPT, because the members have the same data"
@@ -63,6 +81,7 @@ class ProveWrite(KeepsMembership):
 
     traits = Trait.HARMLESS | Trait.ONLY_REQUESTS
     hosts = ()
+    effects = NO_EFFECT
 
     def __str__(self) -> str:
         return "check that the cluster accepts writes"

@@ -1,8 +1,9 @@
 """The properties of each kind of step. They have no defaults, so the type checker asks for them
-when a step is added. The bases below answer several of them at once."""
+when a step is added. The bases below answer several of them at once, but never `effects`."""
 
 from abc import ABC, abstractmethod
-from enum import Flag, auto
+from collections.abc import Iterable, Mapping
+from enum import Enum, Flag, auto
 
 from etcdpilot.model.state.membership import Membership, MemberState
 
@@ -38,6 +39,38 @@ class Trait(Flag):
     PART_OF_ROTATION = auto()  # may be the rest of an interrupted phase of a CA rotation
 
 
+class DataEffect(Enum):
+    """What a step does to the data of a member. The gate judges a plan by these alone."""
+
+    # Its process. A stop may end in a kill, or in the forced deletion of a pod.
+    STOPS = auto()  # it must find its data again
+    DISMISSES = auto()  # stops it for good: another step has removed it, or gives its data up
+    REOPENS = auto()  # it keeps running, but opens its database again by path
+    STARTS = auto()  # with its present data, which a leader may overwrite
+    AWAITS = auto()  # it runs already
+    # Its seat.
+    ADMITS = auto()  # under a new ID, with which no old data can start
+    FILLS = auto()  # it copies the leader
+    REMOVES = auto()  # from the member list; its data may stay where it is
+    # Its files, while the cluster goes on.
+    COPIES = auto()
+    RESCUES = auto()  # copies deleted files that only its process has
+    MOVES = auto()  # to the path at which it starts next
+    REPLAYS = auto()  # renames files that its next start builds again from the WAL
+    SETS_ASIDE = auto()
+    DELETES = auto()  # no copy is kept
+    # Its files, when their cluster ends.
+    ABANDONS = auto()  # they are kept, but no member serves their writes any more
+    RESTORES = auto()  # it has the data of a restore or rebuild in their place
+    # The content of all members. These name no member.
+    DROPS_HISTORY = auto()
+    DROPS_V2_STORE = auto()
+
+
+Effects = Mapping[DataEffect, tuple[str, ...]]  # in their order, each with its members
+NO_EFFECT: Effects = {}
+
+
 class StepFacts(ABC):
     """The base of all steps."""
 
@@ -46,6 +79,11 @@ class StepFacts(ABC):
     @property
     @abstractmethod
     def traits(self) -> Trait: ...
+
+    @property
+    @abstractmethod
+    def effects(self) -> Effects:
+        """Say what it does to the data. Each kind of step answers for itself."""
 
     @property
     def signs(self) -> bool:
@@ -133,6 +171,11 @@ class OfMembers(StepFacts):
     @property
     def hosts(self) -> tuple[str, ...]:
         return self.members
+
+
+def affected(steps: Iterable[StepFacts], *effects: DataEffect) -> frozenset[str]:
+    """Name the members on which a step has one of these effects."""
+    return frozenset(x for step in steps for each in effects for x in step.effects.get(each, ()))
 
 
 def stopped(members: tuple[str, ...], before: Membership) -> Membership:

@@ -35,6 +35,9 @@ from etcdpilot.model.steps.restore_steps import (
 from etcdpilot.model.steps.space_steps import SpaceStep
 from etcdpilot.model.steps.step_facts import (
     HAS_FORMED,
+    NO_EFFECT,
+    DataEffect,
+    Effects,
     HasReason,
     KeepsMembership,
     OfMember,
@@ -55,6 +58,7 @@ class InstallBinaries(OfMembers, KeepsMembership):
     version: str
 
     traits = Trait.INSTALLS | Trait.ONCE_IS_ENOUGH
+    effects = NO_EFFECT
 
     def __str__(self) -> str:
         return f"install etcd {self.version} on {listed(self.members)}"
@@ -69,6 +73,7 @@ class WriteFiles(OfMembers, KeepsMembership, HasReason):
     because: str
 
     traits = Trait.HARMLESS | Trait.INSTALLS | Trait.HOUSEKEEPING | Trait.PART_OF_ROTATION
+    effects = NO_EFFECT
 
     @property
     def certified(self) -> set[str]:
@@ -106,6 +111,7 @@ class EnableServices(OfMembers, KeepsMembership):
     members: tuple[str, ...]
 
     traits = Trait.HARMLESS | Trait.ONCE_IS_ENOUGH | Trait.HOUSEKEEPING | Trait.PART_OF_ROTATION
+    effects = NO_EFFECT
 
     def __str__(self) -> str:
         return f"enable {listed(self.members)} at boot"
@@ -121,6 +127,15 @@ class StartMembers(OfMembers):
     silent: tuple[str, ...] = field(default=(), compare=False)
 
     traits = Trait.HARMLESS | Trait.STARTS | Trait.PART_OF_ROTATION
+
+    @property
+    def effects(self) -> Effects:
+        starting = tuple(x for x in self.members if x not in self.running or x in self.silent)
+        return {
+            DataEffect.AWAITS: self.running,
+            DataEffect.STOPS: self.silent,
+            DataEffect.STARTS: starting,
+        }
 
     def after(self, before: Membership) -> Membership:
         for member in self.members:
@@ -156,6 +171,10 @@ class RestartMember(OfMember, KeepsMembership, HasReason):
     )
 
     @property
+    def effects(self) -> Effects:
+        return {DataEffect.STOPS: self.hosts, DataEffect.STARTS: self.hosts}
+
+    @property
     def action(self) -> str:
         return f"restart {self.member}"
 
@@ -167,6 +186,10 @@ class StopMembers(OfMembers, HasReason):
     is_change: bool = field(default=False, compare=False)  # they start with a new configuration
 
     traits = Trait.MAY_COST_QUORUM | Trait.PART_OF_ROTATION
+
+    @property
+    def effects(self) -> Effects:
+        return {DataEffect.STOPS: self.hosts}
 
     def after(self, before: Membership) -> Membership:
         return stopped(self.members, before)
@@ -183,6 +206,10 @@ class DisableService(OfMember, HasReason):
 
     traits = Trait.NONE
 
+    @property
+    def effects(self) -> Effects:
+        return {DataEffect.DISMISSES: self.hosts}
+
     def after(self, before: Membership) -> Membership:
         return stopped((self.member,), before)
 
@@ -194,6 +221,10 @@ class DisableService(OfMember, HasReason):
 @dataclass(frozen=True, slots=True)
 class StopForMaintenance(DisableService):
     traits = Trait.INTERRUPTS_CLIENTS
+
+    @property
+    def effects(self) -> Effects:
+        return {DataEffect.STOPS: self.hosts}
 
     @property
     def action(self) -> str:
@@ -208,6 +239,10 @@ class StopAndDisable(OfMembers, HasReason):
     because: str
 
     traits = Trait.MAY_COST_QUORUM | Trait.NEEDS_NO_MEMBERS
+
+    @property
+    def effects(self) -> Effects:
+        return {DataEffect.STOPS: self.hosts}
 
     def after(self, before: Membership) -> Membership:
         return stopped(self.members, before)
@@ -228,6 +263,10 @@ class RenameData(OfMembers, KeepsMembership):
     traits = Trait.NEEDS_NO_MEMBERS | Trait.ENDS_CLUSTER
 
     @property
+    def effects(self) -> Effects:
+        return {DataEffect.ABANDONS: self.hosts}
+
+    @property
     def members(self) -> tuple[str, ...]:
         return tuple(dict.fromkeys(member for member, _ in self.data))
 
@@ -244,6 +283,11 @@ class FreeHosts(OfMembers, KeepsMembership):
     wording: Wording = field(default=FOR_HOSTS, compare=False)
 
     traits = Trait.NEEDS_NO_MEMBERS
+
+    @property
+    def effects(self) -> Effects:
+        """Their services or pods are deleted, and their data is not."""
+        return {DataEffect.DISMISSES: self.hosts}
 
     @property
     def members(self) -> tuple[str, ...]:
@@ -264,6 +308,10 @@ class MoveDataAside(OfMember, KeepsMembership, HasReason):
     wording: Wording = field(default=FOR_HOSTS, compare=False)
 
     traits = Trait.NONE
+
+    @property
+    def effects(self) -> Effects:
+        return {DataEffect.SETS_ASIDE: self.hosts}
 
     @property
     def action(self) -> str:
@@ -288,6 +336,10 @@ class KeepCopy(OfMember, KeepsMembership, HasReason):
     traits = Trait.HARMLESS | Trait.HOUSEKEEPING | Trait.PART_OF_ROTATION
 
     @property
+    def effects(self) -> Effects:
+        return {DataEffect.COPIES: self.hosts}
+
+    @property
     def place(self) -> str:
         return f"{self.data}/{KEPT_COPY}*"
 
@@ -307,6 +359,10 @@ class MoveData(OfMember, HasReason):
 
     traits = Trait.BLOCKED_BY_ALARM | Trait.PAUSES_MEMBER | Trait.MEETS_PEERS_AGAIN
 
+    @property
+    def effects(self) -> Effects:
+        return {DataEffect.STOPS: self.hosts, DataEffect.MOVES: self.hosts}
+
     def after(self, before: Membership) -> Membership:
         return stopped((self.member,), before)
 
@@ -324,6 +380,7 @@ class SaveSnapshot(KeepsMembership, HasReason):
 
     traits = Trait.HARMLESS
     hosts = ()
+    effects = NO_EFFECT
 
     @property
     def action(self) -> str:

@@ -3,7 +3,7 @@
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.steps.step_facts import KeepsMembership, OfMembers, Trait
+from etcdpilot.model.steps.step_facts import NO_EFFECT, KeepsMembership, OfMembers, Trait
 
 
 @dataclass(frozen=True, slots=True)
@@ -14,6 +14,7 @@ class StartTimers(OfMembers, KeepsMembership):
     timer: str
 
     traits = Trait.HARMLESS | Trait.HOUSEKEEPING
+    effects = NO_EFFECT
 
     def __str__(self) -> str:
         return f"start {self.timer} on {listed(self.members)}"
@@ -27,6 +28,7 @@ class StopTimers(OfMembers, KeepsMembership):
     timer: str
 
     traits = Trait.NONE
+    effects = NO_EFFECT
 
     def __str__(self) -> str:
         return f"stop {self.timer} on {listed(self.members)} permanently"

@@ -7,7 +7,14 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed, quoted
 from etcdpilot.model.spec.users import Grant, Login
 from etcdpilot.model.state.membership import Membership, MemberState
-from etcdpilot.model.steps.step_facts import KeepsMembership, OfMembers, Trait
+from etcdpilot.model.steps.step_facts import (
+    NO_EFFECT,
+    DataEffect,
+    Effects,
+    KeepsMembership,
+    OfMembers,
+    Trait,
+)
 
 OF_AUTH = Trait.NEEDS_MAJORITY | Trait.FOLLOWS_AUTH
 
@@ -23,6 +30,7 @@ class SaveRole(KeepsMembership):
     ends: tuple[str, ...]
 
     hosts = ()
+    effects = NO_EFFECT
 
     @property
     def traits(self) -> Trait:
@@ -50,6 +58,7 @@ class SaveUser(KeepsMembership):
     revokes: tuple[str, ...]
 
     hosts = ()
+    effects = NO_EFFECT
 
     @property
     def traits(self) -> Trait:
@@ -84,6 +93,7 @@ class RemoveUser(KeepsMembership):
 
     traits = OF_AUTH | Trait.TAKES_ACCESS
     hosts = ()
+    effects = NO_EFFECT
 
     def __str__(self) -> str:
         whose = listed(self.ends) or f"all clients that log in as {quoted(self.user)}"
@@ -99,6 +109,7 @@ class RemoveRole(KeepsMembership):
 
     traits = OF_AUTH | Trait.TAKES_ACCESS
     hosts = ()
+    effects = NO_EFFECT
 
     def __str__(self) -> str:
         what = f"remove the role {quoted(self.role)}"
@@ -114,6 +125,7 @@ class EnableAuthentication(KeepsMembership):
 
     traits = OF_AUTH | Trait.INTERRUPTS_CLIENTS | Trait.TAKES_ACCESS
     hosts = ()
+    effects = NO_EFFECT
 
     def __str__(self) -> str:
         what = "enable authentication"
@@ -124,6 +136,7 @@ class EnableAuthentication(KeepsMembership):
 class DisableAuthentication(KeepsMembership):
     traits = OF_AUTH
     hosts = ()
+    effects = NO_EFFECT
 
     def __str__(self) -> str:
         return "disable authentication: every client can read and write all keys"
@@ -134,6 +147,10 @@ class SetRootPassword(KeepsMembership):
     """`through`: the member that restarts for it, if etcdpilot cannot log in."""
 
     through: str = ""
+
+    @property
+    def effects(self) -> Effects:
+        return {DataEffect.STOPS: self.hosts, DataEffect.STARTS: self.hosts}
 
     @property
     def hosts(self) -> tuple[str, ...]:
@@ -156,6 +173,10 @@ class StartWithoutLogin(OfMembers):
     members: tuple[str, ...]
 
     traits = Trait.HARMLESS | Trait.STARTS
+
+    @property
+    def effects(self) -> Effects:
+        return {DataEffect.STARTS: self.hosts}
 
     def after(self, before: Membership) -> Membership:
         for member in self.members:

@@ -1,11 +1,12 @@
 """The step that repairs members which somebody else runs, in their own data directories."""
 
 from enum import Enum
+from typing import assert_never
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import Membership, MemberState
-from etcdpilot.model.steps.step_facts import OfMembers, Trait
+from etcdpilot.model.steps.step_facts import DataEffect, Effects, OfMembers, Trait
 
 
 class VolumeAction(Enum):
@@ -24,6 +25,37 @@ class VolumeAction(Enum):
     START_EMPTY = "start {} with an empty WAL"
     PROMOTE = "let {} vote once it has caught up"
 
+    @property
+    def effects(self) -> tuple[DataEffect, ...]:
+        effects: tuple[DataEffect, ...]
+        match self:
+            case VolumeAction.STOP | VolumeAction.STOP_NODES:
+                effects = (DataEffect.RESCUES, DataEffect.STOPS)
+            case VolumeAction.BLOCK | VolumeAction.RETIRE:
+                effects = (DataEffect.DISMISSES, DataEffect.ABANDONS)
+            case VolumeAction.SWAP:
+                effects = (DataEffect.ABANDONS, DataEffect.RESTORES)
+            case VolumeAction.START:
+                effects = (DataEffect.STARTS,)
+            case VolumeAction.SET_ASIDE:
+                effects = (DataEffect.REMOVES, DataEffect.DISMISSES, DataEffect.SETS_ASIDE)
+            case VolumeAction.RECREATE:
+                effects = (DataEffect.REMOVES, DataEffect.DELETES, DataEffect.FILLS)
+            case VolumeAction.ADD:
+                effects = (DataEffect.ADMITS,)
+            case VolumeAction.START_EMPTY:
+                effects = (DataEffect.FILLS,)
+            case (
+                VolumeAction.STAGE
+                | VolumeAction.START_CONTROL_PLANE
+                | VolumeAction.CLEAN
+                | VolumeAction.PROMOTE
+            ):
+                effects = ()
+            case _:
+                assert_never(self)
+        return effects
+
 
 JOINING = {
     VolumeAction.SET_ASIDE: MemberState.ABSENT,
@@ -40,6 +72,10 @@ class ChangeVolumes(OfMembers):
 
     action: VolumeAction
     members: tuple[str, ...]
+
+    @property
+    def effects(self) -> Effects:
+        return dict.fromkeys(self.action.effects, self.members)
 
     @property
     def traits(self) -> Trait:

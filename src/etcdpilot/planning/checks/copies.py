@@ -6,6 +6,8 @@ member that joins copies the leader, right or wrong. And data that is set aside 
 
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
+from itertools import chain
+from typing import assert_never
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Remedy
@@ -26,22 +28,11 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.member_state import majority
 from etcdpilot.model.state.membership import MemberState, Quorum
 from etcdpilot.model.state.returned import BEFORE, ReturnedMember
-from etcdpilot.model.steps.correction_steps import EmptyMembers
-from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember, StartLearner
-from etcdpilot.model.steps.restore_steps import ProveRestored
-from etcdpilot.model.steps.step_facts import Trait
-from etcdpilot.model.steps.steps import (
-    DisableService,
-    KeepCopy,
-    MoveDataAside,
-    StartMembers,
-    Step,
-)
-from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
+from etcdpilot.model.steps.step_facts import DataEffect, affected
+from etcdpilot.model.steps.steps import DisableService, KeepCopy, Step
 from etcdpilot.planning.checks.general_checks import cut_after, preceded_by
 
 WORKING = (MemberState.VOTING, MemberState.LEARNING)
-STOPS_OR_STARTS = Trait.STARTS | Trait.MAY_COST_QUORUM
 NOT_COMPARED = "it could not be compared with the other members, whose leader may overwrite it"
 
 
@@ -54,9 +45,13 @@ class Stakes:
     removed: frozenset[str] = frozenset()  # voters; their data may stay where it is
     filled: frozenset[str] = frozenset()
     removed_first: frozenset[str] = frozenset()  # before any member is filled
+    abandoned: frozenset[str] = frozenset()  # their cluster ends, or gets other data
+    closing: frozenset[str] = frozenset()  # they stop, or open their files again
+    dropped: frozenset[DataEffect] = frozenset()  # from the content of all members
 
     @property
     def is_any(self) -> bool:
+        """Tell whether the copies of a cluster that goes on must be compared."""
         return bool(self.starting or self.set_aside or self.removed or self.filled)
 
     def gives_up(self, copy: DataCopy) -> bool:
@@ -75,41 +70,54 @@ def common_name(name: str) -> str:
 
 
 def stakes_of(plan: Plan, done: Sequence[Step]) -> Stakes:
-    """Sort the members by what the plan does to their data.
+    """Sort the members by the effects that the steps declare.
 
-    A restore has no stakes: it has chosen its source from the inventory. Nor has the start of a
-    member that the steps `done` have stopped or started, because it cannot have other writes.
+    The start of a member that the steps `done` have stopped or started is not at stake, because it
+    cannot have other writes. Nor is a start with restored data, which all members share.
     """
     steps = [each.step for each in plan.steps]
-    if any(isinstance(each, ProveRestored) for each in steps):
-        return Stakes()
-    handled = {name for step in done if step.traits & STOPS_OR_STARTS for name in step.hosts}
+    restored = affected(steps, DataEffect.RESTORES)
+    known = restored | affected(done, DataEffect.STOPS, DataEffect.STARTS, DataEffect.AWAITS)
     starting, set_aside, removed, filled, removed_first = (set[str]() for _ in range(5))
-    for step in steps:
-        match step:
-            case MoveDataAside() | EmptyMembers() | ChangeVolumes(action=VolumeAction.SET_ASIDE):
-                set_aside.update(step.hosts)
-            case RemoveMember() if step.member in plan.start.voters:
-                removed.add(step.member)
-                removed_first.update(() if filled else (step.member,))
-            case AddLearner():
-                filled.add(step.member)
-                handled.add(step.member)
-            case ChangeVolumes(action=VolumeAction.RECREATE):
-                set_aside.update(step.hosts)
-                filled.update(step.hosts)
-            case StartLearner() | ChangeVolumes(action=VolumeAction.START_EMPTY):
-                filled.update(step.hosts)
-        down = (x for x in started_by(step) if plan.start.state_of(x) not in WORKING)
-        starting.update(set(down) - handled - set_aside)
-    return Stakes(*map(frozenset, (starting, set_aside, removed, filled, removed_first)))
-
-
-def started_by(step: Step) -> set[str]:
-    """Name the members that a step starts, without those that it only waits for."""
-    if isinstance(step, StartMembers):
-        return set(step.members) - (set(step.running) - set(step.silent))
-    return set(step.hosts) if Trait.STARTS in step.traits else set()
+    abandoned, closing, dropped = set[str](), set[str](), set[DataEffect]()
+    for effect, names in chain.from_iterable(step.effects.items() for step in steps):
+        match effect:
+            case DataEffect.STARTS:
+                down = {name for name in names if plan.start.state_of(name) not in WORKING}
+                starting |= down - known - set_aside
+            case DataEffect.REPLAYS:
+                starting.update(names)
+            case DataEffect.STOPS | DataEffect.REOPENS | DataEffect.DISMISSES:
+                closing.update(names)
+            case DataEffect.ADMITS:
+                filled.update(names)
+                known = known.union(names)
+            case DataEffect.FILLS:
+                filled.update(names)
+            case DataEffect.REMOVES:
+                voters = plan.start.voters.intersection(names)  # a learner acknowledges no write
+                removed |= voters
+                removed_first.update(() if filled else voters)
+            case DataEffect.SETS_ASIDE | DataEffect.DELETES:
+                (abandoned if restored else set_aside).update(names)
+            case DataEffect.ABANDONS | DataEffect.RESTORES:
+                abandoned.update(names)
+            case DataEffect.DROPS_HISTORY | DataEffect.DROPS_V2_STORE:
+                dropped.add(effect)
+            case DataEffect.AWAITS | DataEffect.COPIES | DataEffect.RESCUES | DataEffect.MOVES:
+                pass  # every write stays with its member
+            case _:
+                assert_never(effect)
+    return Stakes(
+        frozenset(starting),
+        frozenset(set_aside),
+        frozenset(removed),
+        frozenset(filled),
+        frozenset(removed_first),
+        frozenset(abandoned),
+        frozenset(closing),
+        frozenset(dropped),
+    )
 
 
 def endangered(stakes: Stakes, copies: Sequence[DataCopy]) -> list[DataCopy]:

@@ -1,0 +1,83 @@
+"""No step reaches the gate without saying what it does to the data."""
+
+import subprocess
+import sys
+from typing import get_args
+
+import pytest
+
+from etcdpilot.model.corrections import MemberCorrection
+from etcdpilot.model.edits import SetAside
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.steps import step_facts
+from etcdpilot.model.steps.correction_steps import CorrectMembers
+from etcdpilot.model.steps.move_in_steps import RetireOldPod
+from etcdpilot.model.steps.release_steps import DropV2Store
+from etcdpilot.model.steps.restore_steps import ProveRestored
+from etcdpilot.model.steps.space_steps import CompactHistory, DefragmentMember
+from etcdpilot.model.steps.steps import MoveData, MoveDataAside, RenameData, StartMembers, Step
+from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
+from etcdpilot.planning.checks.copies import Stakes, stakes_of
+from etcdpilot.planning.checks.proof import planned_steps
+from tests.unit.planning.checks.inputs import A, inputs
+
+NEW_STEPS = """
+class Silent(OfMember, KeepsMembership):
+    traits = Trait.NONE
+
+class Declared(Silent):
+    effects = NO_EFFECT
+
+Silent()
+Declared()
+"""
+
+
+def test_no_step_inherits_its_effects():
+    assert [each for each in get_args(Step) if "effects" not in vars(each)] == []
+
+
+def test_mypy_refuses_a_step_without_effects(tmp_path):
+    with open(step_facts.__file__) as source:
+        (tmp_path / "steps.py").write_text(source.read() + NEW_STEPS)
+    options = ["--no-site-packages", "--ignore-missing-imports", "--cache-dir=/dev/null"]
+    command = [sys.executable, "-m", "mypy", "--config-file=", *options, "steps.py"]
+    result = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+    (error,) = (line for line in result.stdout.splitlines() if "error:" in line)
+    assert '"Silent" with abstract attribute "effects"' in error
+
+
+def renaming(path):
+    edits = (SetAside(None, (path,)),)
+    return CorrectMembers((A,), (MemberCorrection(None, edits, "", "/d", "/d/member/wal", A),))
+
+
+def on_volume(*actions):
+    return [ChangeVolumes(VolumeAction[each], (A,)) for each in actions]
+
+
+@pytest.mark.parametrize(
+    ("steps", "expected"),
+    [
+        ([renaming("/d/member")], "set_aside closing"),
+        ([renaming("/d/member/snap/db")], "starting closing"),
+        ([MoveData(A, "/a", "/b", "")], "closing"),
+        ([DefragmentMember(A, "")], "closing"),
+        ([StartMembers((A,), (A,), (A,))], "starting closing"),
+        ([RetireOldPod(A, "a", "etcd", 0, "")], "removed removed_first closing"),
+        ([RenameData(((A, "/d"),), "")], "abandoned"),
+        ([MoveDataAside(A, "", ""), StartMembers((A,)), ProveRestored((A,), "")], "abandoned"),
+        ([CompactHistory(5, "")], "dropped"),
+        ([DropV2Store("", "")], "dropped"),
+        (on_volume("STOP"), "closing"),
+        (on_volume("START"), "starting"),
+        (on_volume("SWAP", "START"), "abandoned"),
+        (on_volume("RETIRE"), "abandoned closing"),
+        (on_volume("RECREATE"), "set_aside removed filled removed_first"),
+        (on_volume("STAGE", "CLEAN"), ""),
+    ],
+)
+def test_the_stakes_follow_from_the_declarations(steps, expected):
+    start = inputs(states="dvv").observed.membership
+    stakes = stakes_of(Plan("prod", start, tuple(planned_steps(steps, start))), ())
+    assert [name for name in Stakes.__match_args__ if getattr(stakes, name)] == expected.split()
