@@ -27,6 +27,7 @@ from etcdpilot.applying.old_members import (
     with_old_data,
 )
 from etcdpilot.applying.services import leaders, start, stop_leader_last
+from etcdpilot.applying.users import record_restored_logins
 from etcdpilot.applying.v2_data import keep_v2_keys
 from etcdpilot.applying.waits import answers
 from etcdpilot.backups.member_comparison import hash_of_member
@@ -225,6 +226,8 @@ async def prove_restored(step: ProveRestored, context: StepContext) -> None:
     written = WrittenCluster(restore.cluster_id, restore.first_revision)
     for name in step.members:
         written.require_shown(name, statuses.get(name))
+    if restore.source.auth_enabled:
+        await record_restored_logins(context, is_recovery=restore.verb != "restore")
     context.is_proven = True
     if step.is_last:
         complete(restore, context)

@@ -16,7 +16,7 @@ from etcdpilot.applying import root_password
 from etcdpilot.applying.consumer_checks import check_since, lasting_failure
 from etcdpilot.etcd.errors import Denied, NotFound, Rejected
 from etcdpilot.hosts.consumer_host import open_consumer
-from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed
+from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, SpecError
 from etcdpilot.model.sentences import listed, quoted
 from etcdpilot.model.spec.consumers import ConsumerSpec, Program
 from etcdpilot.model.spec.users import ROOT, Login, UserSpec, operator_user
@@ -32,7 +32,9 @@ from etcdpilot.model.steps.user_steps import (
     UserStep,
 )
 from etcdpilot.rendering.consumer_commands import stopped_command
+from etcdpilot.state.records import LOGINS
 from etcdpilot.state.users import (
+    NO_PASSWORD,
     digest_of,
     keep_root_password,
     note_checked,
@@ -150,6 +152,35 @@ async def accepts(user: str, password: str, auth: Auth) -> bool:
     except Rejected as error:
         return "not enabled" not in error.text
     return True
+
+
+async def record_restored_logins(context: StepContext, *, is_recovery: bool) -> None:
+    """Record the logins that the restored cluster has as its cluster file asks.
+
+    The others stay due for `apply`. A recovery has the users that the old cluster had at its end.
+    """
+    wanted, state = context.wanted, context.state
+    if wanted.auth is None:
+        return
+    before = state.read(LOGINS).digests
+    had_none = [digest_of(each.cluster_id, NO_PASSWORD) for each in state.former()[-1:]]
+    for user in (operator_user(wanted.encrypted), *wanted.auth.users):
+        with suppress(SpecError):  # `apply` reports a file that cannot be read
+            password = password_of(state, user)
+            if password is None:
+                continue
+            still_has_none = is_recovery and not password and before.get(user.name) in had_none
+            if still_has_none or await has_password(user.name, password, auth_of(context)):
+                note_login(state, user.name, digest_of(context.recorded.cluster_id, password))
+
+
+async def has_password(user: str, password: str, auth: Auth) -> bool:
+    """Tell whether a login proves that the user has this password, or with NO_PASSWORD, none."""
+    try:
+        await auth.check_password(user, password or "-")
+    except ClusterFailed as error:
+        return not password and "no password user" in f"{error.what} {error.why}"
+    return bool(password)
 
 
 async def create_again(user: UserSpec, password: str, auth: Auth) -> None:

@@ -52,6 +52,7 @@ def test_a_restore_says_that_it_disables_or_enables_authentication(cluster):
     cluster.run("backup", "save")
     assert "not as in the cluster file" not in words(cluster.run("restore", "latest", "--yes"))
     assert not auth_findings(cluster)
+    assert cluster.run("plan", "--exit-code", code=None).code == 0, "no login is set again"
 
     cluster.edit("enabled: true", "enabled: false")
     cluster.run("apply", "--yes")
