@@ -37,8 +37,9 @@ def restore_lagging_store(life):
 def hide_newer_store(life):
     let_second_store_lag(life)
     options = lose(life, with_state=life.chance.random() < 0.6)
-    with outages.unmounted(life, FIRST, is_mount_point=True):
-        require_refusal(life, f"latest {options}", "latest passes over no unmounted store")
+    for is_mount_point in (True, False):
+        with outages.unmounted(life, FIRST, is_mount_point=is_mount_point):
+            require_refusal(life, f"latest {options}", "latest passes over no unmounted store")
     losses.rebuild(life, options)
 
 

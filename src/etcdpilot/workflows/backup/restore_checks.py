@@ -1,13 +1,14 @@
 """Keeps a restore from taking older data or other CAs than the store has, also with --yes."""
 
+import os
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from math import inf
 from pathlib import Path
 
 from etcdpilot.backups.catalogue import BACKUP_NAME, GIVEN_UP, StoredBackups
-from etcdpilot.backups.directory import looks_unmounted
-from etcdpilot.backups.interface import StorePair
+from etcdpilot.backups.directory import DirectoryStore, looks_unmounted
+from etcdpilot.backups.interface import SnapshotStore, StorePair
 from etcdpilot.backups.lineage import REQUESTED, Lineage, UnclearLineage, timeline_of
 from etcdpilot.backups.state_labels import has_former_cas, newest_label, successors
 from etcdpilot.backups.stream.chains import Chain, Chains
@@ -117,13 +118,24 @@ def unreadable_newer(
     noted = [(chains.noted.store, chains.noted.revision)] if chains.noted else []
     if state and (backup := state.read(LAST_BACKUP)):
         noted.append((backup.where, backup.revision))
-    unmounted = {x.url: "Is it mounted?" for x in stored.by_store if looks_unmounted(x)}
+    unmounted = {x.url: "Is it mounted?" for x in stored.by_store if may_be_unmounted(x, state)}
     for url, why in (unmounted | StorePair.of(chains.store).failures).items():
         if not any(where for where, _ in noted):  # as after the loss of a site
             return f"{url} may have newer data and CAs, but cannot be read. {why}"
         if newer := [each for where, each in noted if where.startswith(url) and each > revision]:
             return f"{url} has newer data, up to revision {max(newer)}, but cannot be read. {why}"
     return ""
+
+
+def may_be_unmounted(store: SnapshotStore, state: StateFolder | None) -> bool:
+    """Tell whether the store's directory is empty or missing: a new machine has no mount point.
+
+    The folder in the state directory is no mount.
+    """
+    if not isinstance(store, DirectoryStore):
+        return False
+    is_in_state = state is not None and store.root == state.backups.absolute()
+    return looks_unmounted(store) or not (is_in_state or os.path.lexists(store.root))
 
 
 def may_end_later(chains: Chains, chain: Chain, newest: NewestData) -> bool:
