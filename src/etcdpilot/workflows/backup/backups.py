@@ -17,6 +17,7 @@ from etcdpilot.backups.catalogue import (
     read_manifest,
 )
 from etcdpilot.backups.interface import SnapshotStore, StorePair
+from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.save import Saved, save_to_file, save_to_store
 from etcdpilot.backups.second_store import with_copy
 from etcdpilot.backups.source import choose_source, other_leaders, statuses_of
@@ -49,7 +50,6 @@ from etcdpilot.workflows.change.outdated_copies import HINT_SECONDS, find_outdat
 from etcdpilot.workflows.change.state_in_backups import keep_state_copy
 from etcdpilot.workflows.context.backup_stores import (
     LOCAL_STORE,
-    keyring_of,
     open_with_login,
 )
 from etcdpilot.workflows.context.cluster_context import ClusterContext, keep_assumed, open_cluster
@@ -142,7 +142,7 @@ async def save(
         keep_assumed(context, "backup save")
     v2 = v2_exporter(connection, context.wanted, context.hosts)
     if isinstance(place, Path):
-        keyring = keyring_of(context.wanted, context.state.root)
+        keyring = Keyring.of(context.wanted, context.state)  # under its lock, if it is held
         saved = await save_to_file(
             connection, source, cluster, place, context.clock, v2=v2, keyring=keyring
         )
