@@ -9,16 +9,19 @@ import signal
 import subprocess
 import sys
 import tempfile
+from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from lab.generators.regret.judge import tally
 from lab.generators.sequences.copies import CopiesRunner, has_releases, is_about_copies
 from lab.generators.sequences.drawing import draw
 from lab.generators.sequences.drawing_copies import draw_copies
 from lab.generators.sequences.places import HostsPlace, LocalPlace, Place
+from lab.generators.sequences.regrets import RegretRunner, draw_regret, is_about_regret
 from lab.generators.sequences.running import Run, Runner, run
 from lab.generators.sequences.sequence import MOST_MEMBERS, Sequence, shorter
 from lab.hosts.etcd_binaries import etcd_folder
@@ -39,10 +42,14 @@ def is_possible(sequence: Sequence) -> bool:
 
 
 def run_at(place: Place, sequence: Sequence) -> Run:
+    if is_about_regret(sequence):
+        return run(place, sequence, RegretRunner)
     return run(place, sequence, CopiesRunner if is_about_copies(sequence) else Runner)
 
 
 def drawn(seed: int, arguments: argparse.Namespace) -> Sequence:
+    if arguments.regret:
+        return draw_regret(seed)
     if arguments.copies:
         return draw_copies(seed, hosts=arguments.hosts)
     return draw(seed, arguments.length, hosts=arguments.hosts)
@@ -149,6 +156,8 @@ def command(arguments: argparse.Namespace) -> int:
     logs = into.parent / "sequences"
     seeds = range(arguments.seed, arguments.seed + arguments.runs)
     prefix = f"{place}-copies" if arguments.copies else place
+    prefix = f"{place}-regret" if arguments.regret else prefix
+    regrets = Counter[tuple[str, str]]()
     chosen = [(f"{prefix}-{seed}", seed, drawn(seed, arguments)) for seed in seeds]
     if arguments.replay:
         chosen = [
@@ -163,6 +172,7 @@ def command(arguments: argparse.Namespace) -> int:
                 continue
             sequence = without(sequence, arguments.without)
             found = attempt(sequence)
+            regrets += found.regrets
             outcome = "not judged" if found.itself else "violation" if found.problem else "ok"
             row: dict[str, Any] = {
                 "place": place,
@@ -193,6 +203,10 @@ def command(arguments: argparse.Namespace) -> int:
             if outcome == "violation" and arguments.minimize:
                 short = minimize(sequence, attempt, arguments.minimize)
                 report(f"{name}-short", short, found, logs)
+    for (mistake, ending), number in sorted(regrets.items()):
+        print(f"{number:>8}  {mistake}: {ending}")
+    if regrets:
+        print(tally(regrets))
     return 1 if broken else 0
 
 
@@ -225,6 +239,9 @@ def asked() -> argparse.Namespace:
         "--copies",
         action="store_true",
         help="short sequences in which copies of the data disagree, or edits are unapplied",
+    )
+    parser.add_argument(
+        "--regret", action="store_true", help="short sequences with a mistake, and the way back"
     )
     parser.add_argument(
         "--release", default="", help="run only sequences that begin with this release of etcd"

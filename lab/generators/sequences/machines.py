@@ -57,6 +57,28 @@ class Machines(ABC):
             return self.lost[name]
         return frozenset(self.shell(name, writes_in(f"{self.data(name)}/member/snap/db")).split())
 
+    def databases(self, name: str) -> dict[str, frozenset[str]]:
+        """Return the writes of each directory with `snap/db`, in and beside its data directory."""
+        search = f"find {self.surroundings(name)} -path '*/snap/db' 2>/dev/null; true"
+        return {
+            path.removesuffix("/snap/db"): frozenset(self.shell(name, writes_in(path)).split())
+            for path in self.shell(name, search).split()
+        }
+
+    def surroundings(self, name: str) -> str:
+        return f"{self.data(name)}*"
+
+    def move_by_hand(self, name: str, verb: str, place: str) -> None:
+        """Carry out `rename`, `copy` or `put-back` of `lab/generators/regret/stories.py`."""
+        data = self.data(name)
+        own, other = f"{data}/member" if place.startswith("/") else data, data + place
+        scripts = {
+            "rename": f"mv -T {own} {other}",
+            "copy": f"cp -aT --sparse=always {own} {other}",
+            "put-back": f"mv -T {other} {own}",
+        }
+        self.shell(name, scripts[verb])
+
     def lose(self, names: Iterable[str]) -> None:
         self.stop(names)
         for name in names:
@@ -98,6 +120,9 @@ class LocalMachines(Machines):
 
     def data(self, name: str) -> str:
         return str(self.home(name) / "data")
+
+    def surroundings(self, name: str) -> str:
+        return f"{self.home(name)}*"
 
     def image(self, name: str) -> str:
         return str(self.place.folder / f"image-of-{name}")

@@ -61,6 +61,7 @@ class Run:
     commands: int = 0
     seconds: float = 0.0
     itself: bool = False  # this machine or the test failed, not etcdpilot
+    regrets: Counter[tuple[str, str]] = field(default_factory=Counter)
 
 
 def run(place: Place, sequence: Sequence, kind: type[Runner]) -> Run:

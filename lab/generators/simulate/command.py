@@ -9,12 +9,14 @@ from collections import Counter, defaultdict
 from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 
+from lab.generators.regret.judge import tally
 from lab.generators.simulate import drawing
 from lab.generators.simulate.copies import draw_copies
 from lab.generators.simulate.learners import draw_learner
 from lab.generators.simulate.operated import sequences as operated
 from lab.generators.simulate.operated.installation import operated_site
 from lab.generators.simulate.protecting import protected
+from lab.generators.simulate.regrets import draw_regret
 from lab.generators.simulate.sequence import FAILED, live, shrink, story
 from lab.generators.simulate.site import open_site
 
@@ -42,6 +44,7 @@ def asked():
         "--copies", action="store_true", help="copies of the data disagree, or edits are unapplied"
     )
     parser.add_argument("--learner", action="store_true", help="somebody adds a learner by hand")
+    parser.add_argument("--regret", action="store_true", help="a mistake, and the printed way back")
     return parser.parse_args()
 
 
@@ -69,6 +72,7 @@ def run_share(draw, seeds):
             run = live(site, sequence)
             counts.update(("variant", trait) for trait in sequence.variant.traits)
             counts.update({("command", *key): number for key, number in run.counts.items()})
+            counts.update({("regret", *key): number for key, number in run.regrets.items()})
             counts["ending", run.ending] += 1
             if run.ending == FAILED:
                 failures[run.is_harm, run.kind].append(seed)
@@ -87,12 +91,13 @@ def shrunk_story(draw, seed, *, shrinks=True):
 
 
 def print_counts(counts):
-    for title in ("variant", "command", "ending"):
+    for title in ("variant", "command", "regret", "ending"):
         rows = defaultdict(dict)
         for (kind, name, *detail), number in sorted(counts.items()):
             if kind == title:
                 rows[name]["".join(detail)] = number
-        print(f"\n{title}s")
+        if rows:
+            print(f"\n{title}s")
         for name, numbers in rows.items():
             details = ", ".join(
                 f"{detail}: {number}" for detail, number in numbers.items() if detail
@@ -112,6 +117,7 @@ def command(options):
     draw = partial(drawing.draw_half_done, only_pods=options.pods) if options.half_done else draw
     draw = draw_copies if options.copies else draw
     draw = draw_learner if options.learner else draw
+    draw = draw_regret if options.regret else draw
     draw = partial(draw_protected, draw) if options.protected else draw
     draw = operated.draw if options.operator else draw
     if options.runs == 1:
@@ -139,5 +145,7 @@ def command(options):
     ):
         print_failures(title, {kind[1]: failures[kind] for kind in kinds if kind[0] == is_harm})
     print(f"\n{options.runs} sequences, {seconds / options.runs:.2f} s of processor time for each")
+    if options.regret:
+        print(tally(Counter({key[1:]: x for key, x in counts.items() if key[0] == "regret"})))
     has_harm = any(is_harm for is_harm, _ in failures)
     return int(has_harm or sum(map(len, failures.values())) > options.runs * DEAD_END_RATE)

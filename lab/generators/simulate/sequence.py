@@ -3,10 +3,10 @@
 import re
 import traceback
 from collections import Counter
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 
-from lab.generators.simulate import actions, advice, fatal_changes, second_machine
+from lab.generators.simulate import actions, advice, fatal_changes, regrets, second_machine
 from lab.generators.simulate.adopting import adopt_broken
 from lab.generators.simulate.commands import CHANGING, LOOKING, MAINTAINING, WHEN_SHARED
 from lab.generators.simulate.drawing import simpler
@@ -42,6 +42,7 @@ class Run:
     transcript: str
     counts: Counter
     is_harm: bool = False  # otherwise, a failure is a dead end or a wrong output
+    regrets: Counter = field(default_factory=Counter)
 
     @property
     def kind(self):
@@ -66,10 +67,14 @@ def live(site, sequence):
         user.transcript.append(traceback.format_exc())
         ending, problem = FAILED, f"The simulation raises {type(error).__name__}."
     transcript = "\n".join(user.transcript).replace(str(site.root), "")
-    return Run(ending, problem, transcript, user.counts, is_harm)
+    regretted = user.regret.counts if user.regret else Counter()
+    return Run(ending, problem, transcript, user.counts, is_harm, regretted)
 
 
 def act(user, action):
+    if regrets.is_of_regret(action):
+        regrets.act(user, action)
+        return
     if action.name == "copy":
         user.say("copies the cluster file and the state to a second machine")
         user.second = second_machine.clone_of(user)

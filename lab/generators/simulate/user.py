@@ -42,6 +42,7 @@ class User:
         self.unfinished = []  # a command that has asked the user to start etcd, and to repeat it
         self.chosen_hosts = {}  # by suggestion: a repeated one gets the same host
         self.meanwhile = []  # what happens after each of the next steps, if anything
+        self.regret = None  # its judge, in a sequence of `regrets.py`
         self.images = {}  # of the disks, by machine
         self.intended = unapplied.wishes_of(site)  # when a command last began to apply the file
 

@@ -39,13 +39,17 @@ class Copy(NamedTuple):
         own = self.store.members.get(self.data.member_id)
         return own.name if own else ""
 
+    @property
+    def place(self):
+        """Its path, or the name of its claim."""
+        return self.path if self.path[0] == "/" else re.split("[./]", self.path)[0]
+
     def is_named_in(self, text):
         """Its path may end with `*` in place of a time. A volume has the name of its claim."""
         if self.path[0] != "/" and "/member.kept-" in self.path:  # on the member's own volume
             return bool(re.search(rf"data of {self.name} in \S+/member\.kept-\*", text))
         beginnings = re.findall(r"(/\S+\.\w+-)\*", text)
-        name = self.path if self.path[0] == "/" else re.split("[./]", self.path)[0]
-        return name in text or self.path.startswith(tuple(beginnings))
+        return self.place in text or self.path.startswith(tuple(beginnings))
 
 
 class GivenUp(NamedTuple):

@@ -1,0 +1,115 @@
+"""Tells the stories of `lab/generators/regret` on simulated hosts."""
+
+import random
+import re
+from dataclasses import replace
+
+from lab.generators.regret.judge import PREFIX, VERBS, Held, Irreversible, Output, RegretJudge
+from lab.generators.regret.stories import BY_HAND, draw_story
+from lab.generators.simulate.copies import ALL_HOSTS, VARIANTS
+from lab.generators.simulate.drawing import Action, Sequence
+from lab.generators.simulate.user import Harm
+
+MOMENTS_OF_RESTORE = 80
+OWN_KEY = re.compile(rb"%b\d+" % PREFIX.encode())  # it is written once
+
+
+def draw_regret(seed):
+    chance = random.Random(f"regret {seed}")
+    variant = chance.choices(list(VARIANTS), list(VARIANTS.values()))[0]
+    variant = replace(variant, selection=chance.choice(("directory", "-f", "--state")))
+    lines = draw_story(chance, variant.members, has_shell=not variant.in_pods)
+    if chance.random() < 0.15:
+        writes = "only deletes" if variant.auth else chance.choice(("only roles", "only deletes"))
+        lines.insert(0, writes)
+    return sequence_of(variant, lines)
+
+
+def sequence_of(variant, lines):
+    return Sequence(variant, tuple(action for line in lines for action in actions_of(line)))
+
+
+def actions_of(line):
+    match line.split():
+        case ["return", *_]:
+            return [Action("return", ALL_HOSTS)]
+        case ["image", *_]:
+            return [Action("image")]
+        case ["type", group, command, *_]:  # `actions.py` gives it its arguments
+            return [Action(f"{group} {command}")]
+        case ["stop" | "start" | "wipe" | "lose" | "roll-back" as fault, *names]:
+            return [Action(fault.replace("-", " "), number_of(name)) for name in names]
+        case [verb, place, *names] if verb in BY_HAND:
+            return [Action(f"{verb} {place}", number_of(name)) for name in names]
+    return [Action(line)]
+
+
+def number_of(name):
+    return int(name.rpartition("-")[2])
+
+
+def is_of_regret(action):
+    verb, _, rest = action.name.partition(" ")
+    return verb in VERBS or (verb in BY_HAND and bool(rest))
+
+
+def act(user, action):
+    words = tuple(action.name.split())
+    if words[0] in BY_HAND:
+        move_by_hand(user, *words, user.members[action.pick % len(user.members)])
+        return
+    user.say(action.name)
+    user.regret = user.regret or SimulatedRegret(user)
+    try:
+        user.regret.carry_out(words)
+    except Irreversible as problem:
+        raise Harm(str(problem)) from None
+
+
+def move_by_hand(user, verb, place, member):
+    """A shrunk sequence may lack the stop or the copy that this needs. Then nothing happens."""
+    world = user.world
+    machine = world.machines[member["host"]]
+    path = next((re.split(r"/member\.|\.", each)[0] for each in machine.data), "")
+    source, target = (path + place, path) if verb == "put-back" else (path, path + place)
+    data = machine.data.get(source)
+    is_open = verb != "copy" and any(each.data is data for each in world.processes)
+    if data is None or is_open or machine.data.get(target):
+        return
+    user.say(f"on {member['host']}: {'cp -a' if verb == 'copy' else 'mv'} {source} {target}")
+    machine.data[target] = replace(data) if verb == "copy" else machine.data.pop(source)
+    if place.startswith("/"):
+        machine.data.setdefault(path, None)
+    if verb == "put-back":  # the promises follow one history
+        world.promises.acknowledged &= data.store.writes
+    world.settle()
+
+
+def held(store, **more):
+    writes = (str(bit) for bit in range(store.writes.bit_length()) if store.writes >> bit & 1)
+    keys = (f"{key}={each.value}" for key, each in store.keys.items() if OWN_KEY.fullmatch(key))
+    return Held(frozenset(writes), frozenset(keys), revision=store.revision, **more)
+
+
+class SimulatedRegret(RegretJudge):
+    def __init__(self, user):
+        super().__init__()
+        self.user, self.selection = user, user.site.selection
+
+    def type(self, words, killed_at=0):
+        if words[0] == "repair" and "--yes" not in words:  # it has no terminal
+            words = (*words, "--yes")
+        result = self.user.type_literally(words, killed_at)
+        return Output(result.code, result.text)
+
+    def type_and_kill(self, words, percent):
+        return self.type(words, 1 + percent * MOMENTS_OF_RESTORE // 100)
+
+    def copies(self):
+        return [
+            held(each.store, place=each.place, is_in_use=not each.is_set_aside)
+            for each in self.user.world.ledger.within_reach()
+        ]
+
+    def served(self):
+        return [held(each.store) for each in self.user.world.leaders]
