@@ -20,7 +20,7 @@ from etcdpilot.model.state.locks import Progress
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import EtcdObservation, HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
-from etcdpilot.model.state.restore_record import Restore
+from etcdpilot.model.state.restore_record import ReplacedCluster, Restore
 from etcdpilot.model.state.rollout import ChangedMember, Rollout, settings_digest
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.model.steps.volume_steps import ChangeVolumes
@@ -146,6 +146,9 @@ class StepContext:
     def switch_to_restored_cluster(self, restore: Restore) -> None:
         """Switch to the identity of the restored cluster."""
         self._write_identity(self.recorded.restored_as(restore))
+
+    def return_to_cluster(self, old: ReplacedCluster) -> None:
+        self._write_identity(self.recorded.restored_as(old))
 
     def _write_identity(self, recorded: RecordedState) -> None:
         identity = Identity(

@@ -60,6 +60,7 @@ from etcdpilot.model.steps.release_steps import (
 )
 from etcdpilot.model.steps.restore_steps import (
     ActivateRestoredData,
+    CancelRestore,
     KeepDeletedFiles,
     PrepareData,
     ProveRestored,
@@ -283,6 +284,8 @@ class StepExecutor(StepContext):
                 return restore_steps.place(step, self)
             case StartMembers():
                 return restore_steps.start_restored(step, self)
+            case CancelRestore():
+                return restore_steps.cancel(step, self)
             case ProveRestored():
                 return restore_steps.prove_restored(step, self)
             case _:

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.data import time_suffix
+from etcdpilot.applying.given_up import last_answers, note_stopped
 from etcdpilot.applying.health import prove
 from etcdpilot.applying.members import hand_over_first
 from etcdpilot.applying.new_services import return_to_own_units
@@ -43,11 +44,12 @@ from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.etcd.comparison import is_quick_to_hash
 from etcdpilot.model.etcd.deadlines import seconds_for
 from etcdpilot.model.reports.health import Health
-from etcdpilot.model.state.restore_record import Restore, can_bump, restore_flags
+from etcdpilot.model.state.restore_record import ReplacedCluster, Restore, can_bump, restore_flags
 from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.restore_steps import (
     RESCUED,
     ActivateRestoredData,
+    CancelRestore,
     KeepDeletedFiles,
     PrepareData,
     ProveRestored,
@@ -58,6 +60,7 @@ from etcdpilot.observing.members.member_status import DECIDING_SECONDS, ask
 from etcdpilot.observing.recorded_state import former_ids
 from etcdpilot.state.restores import (
     delete_copies,
+    forget_former_since,
     last_restore,
     note_former,
     note_kept,
@@ -146,7 +149,8 @@ async def switch_to_restored_cluster(step: SwitchToRestoredCluster, context: Ste
         require_none_returned(with_old_data(hosts, restore, context), step.stopping)
         refuse_strays(listening, restore, context)
     notes_terms = restore.source.old_logs is None and context.wanted.abilities.has_shell
-    statuses = (await ask(context.connection)).answers if notes_terms and step.stopping else {}
+    statuses = (await ask(context.connection)).answers if step.stopping else {}
+    said = await last_answers(statuses, restore.source, context)
     await stop_leader_last(step.stopping, context)
     await require_gone(step.stopping, restore, context)
     hosts = await look_again(restore, context)
@@ -155,17 +159,32 @@ async def switch_to_restored_cluster(step: SwitchToRestoredCluster, context: Ste
     await disable(dict.fromkeys((*step.hosts, *old)), hosts, restore, context)
     await require_silence(restore, context)
     await require_no_newer_writes(hosts, restore, context)
+    await note_stopped(hosts, said, restore, context)
     if notes_terms:
         terms = await gather_all(*(last_term(name, statuses, context) for name in old))
         restore = replace(restore, last_terms=tuple(zip(old, terms, strict=True)))
         note_restore(context.state, restore)
     identity = context.state.identity()
     if identity is not None and identity.formed and identity.token != restore.token:
+        holders = tuple(x for x in old if hosts[x].data.cluster_id == identity.cluster_id)
+        if holders:
+            ids = identity.token, identity.cluster_id, identity.member_ids
+            restore = replace(restore, replaced=ReplacedCluster(*ids, holders))
+            note_restore(context.state, restore)
         seen = replace(restore, is_elsewhere=False) if old else restore
         note_former(context.state, identity, context.clock.now().isoformat(), seen)
     note_revision(context.state, restore)
     context.switch_to_restored_cluster(restore)
     context.connection.former_ids = former_ids(context.state)
+
+
+async def cancel(step: CancelRestore, context: StepContext) -> None:
+    """Undo the records of the switch in reverse order."""
+    if old := record(context).replaced:
+        context.return_to_cluster(old)
+        forget_former_since(context.state, old.cluster_id)
+        context.connection.former_ids = former_ids(context.state)
+    await gather_all(*(context.driver(name).discard_restored_data() for name in step.members))
 
 
 async def disable(

@@ -48,6 +48,7 @@ from etcdpilot.model.moments import PastMoment
     "--rehearse",
     help="Rehearse the loss of the site on spare hosts. That cluster never writes to the backup stores.",
 )
+@flag("--cancel", help="Cancel an interrupted restore or recovery, and start the old members.")
 @LOST
 @flag("--without-checksum", help="Accept a copy of member/snap/db, which has no checksum.")
 @flag("--of-another-cluster", "of_another", help="Accept a snapshot of another cluster.")
@@ -67,6 +68,7 @@ def restore(
     without_state: bool,
     with_former_cas: bool,
     rehearse: bool,
+    cancel: bool,
     lost: tuple[str, ...],
     without_checksum: bool,
     of_another: bool,
@@ -87,6 +89,11 @@ def restore(
     from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 
     moment = one_moment(at, revision, snapshot_name)
+    if cancel:
+        if snapshot_name or moment or rehearse or lost:
+            raise click.UsageError("--cancel takes no backup, moment, --rehearse or --lost.")
+        RestoreRun(call, RestoreOptions(), "", None, url, into, meant).cancel()
+        return
     is_own_backup = (snapshot_name is not None or moment is not None) and not (into or of_another)
     if rehearse and not is_own_backup:
         raise click.UsageError("--rehearse needs a backup or a moment, and no other cluster.")

@@ -13,7 +13,7 @@ from etcdpilot.backups.lineage import ANOTHER_CLUSTER, REQUESTED
 from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import Finder, is_path, key_options
 from etcdpilot.console.cluster_selection import select_cluster
-from etcdpilot.console.dialog import Terminal
+from etcdpilot.console.dialog import Terminal, confirm
 from etcdpilot.console.invocation import Invocation
 from etcdpilot.console.moments import chains_of, snapshot_or_moment
 from etcdpilot.console.restores import after_text, backup_text, confirm_restore
@@ -24,6 +24,7 @@ from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.moments import LATEST, PastMoment
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.workflows.backup import restore
+from etcdpilot.workflows.backup.cancel_restore import cancelling
 from etcdpilot.workflows.backup.restore_checks import require_newest
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.change.execute import execute, preview
@@ -126,6 +127,19 @@ class RestoreRun:
             say(after_text(cluster.wanted, restore.completed_restore(cluster.state)))
             if advice := lost_site.closing_advice(cluster):
                 say(advice)
+
+    def cancel(self) -> None:
+        cluster = self.target()
+        ask_once = cache(partial(confirm, "Cancel the restore, and start the old members?"))
+
+        def ask(context: ClusterContext, plan: Plan) -> None:
+            if not self.call.yes:
+                ask_once()
+
+        terminal = Terminal(ask, self.call.format)
+        asyncio.run(execute(cluster.file, cluster.state, cancelling(cluster.state), terminal))
+        if self.call.prints_text:
+            say(f"✓ The restore is cancelled. {cluster.wanted.name} has its data as before.")
 
     async def open_and_restore(self, *, continues: bool = False) -> None:
         call, word, moment, cluster = self.call, self.word, self.moment, self.target()

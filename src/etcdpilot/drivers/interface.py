@@ -131,6 +131,10 @@ class Driver(ABC):
         `flags`: of `snapshot restore`."""
 
     @abstractmethod
+    async def discard_restored_data(self) -> None:
+        """Give up what `restore_data` has prepared. Can be repeated."""
+
+    @abstractmethod
     async def activate_data(self, mark: str) -> None:
         """Make the restored data its own. HostFailed if it has other data."""
 

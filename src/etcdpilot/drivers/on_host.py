@@ -135,6 +135,9 @@ class HostDriver(Driver):
         )
         await (await self.host()).prepare_data(restoration)
 
+    async def discard_restored_data(self) -> None:
+        await (await self.host()).discard_prepared(self.member.paths.data)
+
     async def activate_data(self, mark: str) -> None:
         from etcdpilot.hosts import separate_wal
 

@@ -147,6 +147,12 @@ class PodData(InNamespace, Driver):
         nodes = (x.noted(NODE_ANNOTATION) for x in claims if x.mark == mark and x.is_ready)
         return sorted(filter(None, nodes))
 
+    async def discard_restored_data(self) -> None:
+        await self._require_lock()
+        for claim in await self.claims.all():
+            if claim.state is pods.ClaimState.PREPARED:
+                await self.claims.note(claim, {ASIDE_ANNOTATION: "unused"}, pods.ClaimState.ASIDE)
+
     async def activate_data(self, mark: str) -> None:
         await self._require_lock()
         claims, name = await self.claims.all(), self.member.name

@@ -117,6 +117,18 @@ rm -rf -- "$beside"
 """
 )
 
+# $1 the data directory. The mark goes first, so that a part is never taken for the whole.
+DISCARD = (
+    BESIDE
+    + r"""
+set -eu
+beside=$(beside "$1")
+[ -e "$beside" ] || exit 0
+go_into_own "$beside"
+rm -f -- ready/mark && sync -f . && rm -rf -- "$beside"
+"""
+)
+
 
 # The same on this machine. Failures are raised as OSError and RuntimeError.
 
@@ -180,6 +192,15 @@ async def run_tool(tool: Path, *words: str) -> None:
             process.kill()
     if process.returncode:
         raise RuntimeError("\n".join(output.decode(errors="replace").splitlines()[-3:]))
+
+
+def discard_here(data: Path) -> None:
+    folder = beside(data)
+    if (mark := folder / "ready" / "mark").exists():
+        mark.unlink()
+        sync(mark.parent)
+    if folder.exists():
+        shutil.rmtree(folder)
 
 
 def place_here(data: Path, mark: str) -> None:

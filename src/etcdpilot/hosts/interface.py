@@ -139,6 +139,9 @@ class Host(Protocol):
         """Restore a snapshot next to the data directory, unless this restore has already done
         so."""
 
+    async def discard_prepared(self, path: str) -> None:
+        """Delete the data that was prepared for this data directory, if there is any."""
+
     async def place_data(self, path: str, mark: str, *, user: str) -> None:
         """Rename the prepared data to the data directory. HostFailed if that contains other
         data."""

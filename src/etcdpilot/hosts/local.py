@@ -188,6 +188,12 @@ class LocalHost:
         with self._blamed(f"The data of {self.name} could not be restored"):
             await prepare_here(restoration)
 
+    async def discard_prepared(self, path: str) -> None:
+        from etcdpilot.hosts.data_restore import discard_here
+
+        with self._blamed(f"The unpacked snapshot of {self.name} could not be deleted"):
+            discard_here(Path(path))
+
     async def place_data(self, path: str, mark: str, *, user: str) -> None:
         from etcdpilot.hosts.data_restore import place_here
 

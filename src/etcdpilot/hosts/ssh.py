@@ -308,6 +308,9 @@ class SshHost:
             patience=data_restore.PREPARE_SECONDS,
         )
 
+    async def discard_prepared(self, path: str) -> None:
+        await self.shell.run("deleting the unpacked snapshot", data_restore.DISCARD, path)
+
     async def place_data(self, path: str, mark: str, *, user: str) -> None:
         await self.shell.run(
             "moving the restored data to its data directory", data_restore.PLACE, path, mark, user

@@ -4,6 +4,7 @@ import hashlib
 import os
 import shutil
 from dataclasses import replace
+from itertools import takewhile
 from pathlib import Path
 
 from etcdpilot.files.atomic_writes import writing
@@ -83,6 +84,18 @@ def note_former(
             restored=restore.source.revision,
         )
     state.write(FORMER, (*before, former))
+
+
+def forget_former_since(state: LockedState, cluster_id: str) -> None:
+    """Undo `note_former` for a cluster that goes on, and for restores of it that never started."""
+    earlier = takewhile(lambda each: each.cluster_id != cluster_id, state.read(FORMER))
+    state.write(FORMER, tuple(earlier))
+
+
+def forget_restore(state: LockedState) -> None:
+    """Drop the record and the files of a cancelled restore."""
+    delete_copies(state)
+    state.close_operation(OperationKind.RESTORE)
 
 
 def note_revision(state: LockedState, restore: Restore) -> None:

@@ -348,6 +348,10 @@ class MemoryHost:
             data = restored_data(self.world, snapshot, restoration.flags)
             machine.prepared[restoration.data] = restoration.mark, data
 
+    async def discard_prepared(self, path):
+        async with self.changing("deleting the unpacked snapshot") as machine:
+            machine.prepared.pop(path, None)
+
     async def place_data(self, path, mark, *, user):
         async with self.changing("placing restored data") as machine:
             if path not in machine.prepared and machine.data.get(path):

@@ -14,7 +14,7 @@ from etcdpilot.model.state.rotation import Rotation
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.certificates import CertificateFacts
-    from etcdpilot.model.state.restore_record import Former, Restore
+    from etcdpilot.model.state.restore_record import Former, ReplacedCluster, Restore
     from etcdpilot.model.state.rollout import Rollout
 
 
@@ -117,8 +117,8 @@ class RecordedState:
             else (*signs, *other)
         )
 
-    def restored_as(self, new: Restore) -> RecordedState:
-        """Take the identity of the restored cluster."""
+    def restored_as(self, new: Restore | ReplacedCluster) -> RecordedState:
+        """Take the identity of the restored cluster, or of the one that it has replaced."""
         return replace(
             self, token=new.token, cluster_id=new.cluster_id, member_ids=new.member_ids, formed=True
         )

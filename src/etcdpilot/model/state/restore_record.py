@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
+from datetime import datetime
 
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.libs.snapshot.values import KeysHash
@@ -25,6 +26,7 @@ V2_IS_MISSING = "A snapshot contains only v3 keys, not those of etcd's v2 API."
 V2_ELSEWHERE = f"Only the backups of {mention('backup save')} and of upkeep have the v2 keys."
 V2_IS_NOT_SAVED = f"{V2_IS_MISSING} This cluster serves that API. {V2_ELSEWHERE}"
 
+KUBERNETES = b"/registry/"  # begins its keys
 MiB = 1 << 20
 
 
@@ -119,6 +121,16 @@ class RestoreSource:
 
 
 @dataclass(frozen=True, slots=True)
+class ReplacedCluster:
+    """The identity that a restore has replaced, to which it returns if it is cancelled."""
+
+    token: str
+    cluster_id: str  # hex
+    member_ids: tuple[tuple[str, str], ...]
+    holders: tuple[str, ...]  # the members that had its data when they were stopped
+
+
+@dataclass(frozen=True, slots=True)
 class Restore:
     """Recorded before the first change, so that the next run continues after an interruption."""
 
@@ -137,6 +149,7 @@ class Restore:
     missed_store: bool = False  # one could not be read, and may have more
     is_elsewhere: bool = False  # its hosts are not known to be those of the old cluster
     last_terms: tuple[tuple[str, int], ...] = ()  # of the old members at their stop; 0 if unknown
+    replaced: ReplacedCluster | None = None  # from the switch until the start
 
     @property
     def members(self) -> tuple[str, ...]:
@@ -163,7 +176,7 @@ class Restore:
         return replace(self, source=replace(self.source, old_logs=logs))
 
     def moved_on(self, *, done: bool = False) -> Restore:
-        return replace(self, started=True, done=done)
+        return replace(self, started=True, done=done, replaced=None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,6 +190,23 @@ class Former:
     may_run: bool | None = None  # it is not known to have ended; None from earlier releases
     partly_seen: bool = False  # the restore has not seen its hosts, or one of its stores
     restored: int = 0  # the revision with which the next cluster began, before it was raised
+
+
+@dataclass(frozen=True, slots=True)
+class GivenUpCopy:
+    """The data of a member, with writes that the cluster will lack."""
+
+    member: str
+    cluster_id: str = ""
+    side: tuple[str, ...] = ()  # the members that share its history
+    rank: tuple[int, ...] = ()  # the best copy of a side has the highest
+    is_of_kubernetes: bool = False
+    name: str = ""  # of the kept copy; empty until it is set aside
+    noted_at: datetime | None = None
+
+    def shares_side(self, other: GivenUpCopy) -> bool:
+        are_mates = self.member in other.side or other.member in self.side
+        return self.name == other.name or (are_mates and self.cluster_id == other.cluster_id)
 
 
 def identity_of(

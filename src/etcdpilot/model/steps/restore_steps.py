@@ -142,6 +142,25 @@ class ProveRestored(KeepsMembership):
         return f"check the restored keys of {listed(self.members)}, and a write"
 
 
+@dataclass(frozen=True, slots=True)
+class CancelRestore(OfMembers, KeepsMembership):
+    """Record the old identity again, and discard the unpacked snapshot, which has never served."""
+
+    members: tuple[str, ...]
+    source: str
+
+    traits = Trait.NEEDS_NO_MEMBERS
+    effects = NO_EFFECT
+
+    def __str__(self) -> str:
+        return f"keep the old data and cluster ID, and discard what was unpacked from {self.source}"
+
+
 RestoreStep = (
-    PrepareData | KeepDeletedFiles | SwitchToRestoredCluster | ActivateRestoredData | ProveRestored
+    CancelRestore
+    | PrepareData
+    | KeepDeletedFiles
+    | SwitchToRestoredCluster
+    | ActivateRestoredData
+    | ProveRestored
 )

@@ -9,6 +9,8 @@ from enum import Enum
 from etcdpilot.model.advice import Advice, Command, Remedy, mention
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
+from etcdpilot.model.state.restore_record import Restore
+from etcdpilot.model.steps.restore_steps import RESCUED
 
 
 class Admission(Enum):
@@ -100,6 +102,14 @@ def second_exit(operation: OpenOperation) -> Advice:
     return "If it cannot be finished, " + SECOND_EXITS[operation.kind]
 
 
+def way_to_cancel(restore: Restore) -> Remedy:
+    """Offer to cancel a restore, unless its record shows that it has moved old data."""
+    has_moved = any(not path.endswith(RESCUED) for _, path in restore.kept)
+    if restore.replaced is None or has_moved:
+        return Remedy()
+    return Remedy("To cancel it, and keep the old data:", Command("restore --cancel"))
+
+
 def admissions(command: str) -> dict[OperationKind, Admission]:
     """The row of a command such as `member remove etcd-2`. KeyError if it has none."""
     words = command.split()
@@ -123,7 +133,12 @@ def refusal_by(operation: OpenOperation, cluster: str) -> Refusal:
         return Refusal(
             f"The restore from {operation.restore.source.name} is not finished.",
             "The old cluster was stopped, and the new one has not started yet.",
-            Remedy("Continue it:", operation.command, second_exit(operation)),
+            Remedy(
+                "Continue it:",
+                operation.command,
+                way_to_cancel(operation.restore),
+                second_exit(operation),
+            ),
             "REF-007",
         )
     if operation.kind is OperationKind.DESTROY:

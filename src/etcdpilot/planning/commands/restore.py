@@ -69,6 +69,7 @@ from etcdpilot.planning.checks.learners import upgrade_first
 from etcdpilot.planning.checks.scattered import moved_members
 from etcdpilot.planning.checks.suspects import suspect_restore_refusals
 from etcdpilot.planning.checks.v2_api import serving_v2
+from etcdpilot.planning.commands.open_operations import way_to_cancel
 from etcdpilot.planning.commands.recover_quorum import nothing_to_recover
 from etcdpilot.planning.converge.members import is_used_again, needs_binary, voting
 from etcdpilot.planning.converge.returned import returned_warnings, set_aside_steps
@@ -381,6 +382,10 @@ def warnings(inputs: RestoreInput) -> Iterator[Advice]:
                 "These clients keep their state in this cluster. Prepare them before you go on.",
                 Remedy(*lines).indented("    "),
             )
+    if inputs.begun and restore.replaced is not None:
+        loss = f"The cluster will only have the keys in {source.name}: newer writes are lost."
+        if reminder := Remedy(None if source.old_logs else loss, way_to_cancel(restore)):
+            yield reminder
     yield from lost_member_warnings(inputs)
     yield from source.accepted_loss
     if inputs.begun and source.old_logs is None:

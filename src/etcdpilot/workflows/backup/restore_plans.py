@@ -220,7 +220,11 @@ def new_restore(
     cluster, ids = identity_of(staying(context.wanted, lost), token)
     is_elsewhere = not has_same_hosts(context) or bool(before and before.is_elsewhere)
     new = Restore(verb, source, token, cluster, ids, source.bump, lost, is_elsewhere=is_elsewhere)
-    return replace(new, kept=before.kept, v2_before=before.v2_before) if before else new
+    return (
+        replace(new, kept=before.kept, v2_before=before.v2_before, replaced=before.replaced)
+        if before
+        else new
+    )
 
 
 def has_same_hosts(context: ClusterContext) -> bool:

@@ -259,12 +259,14 @@ async def restore(
     *,
     lost: Sequence[str] = (),
     keep_revisions: bool = False,
+    cancel: bool = False,
 ) -> AsyncIterator[Change]:
     """Yield the restore of a backup in the store, or without one, the rest of an interrupted one.
 
     Files, moments and other stores are known only to the command line.
     """
     from etcdpilot.backups.verification import snapshot_named
+    from etcdpilot.workflows.backup.cancel_restore import cancelling
     from etcdpilot.workflows.backup.restore import SnapshotFile, restoring, terms_for
     from etcdpilot.workflows.backup.restore_checks import require_newest
     from etcdpilot.workflows.backup.restore_plans import RestoreOptions
@@ -272,8 +274,8 @@ async def restore(
     from etcdpilot.workflows.context.recorded_changes import chains_in
 
     options = RestoreOptions(lost=tuple(lost), keep_revisions=keep_revisions)
-    if backup is None:
-        yield restoring(cluster.state, None, options)
+    if backup is None or cancel:
+        yield cancelling(cluster.state) if cancel else restoring(cluster.state, None, options)
         return
     store = store_of(cluster.wanted, cluster.state)
     if backup == "latest":

@@ -40,6 +40,7 @@ from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.steps.steps import StopMembers
 from etcdpilot.planning.checks.data import host_name, lost_data
 from etcdpilot.planning.checks.scattered import moved_members
+from etcdpilot.planning.commands.open_operations import way_to_cancel
 from etcdpilot.planning.commands.recover_quorum import only_writer
 from etcdpilot.planning.commands.rescue import no_authority_to_sign, rescue_steps
 from etcdpilot.planning.commands.space import disarm_steps
@@ -257,7 +258,8 @@ class OwnWays:
         elif restore.started:
             later = []
         if not later:
-            return Repair.by(cause, command, "Finish what was interrupted")
+            finishing = Repair.by(cause, command, "Finish what was interrupted")
+            return replace(finishing, remedy=Remedy(finishing.remedy, way_to_cancel(restore)))
         newest = max(later, key=lambda each: each.revision or 0)
         keeping = Remedy(
             f"To keep them, stop the members, save the data of {newest.name} on its host or volume, and restore that:",

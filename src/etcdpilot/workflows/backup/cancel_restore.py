@@ -1,0 +1,65 @@
+"""Cancels an interrupted restore or recovery, and starts the old members with their data."""
+
+from pathlib import Path
+
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import ClusterFailed, Refused
+from etcdpilot.model.next_step import USE_REPAIR
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.state.membership import Quorum
+from etcdpilot.model.state.restore_record import Restore
+from etcdpilot.observing.recorded_state import remember
+from etcdpilot.planning.commands.cancel_restore import cancel_plan
+from etcdpilot.planning.commands.recover_quorum import with_data
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.restores import forget_restore, unfinished
+from etcdpilot.workflows.backup import restore_plans
+from etcdpilot.workflows.change import operations, planning_input
+from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Goal
+from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
+
+COMMAND = "restore --cancel"
+
+
+def cancelling(root: Path) -> Change:
+    """Return the change. The restore stays on record until its end, so it can be repeated."""
+    lost = frozenset(interrupted(StateFolder(root)).lost)
+    return Change(COMMAND, plan, lost=lost, goal=Goal.STOP, then=start_old_members)
+
+
+def interrupted(state: StateFolder) -> Restore:
+    restore = unfinished(state)
+    if restore is None:
+        remedy = Remedy(
+            "To undo a complete one, restore the copy that it has kept. To see those:",
+            Command("backup list"),
+        )
+        raise Refused("There is no interrupted restore to cancel.", remedy=remedy, code="REF-011")
+    return restore
+
+
+async def plan(context: ClusterContext) -> Plan:
+    recorded = planning_input.with_provided(context, remember(context.state, context.identity))
+    return cancel_plan(await restore_plans.look(context, recorded), interrupted(context.state))
+
+
+async def start_old_members(context: LockedContext, outcome: ChangeOutcome) -> Change | None:
+    """Return the stage that starts them. Raises ClusterFailed if they are too few for a quorum."""
+    if not context.identity.formed:
+        return await finish(context, outcome)
+    inputs = await restore_plans.look_at_cluster(context)
+    members = inputs.observed.membership
+    holders = members.voters.intersection(with_data(inputs, inputs.recorded.cluster_id))
+    if members.quorum.holds or Quorum(len(members.voters), len(holders)).holds:
+        return Change(COMMAND, operations.start, goal=Goal.KEEP_HEALTHY, then=finish)
+    forget_restore(context.state)
+    raise ClusterFailed(
+        "The restore is cancelled, and the old cluster has no quorum.",
+        why=f"Voters that can be reached and have data: {len(holders)} of {len(members.voters)}.",
+        remedy=USE_REPAIR,
+    )
+
+
+async def finish(context: LockedContext, outcome: ChangeOutcome) -> Change | None:
+    forget_restore(context.state)
+    return None
