@@ -51,10 +51,13 @@ class HelperPods(InNamespace):
         *,
         image_advice: Advice = "",
         files: Mapping[str, bytes] | None = None,
+        alone: bool = True,
     ) -> AsyncIterator[KubeObject]:
         """Yields the pod once its container runs. `parts`: that container, and more of its spec.
-        `files` go into a Secret of the same name, which Kubernetes deletes with the pod."""
-        await self.remove_all(wait=False)
+        `files` go into a Secret of the same name, which Kubernetes deletes with the pod.
+        Unless it runs `alone`, other helpers stay: they may belong to a change that is running."""
+        if alone:
+            await self.remove_all(wait=False)
         try:
             pod = await self._create(helper_pod(self.wanted, self.member, name, *parts))
             if files:

@@ -1,10 +1,17 @@
 """Describes old data that no member uses: what we set aside, and what people renamed."""
 
+import posixpath
+import re
 from collections.abc import Mapping
 from dataclasses import field
 from datetime import datetime
 
 from etcdpilot.libs.values import dataclass
+
+CLAIM_PREFIX = "pvc/"
+PRUNING = ".pruning"  # ends the name of a copy while it is deleted
+# The member may have a host, also an IPv6 address. Then a path, or a claim.
+NAME = re.compile(r"([^/]+):(/(?!/).*|pvc/.+|[a-z][a-z0-9.-]*-data-\d+)")
 
 
 def kept_name(member: str, path: str) -> str:
@@ -12,12 +19,20 @@ def kept_name(member: str, path: str) -> str:
     return f"{member}:{path}" if member else path
 
 
+def split_name(name: str) -> tuple[str, str] | None:
+    """Return the member and the path, or None if this does not name a copy on a host or volume."""
+    if (match := NAME.fullmatch(name)) is None:
+        return None
+    member, path = match.groups()
+    return member, posixpath.normpath(path) if "/" in path else CLAIM_PREFIX + path
+
+
 @dataclass(frozen=True, slots=True)
 class KeptCopy:
     """One kept copy. None and "" mean not known."""
 
     member: str  # beside whose data it lies; empty for a file in the state directory
-    path: str  # of the directory or file, or the name of a volume claim
+    path: str  # of the directory or file, or pvc/NAME for a volume claim
     host: str = ""
     time: datetime | None = None  # when it was set aside
     reason: str = ""
@@ -25,6 +40,9 @@ class KeptCopy:
     size: int | None = None  # the bytes that its deletion would free
     cluster_id: str = ""
     problem: str = ""  # why it could not be read
+    is_estimate: bool = False  # the revision depends on keys that were not read
+    wal: str = ""  # its WAL directory, if that is not below `path`
+    parts: tuple[str, ...] = ()  # its folders or files, without links; `path` may have other things
 
     @property
     def name(self) -> str:

@@ -14,13 +14,14 @@ from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.logins import HostKeys
 from etcdpilot.rendering import first_release
 from etcdpilot.state.directory import LockedState, StateFolder
-from etcdpilot.state.record_types import Record
-from etcdpilot.state.records import LEFT, LOGINS, MACHINES, MachineDocuments
+from etcdpilot.state.record_types import Stored
+from etcdpilot.state.records import FORMER_MACHINES, LEFT, LOGINS, MACHINES, MachineDocuments
 
 Machines = tuple[MemberSpec, ...]
+MOST_FORMER = 12
 
 
-def machines_in(record: Record[MachineDocuments], state: StateFolder) -> Machines:
+def machines_in(record: Stored[MachineDocuments], state: StateFolder) -> Machines:
     """SpecError if an entry does not describe a member."""
     try:
         return tuple(decode(MemberSpec, document) for document in state.read(record))
@@ -103,6 +104,7 @@ def missed_a_restore(old: MemberSpec, state: StateFolder) -> bool:
 def note_machines(wanted: ClusterSpec, state: LockedState, not_reached: Container[str]) -> None:
     """Record the machines of all members after a completed change. `not_reached`: the members whose
     hosts were out of reach."""
+    note_former_machines(wanted, state)
     state.write(MACHINES, tuple(map(document_of, wanted.members)))
     note_left_machines(wanted, state, not_reached)
     if wanted.auth is not None:
@@ -110,6 +112,19 @@ def note_machines(wanted: ClusterSpec, state: LockedState, not_reached: Containe
         for consumer in wanted.consumers:
             programs[consumer.etcd_user] = (*programs.get(consumer.etcd_user, ()), consumer.title)
         state.write(LOGINS, replace(state.read(LOGINS), programs=programs))
+
+
+def note_former_machines(wanted: ClusterSpec, state: LockedState) -> None:
+    """Remember the hosts and the paths that members leave, where their kept copies stay."""
+    if wanted.pods is not None:  # claims have labels
+        return
+    before = machines_in(FORMER_MACHINES, state)
+    leaving = (replace(each, name=plain_name(each.name)) for each in wanted.former)
+    places = {(x.host, x.paths.data): x for x in (*before, *machines_in(MACHINES, state), *leaving)}
+    for member in wanted.members:
+        places.pop((member.host, member.paths.data), None)
+    if (former := tuple(places.values())[-MOST_FORMER:]) != before:
+        state.note(FORMER_MACHINES, tuple(map(document_of, former)))
 
 
 def note_new_addresses(wanted: ClusterSpec, state: LockedState, rebuilt: Container[str]) -> None:

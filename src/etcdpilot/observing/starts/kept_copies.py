@@ -1,0 +1,189 @@
+"""Finds, describes and fetches the kept copies of one member, through a shell beside its data."""
+
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
+
+from etcdpilot.hosts.data_download import KEPT
+from etcdpilot.hosts.data_files import download
+from etcdpilot.hosts.failed_start_scripts import BLOCK, RunScript
+from etcdpilot.hosts.kept_folders import SEARCH_KEPT, parse_survey
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.libs.snapshot.bbolt import Corrupt
+from etcdpilot.libs.snapshot.table_values import StoredMember
+from etcdpilot.libs.snapshot.tables import read_tables
+from etcdpilot.libs.wal.head import HEAD, owner
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.kept_copies import KeptCopy
+from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.observing.starts.data_damage import BoltPieces, ReadPiece
+from etcdpilot.observing.starts.data_files import in_pieces
+from etcdpilot.observing.starts.kept_layout import (
+    KeptFiles,
+    KeptLayout,
+    reason_in_name,
+    time_in_name,
+)
+from etcdpilot.observing.starts.last_revision import LastRevision, last_revision
+
+
+@dataclass(frozen=True, slots=True)
+class DataOwner:
+    """Whose data it is: the IDs in its WAL, and the members in its database."""
+
+    member_id: str = ""
+    cluster_id: str = ""
+    members: tuple[StoredMember, ...] = ()
+
+    @property
+    def candidates(self) -> list[StoredMember]:
+        """Without a WAL, the database may be that of any member."""
+        return [each for each in self.members if self.member_id in ("", as_hex(each.id))]
+
+    def lists(self, member_id: str) -> bool:
+        return any(as_hex(each.id) == member_id for each in self.members)
+
+
+async def kept_beside(
+    run: RunScript, place: StartQuestion, others: Iterable[str] = ()
+) -> list[KeptCopy]:
+    """List the copies in and beside this data directory. Raise HostFailed if it cannot be searched.
+
+    `others`: the data directories of the other etcds on that host.
+    """
+    copies = await kept_files(run, place, others)
+    return [await described(run, place, *each) for each in copies]
+
+
+async def layout_at(run: RunScript, place: StartQuestion, others: Iterable[str] = ()) -> KeptLayout:
+    printed = await run("looking for kept copies", SEARCH_KEPT, place.data, place.wal, *others)
+    return KeptLayout(parse_survey(printed), place)
+
+
+async def kept_files(
+    run: RunScript, place: StartQuestion, others: Iterable[str] = ()
+) -> list[tuple[KeptFiles, DataOwner]]:
+    """Return the copies of this member, each with its WAL."""
+    layout = await layout_at(run, place, others)
+    copies = [(each, await owner_of(run, each)) for each in layout.copies()]
+    if all(each.logs and each.database and layout.is_own_by_place(each.path) for each, _ in copies):
+        return copies
+    live = await owner_of(run, layout.live)
+    own = []
+    for files, whose in with_separate_logs(copies):
+        if not is_own(files, whose, layout, live):
+            continue
+        # Whoever renames only the database leaves its last writes in the member's WAL.
+        if not (files.logs or live.members) and whose.lists(live.member_id):
+            borrowing = replace(files, wal=layout.live.wal, borrows_wal=True)
+            own.append((borrowing, replace(live, members=whose.members)))
+        else:
+            own.append((files, whose))
+    return own
+
+
+def with_separate_logs(
+    copies: list[tuple[KeptFiles, DataOwner]],
+) -> list[tuple[KeptFiles, DataOwner]]:
+    """Give each single WAL to a database that lists its member: the one written closest to it."""
+    joined = [each for each in copies if not each[0].is_only_wal]
+    for log, writer in (each for each in copies if each[0].is_only_wal):
+        fitting = [
+            (abs(files.database.written - log.logs[-1].written), at)
+            for at, (files, whose) in enumerate(joined)
+            if files.database and not files.logs and whose.lists(writer.member_id)
+        ]
+        if not fitting:
+            joined.append((log, writer))
+            continue
+        _, at = min(fitting)
+        files, whose = joined[at]
+        files = replace(files, wal=log.wal, parts=(*files.parts, *log.parts))
+        joined[at] = files, replace(writer, members=whose.members)
+    return joined
+
+
+def is_own(files: KeptFiles, whose: DataOwner, layout: KeptLayout, live: DataOwner) -> bool:
+    """Tell a copy from the data of a stopped neighbour, which never has the same peer URL."""
+    place = layout.place
+    if layout.is_own_by_place(files.path):
+        return True
+    urls = {url for each in live.candidates if live.member_id for url in each.peer_urls}
+    if "initial-advertise-peer-urls" in place.options:
+        urls = set(place.peer_urls)
+    has_old_name = layout.has_old_name(files.path)
+    if not (urls and whose.candidates):
+        return has_old_name or (bool(live.member_id) and whose.member_id == live.member_id)
+    if any(urls.intersection(each.peer_urls) for each in whose.candidates):
+        return True
+    # The member has got another address since, or TLS.
+    ports = {url.rpartition(":")[2] for url in urls}
+    former = (url for each in whose.candidates if each.name == place.name for url in each.peer_urls)
+    return has_old_name and any(url.rpartition(":")[2] in ports for url in former)
+
+
+async def owner_of(run: RunScript, files: KeptFiles) -> DataOwner:
+    result = await in_pieces(run, partial(read_owner, files))
+    return result.value if isinstance(result, Known) else DataOwner()
+
+
+def read_owner(files: KeptFiles, read: ReadPiece) -> DataOwner:
+    ids = owner(read(files.logs[-1].path, 0, BLOCK)[:HEAD]) if files.logs else ("", "")
+    with suppress(Corrupt):
+        if files.database and files.database.size:
+            database = BoltPieces(files.database.listed, read, BLOCK)
+            return DataOwner(*ids, read_tables(database).members)
+    return DataOwner(*ids)
+
+
+async def described(
+    run: RunScript, place: StartQuestion, files: KeptFiles, whose: DataOwner
+) -> KeptCopy:
+    wal = files.wal.path if files.wal and not files.borrows_wal else files.path
+    copy = KeptCopy(
+        place.name,
+        files.path,
+        place.host,
+        time_in_name(files.path) or datetime.fromtimestamp(files.changed, UTC),
+        reason_in_name(files.path),
+        size=files.used or None,
+        cluster_id=whose.cluster_id,
+        problem=files.problem,
+        wal="" if f"{wal}/".startswith(f"{files.path}/") else wal,
+        parts=files.parts,
+    )
+    if copy.problem:
+        return copy
+    result = await in_pieces(run, partial(read_revision, files))
+    if not isinstance(result, Known):
+        return replace(copy, problem=result.why)
+    return replace(copy, revision=result.value.number, is_estimate=not result.value.is_exact)
+
+
+def read_revision(files: KeptFiles, read: ReadPiece) -> LastRevision:
+    """Raise ValueError if only a salvage could tell."""
+    if files.database is None or not files.database.size:
+        raise ValueError("it has no database")
+    try:
+        database = BoltPieces(files.database.listed, read, BLOCK)
+        database.require_whole()
+        return last_revision(database, [each.listed for each in files.logs], read)
+    except Corrupt as wrong:
+        raise ValueError(f"its database is damaged: {wrong}") from None
+
+
+async def fetch_kept(run: RunScript, member: str, files: KeptFiles, into: Path) -> None:
+    """Write the copy as a data directory of this machine."""
+    sources = {f"member/snap/{x.name}": x for x in files.snap.files.values()} if files.snap else {}
+    sources |= {"member/snap/db": files.database} if files.database else {}
+    sources |= {f"member/wal/{each.name}": each for each in files.logs}
+    for name in filter(KEPT.fullmatch, sources):
+        file = sources[name]
+        await download(run, file.path, file.size, into / name)
+        if (into / name).stat().st_size != file.size:
+            what = f"{file.path} of {member} has changed while it was fetched."
+            raise HostFailed(member, what, remedy="Run the same command again.")

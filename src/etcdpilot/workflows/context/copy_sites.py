@@ -1,0 +1,185 @@
+"""Says where the kept copies of a cluster may be, and opens a shell there."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import AsyncIterator, Callable, Iterable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import TYPE_CHECKING
+
+from etcdpilot.drivers.registry import driver_of
+from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.hosts.cluster_hosts import hosts_of
+from etcdpilot.hosts.failed_start_scripts import RunScript
+from etcdpilot.model.member_refs import MemberRef, MemberRole, plain_name, read_member
+from etcdpilot.model.reports.kept_copies import CLAIM_PREFIX
+from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.pods import CLUSTER_LABEL, MEMBER_LABEL, ClaimState
+from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.state.records import FORMER_MACHINES, KEPT_DATA, LEFT
+from etcdpilot.workflows.context.machines import machines_in
+
+if TYPE_CHECKING:
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
+    from etcdpilot.workflows.context.over_pods import FoundPods
+
+OpenShell = Callable[..., AbstractAsyncContextManager[RunScript]]  # takes `changes=True` to write
+LOGIN_SECONDS = 3.0
+
+
+@dataclass(frozen=True, slots=True)
+class CopySite:
+    """A data directory and its surroundings. The name of its `place` begins those of its copies."""
+
+    place: StartQuestion
+    shell: OpenShell
+    others: tuple[str, ...] = ()  # the data directories of other etcds there
+    needs_pod: bool = False
+    claim: str = ""  # that is set aside: the data directory itself is a copy then
+    stamp: str = ""  # with which that was set aside
+    capacity: int | None = None  # of that claim
+
+    @classmethod
+    def at(cls, run: RunScript, place: StartQuestion, others: Iterable[str] = ()) -> CopySite:
+        return cls(place, lambda **_: nullcontext(run), tuple(others))
+
+    def path_of(self, path: str) -> str:
+        """Return what a name has for this path of the shell."""
+        if not self.claim:
+            return path
+        inner = path.removeprefix(posixpath.dirname(self.place.data))
+        return CLAIM_PREFIX + self.claim + ("" if path == self.place.data else inner)
+
+    def may_have(self, member: str, path: str) -> bool:
+        """Tell whether the parts of a name lead here. The host can stand for the member."""
+        name, host = self.place.name.partition("@")[0], self.place.host
+        claim = path.removeprefix(CLAIM_PREFIX).partition("/")[0]
+        names = (name, host, f"{name}@{host}", MemberRef(name, MemberRole.LEFT, host))
+        may_have_moved = path.startswith(f"{self.place.data}/")  # with its claim
+        return plain_name(read_member(member)) in names and (claim == self.claim or may_have_moved)
+
+
+async def sites_of(context: ClusterContext, *, former: bool = True) -> list[CopySite]:
+    """List the sites of all members, and of the `former` ones. Nothing connects to a host yet."""
+    wanted = context.wanted
+    if not wanted.has_hosts:
+        return installed_sites(context.installed)
+    if wanted.pods is not None:
+        return await claim_sites(context)
+    sites: dict[tuple[str, str], CopySite] = {}
+    hosts = {each.name: each.host for each in wanted.members}
+    for machine in (*wanted.members, *wanted.former, *(left_behind(context) if former else ())):
+        name = plain_name(machine.name)
+        if machine in (*wanted.members, *wanted.former):
+            driver = driver_of(wanted, machine.name, context.hosts)
+            shell: OpenShell = driver.at_data
+        else:
+            alone = replace(wanted, members=(machine,), former=(), before=())
+            driver, shell = driver_of(alone, name, context.hosts), partial(own_login, alone)
+        if hosts.setdefault(name, machine.host) != machine.host:
+            name = f"{name}@{machine.host}"
+        others = tuple(each.paths.data for each in wanted.members if each.host == machine.host)
+        site = CopySite(replace(driver.start_question(), name=name), shell, others)
+        sites.setdefault((machine.host, machine.paths.data), site)
+    return list(sites.values())
+
+
+def left_behind(context: ClusterContext) -> list[MemberSpec]:
+    """Return where members have been. Earlier releases recorded only the host and the path."""
+    state, model = context.state, context.wanted.members[0]
+    machines = [*reversed(machines_in(FORMER_MACHINES, state)), *machines_in(LEFT, state)]
+    for kept in state.read(KEPT_DATA):
+        paths = replace(model.paths, data=kept.before.removesuffix("/member"))
+        machine = replace(model, name=plain_name(read_member(kept.member)), host=kept.host)
+        machines.append(replace(machine, paths=paths, advertise_peer_urls=("unknown",)))
+    return machines
+
+
+@asynccontextmanager
+async def own_login(alone: ClusterSpec, *, changes: bool = False) -> AsyncIterator[RunScript]:
+    """Log in to the host of a former member. Most are gone for good, so it is not awaited long."""
+    hosts = hosts_of(alone)
+    hosts.login_seconds = scaled(LOGIN_SECONDS)
+    try:
+        async with driver_of(alone, alone.members[0].name, hosts).at_data(changes=changes) as run:
+            yield run
+    finally:
+        await hosts.close()
+
+
+async def claim_sites(context: ClusterContext) -> list[CopySite]:
+    """List the claims that etcd has run with, also those of former members."""
+    from etcdpilot.drivers.kubernetes import KubernetesDriver
+    from etcdpilot.drivers.pod_claims import ASIDE_ANNOTATION, Claim
+    from etcdpilot.drivers.pod_namespace import InNamespace
+    from etcdpilot.kube.interface import CLAIM
+    from etcdpilot.model.spec.pods import amount
+
+    wanted, sites = context.wanted, []
+    own = InNamespace(wanted)
+    documents = await own.api.list(CLAIM, own.namespace, labels=f"{CLUSTER_LABEL}={wanted.name}")
+    for claim in map(Claim, documents):
+        name = claim.document["metadata"]["labels"].get(MEMBER_LABEL)
+        if not (name and claim.has_run) or claim.is_going or claim.has_no_volume:
+            continue
+        member = wanted.member(name) if name in wanted.names else wanted.members[0]
+        driver = KubernetesDriver(wanted, replace(member, name=name), name, context.hosts)
+        place = replace(driver.start_question(), host="")
+        site = CopySite(place, partial(driver.at_data, claim=claim), needs_pod=True)
+        if claim.state is ClaimState.ASIDE:
+            stamp, capacity = claim.noted(ASIDE_ANNOTATION), amount(claim.capacity or claim.size)
+            site = replace(site, claim=claim.name, stamp=stamp, capacity=int(capacity))
+        sites.append(site)
+    return sites
+
+
+def installed_sites(installed: Iterable[InstalledMember]) -> list[CopySite]:
+    """List the sites of units, static pods and containers that somebody else has set up."""
+    return [
+        CopySite.at(each.machine.run, place_of(each), each.data_on_host)
+        for each in installed
+        if each.data.startswith("/")
+    ]
+
+
+def place_of(member: InstalledMember) -> StartQuestion:
+    options = {name: value for name, value in member.options.items() if value}
+    if "wal-dir" in options:
+        options["wal-dir"] = member.path("wal-dir").rstrip("/")
+    return StartQuestion(member.name, options, member.data.rstrip("/"), member.log, member.host)
+
+
+def chart_sites(found: FoundPods, tools_image: str = "") -> list[CopySite]:
+    """List the sites of somebody else's pods."""
+    return [
+        CopySite(place_of(member), partial(chart_shell, found, at, tools_image), needs_pod=True)
+        for at, member in enumerate(found.config.installed)
+    ]
+
+
+@asynccontextmanager
+async def chart_shell(
+    found: FoundPods, at: int, tools_image: str, *, changes: bool = False
+) -> AsyncIterator[RunScript]:
+    """Use the member's container if it runs and has a shell. Otherwise start a temporary pod."""
+    from etcdpilot.drivers.chart_pods import ChartPods
+    from etcdpilot.model.errors import EtcdpilotError
+    from etcdpilot.observing.pods.pod_volumes import claim_of, helper_spec
+
+    pod = found.pods[at]
+    chart = ChartPods(found.api, found.kubectl, found.group.stateful_set or pod.pod, 0)
+    run: RunScript = partial(chart.run_in, pod.name, pod.container["name"], pod.name)
+    try:
+        await run("looking for a shell", "command -v stat && command -v dd")
+    except EtcdpilotError:
+        if not claim_of(pod):
+            raise
+        run = partial(chart.run_script, pod.name, helper_spec(pod, tools_image))
+    try:
+        yield run
+    finally:
+        for helper in chart.helpers.values():
+            await chart.delete(helper)

@@ -1,0 +1,257 @@
+"""Lists the kept copies of a cluster, and opens one by its name. No copy is ever changed."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Collection, Iterator, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from etcdpilot.backups.plain_snapshot import BackupInput, private_folder, readable
+from etcdpilot.backups.verification import manifest_beside, snapshot_at
+from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.hosts.failed_start_scripts import RunScript
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
+from etcdpilot.libs.snapshot.mvcc import read_revisions
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import EtcdpilotError, HostFailed, SpecError
+from etcdpilot.model.reports.kept_copies import KeptCopies, KeptCopy, kept_name, split_name
+from etcdpilot.observing.starts.kept_copies import (
+    DataOwner,
+    described,
+    fetch_kept,
+    kept_files,
+    layout_at,
+    owner_of,
+)
+from etcdpilot.observing.starts.kept_layout import SET_ASIDE, KeptFiles, time_in_name
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.journal import entries
+from etcdpilot.workflows.context.backup_stores import keyring_of
+from etcdpilot.workflows.context.copy_sites import CopySite, sites_of
+
+if TYPE_CHECKING:
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
+
+HOST_SECONDS, POD_SECONDS = 10.0, 45.0  # for each answer, and not for the whole search
+IN_STATE = {
+    "set-aside/*.db": "given up by a recovery",
+    "before-repair-*.db": "snapshot before a repair",
+}
+
+
+async def kept_copies(
+    context: ClusterContext,
+    *,
+    former: bool = True,
+    reads_volumes: bool = True,
+    silent: Collection[str] = (),
+) -> KeptCopies:
+    """List them all. The hosts of `silent` members are named, and not asked again.
+
+    `former`: also on the hosts of former members. `reads_volumes`: temporary pods may be created.
+    """
+    try:
+        sites = await sites_of(context, former=former)
+    except EtcdpilotError as error:
+        unexamined = dict.fromkeys(sorted(context.wanted.names), error.summary)
+        return replace(await copies_at((), context.state), unexamined=unexamined)
+    sites = [each for each in sites if each.place.name not in silent]
+    kept = await copies_at(sites, context.state, reads_volumes=reads_volumes)
+    unasked = dict.fromkeys(silent, "Its host is unreachable.")
+    return replace(kept, unexamined={**unasked, **kept.unexamined})
+
+
+async def copies_at(
+    sites: Sequence[CopySite], state: StateFolder | None = None, *, reads_volumes: bool = True
+) -> KeptCopies:
+    """Search all sites at the same time, and the state directory."""
+    unexamined: dict[str, str] = {}
+
+    async def search(site: CopySite) -> list[KeptCopy]:
+        why = "Its volume was not read."
+        try:
+            if reads_volumes or not site.needs_pod:
+                return await copies_of(site)
+        except EtcdpilotError as error:
+            why = error.summary
+        if site.claim:
+            return [as_claim(KeptCopy(site.place.name, "", problem=why.removesuffix(".")), site)]
+        unexamined[site.place.name] = why
+        return []
+
+    copies: dict[tuple[str, str], KeptCopy] = {}
+    for site, listed in zip(sites, await asyncio.gather(*map(search, sites)), strict=True):
+        for copy in listed:  # members on one host may have the same surroundings
+            copies.setdefault((copy.member if site.needs_pod else copy.host, copy.path), copy)
+    everything = list(copies.values())
+    if state is not None:
+        everything = [*with_commands(everything, state), *copies_in_state(state.root)]
+    everything.sort(key=lambda each: (-each.time.timestamp() if each.time else 0, each.name))
+    return KeptCopies(tuple(everything), dict(sorted(unexamined.items())))
+
+
+async def copies_of(site: CopySite) -> list[KeptCopy]:
+    copies = []
+    async with impatient_shell(site) as run:
+        for files, whose in await files_at_site(run, site):
+            copy = await described(run, site.place, files, whose)
+            copy = replace(copy, path=site.path_of(copy.path))
+            copies.append(as_claim(copy, site) if files.path == site.place.data else copy)
+    return copies
+
+
+@asynccontextmanager
+async def impatient_shell(site: CopySite) -> AsyncIterator[RunScript]:
+    """Yield the shell of a site. Raise HostFailed as soon as it stays silent for too long."""
+    seconds = scaled(POD_SECONDS if site.needs_pod else HOST_SECONDS)
+    try:
+        async with AsyncExitStack() as stack, asyncio.timeout(seconds) as limit:
+            run = await stack.enter_async_context(site.shell())
+
+            async def watched(doing: str, script: str, *arguments: str) -> bytes:
+                limit.reschedule(asyncio.get_running_loop().time() + seconds)
+                return await run(doing, script, *arguments)
+
+            yield watched
+    except TimeoutError:
+        what = "No pod could read its volume" if site.needs_pod else "Its host did not answer"
+        raise HostFailed(site.place.name, f"{what} within {seconds:.0f} s.") from None
+
+
+async def files_at_site(run: RunScript, site: CopySite) -> list[tuple[KeptFiles, DataOwner]]:
+    copies = await kept_files(run, site.place, site.others)
+    if site.claim:
+        whole = (await layout_at(run, site.place)).live
+        copies.insert(0, (whole, await owner_of(run, whole)))
+    return copies
+
+
+def as_claim(copy: KeptCopy, site: CopySite) -> KeptCopy:
+    path, time = site.path_of(site.place.data), time_in_name(site.stamp)
+    return replace(copy, path=path, time=time, reason=SET_ASIDE, size=site.capacity)
+
+
+def with_commands(copies: Sequence[KeptCopy], state: StateFolder) -> Iterator[KeptCopy]:
+    """Give as the reason the command that the journal has for the time in a copy's name.
+
+    That is the time of the step, or of the plan before it. Only one change runs at a time.
+    """
+    steps, commands = [], dict[str, str]()
+    with suppress(EtcdpilotError, ValueError):
+        for entry in entries(state) if copies else ():
+            commands[entry.run] = entry.command or commands.get(entry.run, "")
+            steps.append((datetime.fromisoformat(entry.at), commands[entry.run]))
+    for copy in copies:
+        command = ""
+        if copy.reason == SET_ASIDE and copy.time and steps and steps[0][0] <= copy.time:
+            limit = copy.time + timedelta(hours=1)
+            command = next((each for at, each in steps if copy.time <= at < limit), "")
+        yield replace(copy, reason=command or copy.reason)
+
+
+def copies_in_state(root: Path) -> Iterator[KeptCopy]:
+    for pattern, reason in IN_STATE.items():
+        for path in (*root.glob(pattern), *root.glob(f"{pattern}.age")):
+            with suppress(FileNotFoundError):
+                yield copy_in_file(path.absolute(), reason)
+
+
+def copy_in_file(path: Path, reason: str) -> KeptCopy:
+    status = path.stat()
+    time = time_in_name(path.name) or datetime.fromtimestamp(int(status.st_mtime), UTC)
+    copy = KeptCopy("", str(path), "", time, reason, size=status.st_size, parts=(str(path),))
+    try:
+        if manifest := manifest_beside(path):
+            cluster_id = as_hex(manifest.cluster_id) if manifest.cluster_id else ""
+            return replace(copy, revision=manifest.revision, cluster_id=cluster_id)
+        with BoltFile.open(path) as database:
+            return replace(copy, revision=read_revisions(database).current)
+    except (OSError, Corrupt, SpecError) as error:
+        return replace(copy, problem=f"it cannot be read: {error}")
+
+
+@asynccontextmanager
+async def opened_copy(context: ClusterContext, name: str) -> AsyncIterator[BackupInput]:
+    """Yield a copy as a temporary snapshot, with all writes of its WAL."""
+    if split_name(name) is None:
+        keyring = partial(keyring_of, context.wanted, context.state.root)
+        opening = snapshot_at(Path(name), name, keyring)
+    else:
+        opening = opened_at(await sites_of(context), name)
+    async with opening as snapshot:
+        yield snapshot
+
+
+@asynccontextmanager
+async def opened_at(sites: Sequence[CopySite], name: str) -> AsyncIterator[BackupInput]:
+    async with fetched_copy(sites, name) as data, readable(data) as snapshot:
+        yield snapshot
+
+
+@asynccontextmanager
+async def fetched_copy(sites: Sequence[CopySite], name: str) -> AsyncIterator[BackupInput]:
+    """Yield a copy as a temporary data directory. Raise SpecError if there is no such copy."""
+    with private_folder(name) as folder:
+        await fetch_named(sites, name, folder)
+        yield BackupInput(folder, name, is_temporary=True)
+
+
+async def fetch_named(sites: Sequence[CopySite], name: str, into: Path) -> None:
+    member, path = split_name(name) or ("", name)
+    failures, there = [], []
+    possible = (each for each in sites if each.may_have(member, path))
+    for site in sorted(possible, key=lambda each: (not each.claim, each.stamp), reverse=True):
+        async with AsyncExitStack() as stack:
+            try:
+                run = await stack.enter_async_context(site.shell())
+                copies = {site.path_of(x.path): x for x, _ in await files_at_site(run, site)}
+            except HostFailed as error:  # a former host of the member may have it
+                failures.append(error)
+                continue
+            if path == site.place.data:  # to compare it before it is given up
+                live = (await layout_at(run, site.place)).live
+                copies |= {path: live} if live.database or live.logs else {}
+            files = copies.get(path) or copies.get(path.removesuffix("/member"))
+            if files := files or moved_along(path, copies, site):
+                if files.problem:
+                    raise SpecError(f"{name} cannot be read: {files.problem}.")
+                return await fetch_kept(run, member, files, into)
+            there += [kept_name(site.place.name, each) for each in copies]
+    if failures and not there:
+        raise failures[0]
+    raise no_such_copy(name, sites, there, failures)
+
+
+def moved_along(path: str, copies: dict[str, KeptFiles], site: CopySite) -> KeptFiles | None:
+    """Find a copy that was inside the data directory when that was set aside, if only one fits."""
+    data = site.place.data
+    if not path.startswith(f"{data}/"):
+        return None
+    if site.claim:
+        return copies.get(site.path_of(path))
+    inner = path.removeprefix(data)
+    fitting = [x for x in copies if x.startswith(f"{data}.aside-") and x.endswith(inner)]
+    return copies[fitting[0]] if len(fitting) == 1 else None
+
+
+def no_such_copy(
+    name: str, sites: Sequence[CopySite], there: Sequence[str], failures: Sequence[HostFailed]
+) -> SpecError:
+    member, path = split_name(name) or ("", name)
+    members = sorted({each.place.name for each in sites})
+    own = [each.place for each in sites if each.may_have(member, path)]
+    if not sites:
+        why = "The hosts of this cluster are not known. Select it with --host or --pods."
+    elif not own and member not in members:
+        why = f"There is no member {member}. The members are {', '.join(members)}."
+    else:
+        why = "\n    ".join((f"{member} has these:", *there)) if there else ""
+    why = "\n".join((why, *(each.summary for each in failures))).strip()
+    remedy = Remedy("To see all kept copies:", Command("backup list"))
+    return SpecError(f"There is no kept copy {name}.", why=why, remedy=remedy)
