@@ -382,10 +382,7 @@ def warnings(inputs: RestoreInput) -> Iterator[Advice]:
                 "These clients keep their state in this cluster. Prepare them before you go on.",
                 Remedy(*lines).indented("    "),
             )
-    if inputs.begun and restore.replaced is not None:
-        loss = f"The cluster will only have the keys in {source.name}: newer writes are lost."
-        if reminder := Remedy(None if source.old_logs else loss, way_to_cancel(restore)):
-            yield reminder
+    yield from last_reminder(inputs)
     yield from lost_member_warnings(inputs)
     yield from source.accepted_loss
     if inputs.begun and source.old_logs is None:
@@ -421,6 +418,17 @@ def fate_of_present_data(inputs: RestoreInput) -> str:
             f"if etcd still runs then. {DEADLINE}"
         )
     return kept
+
+
+def last_reminder(inputs: RestoreInput) -> Iterator[Advice]:
+    """Repeat the loss of an interrupted restore, and say how to cancel it."""
+    source = inputs.restore.source
+    if not inputs.begun or inputs.restore.replaced is None:
+        return
+    if source.old_logs is None:
+        yield f"The cluster will only have the keys in {source.name}: newer writes are lost."
+    if way := way_to_cancel(inputs.restore):
+        yield way
 
 
 def old_cluster_warnings(inputs: RestoreInput) -> Iterator[str]:
