@@ -174,9 +174,15 @@ class PodData(InNamespace, Driver):
     # Reading.
 
     @asynccontextmanager
-    async def _tools_pod(self, job: str, *, changes: bool = False) -> AsyncIterator[str]:
-        """Yield the name of a pod with a shell that has mounted the member's volume."""
-        claim, pod = await self.claims.current(), await self.own_pod()
+    async def _tools_pod(
+        self, job: str, *, changes: bool = False, claim: Claim | None = None
+    ) -> AsyncIterator[str]:
+        """Yield the name of a pod with a shell that has mounted the member's volume.
+
+        With a `claim`, it mounts that one, and disturbs no other command.
+        """
+        alone, claim = claim is None, claim or await self.claims.current()
+        pod = None if claim and claim.state is pods.ClaimState.ASIDE else await self.own_pod()
         if claim is None or claim.is_going:  # Kubernetes gives such a claim to no new pod
             name = self.member.name
             raise HostFailed(name, f"The volume of {name} was deleted, so it cannot be read.")
@@ -187,12 +193,18 @@ class PodData(InNamespace, Driver):
         )
         if claim.has_no_volume and not node:
             spec |= {"affinity": helper_pods.where_the_member_fits(self.wanted, self.member, ())}
-        async with self.helpers.running(name, (container, spec), image_advice=NEEDS_TOOLS):
+        async with self.helpers.running(
+            name, (container, spec), image_advice=NEEDS_TOOLS, alone=alone
+        ):
             yield name
 
     @asynccontextmanager
-    async def at_data(self, *, changes: bool = False) -> AsyncIterator[RunScript]:
-        async with self._tools_pod("keep" if changes else "read", changes=changes) as name:
+    async def at_data(
+        self, *, changes: bool = False, claim: Claim | None = None
+    ) -> AsyncIterator[RunScript]:
+        async with self._tools_pod(
+            "keep" if changes else "read", changes=changes, claim=claim
+        ) as name:
 
             async def run(doing: str, script: str, *arguments: str) -> bytes:
                 words = ("sh", "-c", script, "sh", *arguments)
