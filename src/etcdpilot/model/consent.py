@@ -19,8 +19,9 @@ class Consent:
 
     keeps: tuple[str, ...] = ()  # the members of the history that stays; others may be given up
     shown: tuple[ShownCopy, ...] | None = None  # None if an option gave the answer
-    accepts_loss: bool = False  # members may start without room for a copy, or behind their backup
+    accepts_loss: bool = False  # of writes, as by a start without a copy or behind a backup
     is_presumed: bool = False  # nobody was asked, because only `keeps` had writes
+    shown_loss: tuple[str, ...] | None = None  # all that it accepts; None if an option does
 
 
 NO_CONSENT = Consent()

@@ -18,8 +18,10 @@ from etcdpilot.model.consent import NO_CONSENT, Consent
 from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.moments import PastMoment
+from etcdpilot.model.next_step import Topic
 from etcdpilot.model.plans.plans import Plan, PlanningInput
-from etcdpilot.model.reports.copies import CopyKind, consent_covers
+from etcdpilot.model.reports.clearance import open_topic
+from etcdpilot.model.reports.copies import CopyKind
 from etcdpilot.model.reports.histories import History, contested
 from etcdpilot.model.reports.survivors import RECOVERIES, Survivor
 from etcdpilot.model.sentences import listed
@@ -31,6 +33,7 @@ from etcdpilot.observing.restore_source import Terms, judged_source
 from etcdpilot.planning.checks.copies import Stakes
 from etcdpilot.planning.checks.scattered import separate_cluster_refusals
 from etcdpilot.planning.commands.recover_quorum import majority_refusal, raft_group, with_data
+from etcdpilot.planning.repair.source import SourceDecision, SourceWish, decide, rivals_among
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.restores import (
     begun,
@@ -216,6 +219,12 @@ class QuorumRecovery:
     gathering: SurvivorCollector | None = None
     restore: Restore | None = None
     needs_copies: bool = False
+    decision: SourceDecision = field(default_factory=SourceDecision)
+
+    @property
+    def whole_consent(self) -> Consent:
+        accepts, shown = self.options.accept_data_loss, self.options.shown_loss
+        return replace(self.consent, accepts_loss=accepts, shown_loss=shown)
 
     @property
     def change(self) -> Change:
@@ -273,29 +282,21 @@ class QuorumRecovery:
             self.report(doing)
         if earlier is not None:
             gathering.include(earlier)
-        history, all_logs = tuple[str, ...](), gathering.logs
-        try:
-            if separate and named is None and gathering.found:
-                raise restore_plans.choice_refusal(gathering.found, self.options)
-            if self.only_has_to_start(gathering, inputs, logs):
-                return None
-            chosen = restore_plans.chosen_of(gathering, named, self.options.lost)
-            if separate:
-                side = history_of(chosen.name, inputs, sides, logs)
-                history = tuple(dict.fromkeys((chosen.name, *side)))
-                chosen = gathering.keep_only(history)
-            elif named and gathering.rivals():
-                chosen = gathering.keep_only((named,))
-            given_up = (x for x in gathering.given_up.values() if not x.copy.has_no_write)
-            if not consent_covers(self.consent, (each.copy for each in given_up)):
-                raise restore_plans.choice_refusal(gathering.found, self.options)
-        except EtcdpilotError:
-            self.show(gathering, None)
-            raise
-        self.show(gathering, chosen)
-        newer = dict(logs.ahead) if logs else {}
-        named = chosen.name if gathering.is_split else named
-        lost = restore_plans.accepted_loss(gathering, chosen, named, self.options, newer)
+        # `recover` promises an export of the v2 keys. `repair` promises to ask before they go.
+        exports_v2 = context.wanted.serves_v2 and bool(gathering.running) and not context.repair_id
+        wish = SourceWish(
+            named,
+            history_of(named, inputs, sides, logs) if named and separate else (),
+            is_split=bool(separate),
+            covers_logs=True,
+            newer=dict(logs.ahead) if logs else (),
+            exports_v2=exports_v2,
+        )
+        all_logs = gathering.logs
+        chosen = self.agreed_source(gathering, wish, inputs, logs)
+        if chosen is None:
+            return None
+        history, lost = self.decision.history if separate else (), self.decision.loss.writes
         old_id = logs.cluster_id if logs else context.identity.cluster_id
         old_logs = replace(gathering.old_logs(old_id, chosen), history=history)
         if history:
@@ -304,11 +305,38 @@ class QuorumRecovery:
             old_logs = replace(old_logs, given_up=shown)
         return replace(chosen.source, accepted_loss=lost, old_logs=old_logs)
 
+    def agreed_source(
+        self,
+        gathering: SurvivorCollector,
+        wish: SourceWish,
+        inputs: PlanningInput,
+        earlier: OldLogs | None,
+    ) -> Survivor | None:
+        """Show the decision, and refuse it without consent. None: the members only must start."""
+        decision = decide(gathering.candidates(), wish)
+        topic = open_topic(decision.loss, self.whole_consent)
+        try:
+            must_choose = decision.rivals and wish.member is None
+            if not must_choose and self.only_has_to_start(gathering, inputs, earlier):
+                return None
+            restore_plans.require_data(gathering, decision, self.options.lost)
+            if topic is Topic.HISTORY:
+                raise restore_plans.choice_refusal(decision.rivals or gathering.found, self.options)
+        except EtcdpilotError:
+            self.show(gathering, None)
+            raise
+        self.decision = decision
+        gathering.keep_only(decision)
+        self.show(gathering, decision.chosen)
+        if topic is not None:
+            raise restore_plans.loss_refusal(gathering, decision, wish, self.options)
+        return decision.chosen
+
     def only_has_to_start(
         self, gathering: SurvivorCollector, inputs: PlanningInput, earlier: OldLogs | None
     ) -> bool:
         """Refuse if the cluster can get its quorum back, unless a recovery has to start it."""
-        if gathering.rivals():
+        if rivals_among(gathering.found, gathering.logs):
             return False  # an election would choose between their histories
         lost = restore_plans.still_lost(inputs, self.options, earlier)
         empty = gathering.failed.keys() - gathering.logs.keys()

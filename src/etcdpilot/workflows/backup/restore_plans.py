@@ -18,8 +18,7 @@ from etcdpilot.model.etcd.revisions import BUMP, RevisionFloor, revision_by_cloc
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.reports.copies import as_shown
-from etcdpilot.model.reports.sources import best_source
-from etcdpilot.model.reports.survivors import Survivor, losses
+from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.member_state import majority
@@ -54,6 +53,7 @@ from etcdpilot.planning.commands.recover_quorum import (
     with_data,
 )
 from etcdpilot.planning.commands.restore import restore_plan
+from etcdpilot.planning.repair.source import SourceDecision, SourceWish
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
 from etcdpilot.state.records import FORMER, MACHINES, OPERATIONS, REVISION
@@ -319,55 +319,35 @@ def still_lost(
     return tuple(name for name in options.lost if name not in ahead)
 
 
-def chosen_of(gathering: SurvivorCollector, named: str | None, lost: tuple[str, ...]) -> Survivor:
-    """The copy that loses least, or the named member's. ClusterFailed without usable data."""
-    found = tuple(gathering.found)
-    best = best_source(found, gathering.backups if gathering.logs else ())
-    if best is None:
+def require_data(
+    gathering: SurvivorCollector, decision: SourceDecision, lost: tuple[str, ...]
+) -> None:
+    """Raise ClusterFailed without usable data, and SpecError if the named member has none."""
+    found, named = gathering.found, gathering.named
+    if not (found or (decision.chosen and gathering.logs)):
         restore = Command("restore latest").option("--lost", *lost)
         raise ClusterFailed(
             "None of the survivors' data can be used.",
             why="\n".join(f"{name}: {why}" for name, why in gathering.failed.items()),
             remedy=Remedy(about_copies(gathering), "Restore the newest backup:", restore),
         ).with_facts(no_data=not gathering.logs)
-    if named is None:
-        return best
-    for each in found:
-        if each.name == named:
-            return each
-    raise SpecError(
-        f"No data could be read from {named}.",
-        remedy=f"Survivors: {', '.join(each.name for each in found)}.",
-    )
+    if named is not None and all(each.name != named for each in found):
+        raise SpecError(
+            f"No data could be read from {named}.",
+            remedy=f"Survivors: {', '.join(each.name for each in found)}.",
+        )
 
 
-def accepted_loss(
+def loss_refusal(
     gathering: SurvivorCollector,
-    chosen: Survivor,
-    named: str | None,
+    decision: SourceDecision,
+    wish: SourceWish,
     options: RestoreOptions,
-    newer: Collection[str] = (),
-) -> tuple[str, ...]:
-    """What the other copies hold, and the chosen data does not. Refused unless the user
-    has accepted that. Whoever names a member has decided against the logs of the others. Of a
-    member that is left out as damaged, only the entries that were found count. The logs of
-    `newer` always count: they have gone on since the user has decided."""
-    if named is None and (rivals := gathering.rivals()):
-        raise choice_refusal(rivals, options)
-    ahead = {name: log for name, log in gathering.logs_left_out.items() if log.goes_beyond(chosen)}
-    logs = {
-        name: log
-        for name, log in (gathering.written_logs() | ahead).items()
-        if named in (None, name) or name in newer
-    }
-    lost = tuple(losses(chosen, logs, () if named else gathering.old.voters))
-    lost += tuple(stored := gathering.other_losses(chosen))
-    serves_v2 = gathering.context is not None and gathering.context.wanted.serves_v2
-    if not (serves_v2 and gathering.running):  # else they are exported
-        lost += tuple(gathering.v2_losses(chosen.name))
-    is_shown = options.shown_loss is None or set(lost) <= set(options.shown_loss)
-    if not lost or (options.accept_data_loss and is_shown):
-        return lost
+) -> Refused:
+    """Say what the chosen data lacks, how that may be avoided, and how it is accepted."""
+    chosen, named, newer = decision.chosen, wish.member, wish.newer
+    assert chosen is not None
+    ahead = [name for name, log in gathering.logs_left_out.items() if log.goes_beyond(chosen)]
     remedy: Advice = ""
     if gathering.failed.keys() - gathering.damage.keys():
         remedy = "If the cause above can be removed, such as a full disk on this machine, do that and run this again."
@@ -384,12 +364,12 @@ def accepted_loss(
             f"To use the data of {listed(tuple(ahead))} too, even if it is damaged, do not leave it out:",
             command_of(replace(options, lost=others), None),
         )
-    if named and (newer or stored):
+    if named and (newer or decision.lacks_stored):
         remedy = Remedy("To use the newest data instead:", command_of(options, None))
-    raise Refused(
+    return Refused(
         "The recovery would lose writes that may have been acknowledged."
         + ("" if newer else " Nothing was changed."),
-        why="\n".join(lost),
+        why="\n".join(decision.loss.writes),
         remedy=Remedy(
             remedy,
             "To recover without these writes, which then remain only in the renamed data:",

@@ -42,14 +42,13 @@ from etcdpilot.libs.snapshot.samples import (
 from etcdpilot.libs.snapshot.tables import read_progress, read_tables
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, VolumeIsEmpty
 from etcdpilot.model.etcd.revisions import RevisionFloor
-from etcdpilot.model.reports.copies import CopyKind, DataCopy, compare
+from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
-from etcdpilot.model.reports.sources import best_source, rivals_of, stored_losses
+from etcdpilot.model.reports.sources import best_source
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.model.reports.survivors import Survivor, loses_least, losses, may_be_base
 from etcdpilot.model.state.old_logs import LogEnd, OldLogs
 from etcdpilot.model.state.restore_record import RestoreSource
-from etcdpilot.model.units import plural
 from etcdpilot.observing import restore_source
 from etcdpilot.observing.starts.data_copies import (
     copy_of_data,
@@ -59,6 +58,7 @@ from etcdpilot.observing.starts.data_copies import (
     v2_keys_of_copy,
 )
 from etcdpilot.observing.starts.failed_starts import damage_of
+from etcdpilot.planning.repair.source import SourceCandidates, SourceDecision
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.places import RECOVERY
 from etcdpilot.state.restores import keep_fetched, recovery_folder
@@ -108,7 +108,6 @@ class SurvivorCollector:
     find_stored: Callable[[], Awaitable[StoredCopies]] | None = None
     stored: StoredCopies = field(default_factory=StoredCopies)
     backups: list[Survivor] = field(default_factory=list)  # the stored copies that were read
-    is_split: bool = False  # the user has chosen one of several histories
     found: list[Survivor] = field(default_factory=list)
     failed: dict[str, str] = field(default_factory=dict)
     uncopied: dict[str, HostFailed] = field(default_factory=dict)  # also if it gave a snapshot
@@ -281,52 +280,34 @@ class SurvivorCollector:
                 Survivor(logs.member, False, logs.used.term, logs.used.index, earlier)
             )
 
-    def rivals(self) -> list[Survivor]:
-        """Return the members between whose histories a person must choose, or nothing."""
-        best = best_source(self.found, ())
-        others = rivals_of(best, self.found, self.logs) if best else []
-        return [best, *others] if best and others else []
+    def candidates(self) -> SourceCandidates:
+        voters = {name: self.voters_by(name) for name in ("", *(x.name for x in self.found))}
+        return SourceCandidates(
+            self.found,
+            self.written_logs(),
+            self.backups,
+            self.stored.ranked(""),
+            self.logs_left_out,
+            voters,
+            self.v2_keys,
+        )
 
-    def keep_only(self, history: tuple[str, ...]) -> Survivor:
-        """Give up the data of all other members. A backup that has their writes is not used."""
-        kept = [each for each in self.found if each.name in history]
-        member = best_source(kept, ())
-        assert member is not None
-        others = [each for each in self.found if each.name not in history]
-        for each in others:
+    def voters_by(self, name: str) -> frozenset[str]:
+        """Name the voters of the old cluster, as far as this member knows them."""
+        return self.old.voters
+
+    def keep_only(self, decision: SourceDecision) -> None:
+        """Forget the logs of the other histories, and note where their data will be saved."""
+        for each in decision.given_up:
             file = f"{each.name}-{each.source.sha256[:8]}.db".replace(" ", "-")
             self.given_up[self.state.root / "set-aside" / file] = each
-        self.is_split = True
-        self.logs = {name: log for name, log in self.logs.items() if name in history}
-        apart = [x.copy for x in others if compare(member.copy, x.copy) is Relation.DIFFERS]
-        own = (x for x in self.backups if compare(x.copy, member.copy) is Relation.CONTAINS)
-        backups = [x for x in own if all(compare(x.copy, y) is Relation.DIFFERS for y in apart)]
-        return best_source(kept, backups) or member
+        if decision.history:
+            self.logs = {name: log for name, log in self.logs.items() if name in decision.history}
 
     def written_logs(self) -> dict[str, LogEnd]:
         """Leave out the members without a write, whose terms mean nothing."""
         empty = {each.name for each in self.found if each.copy.has_no_write}
         return {name: log for name, log in self.logs.items() if name not in empty}
-
-    def other_losses(self, chosen: Survivor) -> list[str]:
-        """Say which writes of stored copies it lacks. Naming a member covers those of others."""
-        if self.is_split:
-            return []
-        covered = max(each.source.revision for each in self.found) if self.named else 0
-        stored = (x for x in self.stored.ranked(chosen.copy.cluster_id) if x.revision)
-        read = {each.name: each.copy.samples for each in self.backups}
-        stored = (replace(x, samples=read.get(x.name, {})) for x in stored)
-        own = chosen.source.revision  # a backup of this revision may have later users
-        uncovered = [x for x in stored if (x.revision or 0) > covered or x.revision == own]
-        return list(stored_losses(chosen, self.found, uncovered))
-
-    def v2_losses(self, member: str) -> list[str]:
-        """No snapshot has v2 keys. For a backup, count those of the member that has most."""
-        most = max(self.v2_keys, key=self.v2_keys.__getitem__, default="")
-        name = member if member in self.v2_keys else most
-        if count := self.v2_keys.get(name):
-            return [f"{name} has {plural(count, 'v2 key')}, and the new data has none."]
-        return []
 
     def save_given_up(self) -> None:
         for path, survivor in self.given_up.items():

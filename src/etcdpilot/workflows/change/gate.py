@@ -23,7 +23,8 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.plans.plans import Plan, Refusal
-from etcdpilot.model.reports.copies import CopyKind, DataCopy, consent_covers
+from etcdpilot.model.reports.clearance import PlannedLoss, open_topic
+from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.histories import History
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.correction_steps import RecordCorrections
@@ -118,7 +119,7 @@ def until_history_is_chosen(
         serves = any(each.has_leader for each in evidence.returned)
         if shortened := checks.until_old_cluster_stops(plan, evidence.copies, serves=serves):
             return shortened
-        if consent_covers(consent, given_up):
+        if open_topic(PlannedLoss(others=tuple(given_up)), consent) is None:
             return None
     return replace(plan, refusals=(choice_refusal(histories, stakes, evidence),))
 

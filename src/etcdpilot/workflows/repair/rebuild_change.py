@@ -15,13 +15,13 @@ from etcdpilot.model.errors import Refused, StalePlanError
 from etcdpilot.model.etcd.revisions import BUMP, revision_by_clock
 from etcdpilot.model.next_step import ACCEPT_LOSS, REBUILD, Option, Question, Repair, Topic
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.reports.copies import as_shown, consent_covers
-from etcdpilot.model.reports.sources import best_source
-from etcdpilot.model.reports.survivors import losses
+from etcdpilot.model.reports.clearance import open_topic
+from etcdpilot.model.reports.copies import as_shown
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
 from etcdpilot.observing.restore_source import Terms, judged_source
+from etcdpilot.planning.repair.source import SourceCandidates, SourceDecision, SourceWish, decide
 from etcdpilot.state.directory import LockedState
 from etcdpilot.workflows.context.cluster_context import ClusterContext, with_lock
 from etcdpilot.workflows.repair.interface import RepairRun
@@ -46,6 +46,7 @@ class RebuildChange:
     shown: list[str] = field(default_factory=list)
     has_stopped: bool = False
     topic: Topic = Topic.CONSENT  # of its question, unless writes are known to be lost
+    decision: SourceDecision = field(default_factory=SourceDecision)
 
     async def carry_out(self, state: LockedState) -> None:
         context = self.context = context_for_files(state, self.take)
@@ -85,7 +86,9 @@ class RebuildChange:
         remains = self.remains = await self.read()
         if not (self.has_stopped or await self.is_needed(remains)):
             return None
-        best, source, lost = await self.source_from(remains)
+        source = await self.source_from(remains)
+        best = self.decision.member.name if self.decision.member else ""
+        lost = self.decision.lost
         peer_urls = self.peer_urls(remains, best, source)
         stored = self.stored = remains.member_list(best)
         ways = REJOIN_INSTEAD if self.is_directory else ALL_HOSTS
@@ -94,7 +97,7 @@ class RebuildChange:
         self.ask(
             f"{listed(tuple(remains.members))} will be rebuilt from {source.name} at revision {source.revision}. "
             "Old revisions and alarms are dropped. The revision is raised, so clients must restart their watches.",
-            self.consent_needed(remains, best, lost),
+            self.consent_needed(remains),
         )
         seen = [source.revision, *(x.source.revision for x in (*remains.found, *remains.backups))]
         seen.append(revision_by_clock(datetime.now(UTC)) if lost else 0)
@@ -117,7 +120,7 @@ class RebuildChange:
             remains.found[at] = replace(each, running=each.running or each.name in self.answering)
         return remains
 
-    def consent_needed(self, remains: Remains, best: str, lost: list[str]) -> dict[Option, str]:
+    def consent_needed(self, remains: Remains) -> dict[Option, str]:
         """Say for each option which loss it allows. Every rebuild drops the old revisions, but only
         with sound data would the user not expect that."""
         needs: dict[Option, str] = {}
@@ -131,70 +134,73 @@ class RebuildChange:
             needs[REBUILD] = (
                 "This makes a new cluster. Writes that were only on the lost disks are gone."
             )
+        lost = self.decision.lost
         if not (needs or lost or remains.damage or self.run.backup or REBUILD in self.run.options):
             needs[DELETE_HISTORY] = "The data is sound, but its history cannot be kept."
-        if dropped := [*lost, *remains.v2_losses(best)]:
+        if dropped := self.decision.loss.writes:
             needs[ACCEPT_LOSS] = " ".join(dropped)
         return needs
 
-    def settle_history(self, remains: Remains) -> bool:
-        """Tell whether histories are separate. If so, a person has named the member to keep, and
-        knew of all writes of the others."""
-        written = [each.copy for each in remains.found if not each.copy.has_no_write]
-        consent, is_named = self.repair.consent, any(x.name == remains.named for x in remains.found)
-        is_misnamed = remains.named and remains.found and not (is_named or self.is_directory)
-        is_split = bool((len(written) > 1 and consent.keeps) or remains.rivals() or is_misnamed)
-        given_up = (each for each in written if each.name not in consent.keeps)
-        if is_split and not (is_named and consent_covers(consent, given_up)):
-            self.run.user.show_copies(remains, None)
-            cause, shown = self.repair.cause, tuple(map(as_shown, written))
-            answers = []
-            for name in (each.name for each in written or [x.copy for x in remains.found]):
-                answer = Repair(
-                    cause, Remedy(f"To keep the data of {name}:"), options=(("--member", name),)
-                )
-                answers.append(replace(answer, consent=Consent((name,), shown)))
-            text = "The members have separate histories. Whose data is kept?"
-            self.repair = self.run.answer(
-                Question(cause, Topic.HISTORY, text, tuple(answers), code="CLU-002")
-            )
-            remains.named = self.repair.consent.keeps[0]
-        return is_split
+    @property
+    def insists_on_backup(self) -> bool:
+        """Tell whether `--backup` is the source, whatever the members have."""
+        return False
 
-    async def source_from(self, remains: Remains) -> tuple[str, RestoreSource, list[str]]:
-        """Return the best member, the snapshot to use, and what that loses."""
-        is_split = self.settle_history(remains)
-        keeps = self.repair.consent.keeps  # another member of that side may have got further
-        side = keeps if remains.named in keeps else (remains.named,)
-        named = [each for each in remains.found if each.name in side]
-        member = best_source(named or remains.found, ())
-        remains.named = remains.named if named and len(remains.members) > 1 else None
-        best = member if remains.named else best_source(remains.found, remains.backups)
-        if is_split:
-            best = remains.keep_only(tuple(each.name for each in named))
-            remains.given_up = {}  # their data is set aside where it is
-        name = member.name if member else ""
-        voters = [x.name for x in remains.member_list(name) if not x.is_learner]
-        lost = []
-        if best is not None:
-            lost = [*losses(best, remains.written_logs(), voters), *remains.other_losses(best)]
-        file = remains.base
-        is_used = best is not None and file is not None and file.name in (best.name, best.base)
-        if is_used or not (self.is_directory or lost or best is None):
-            file = None
+    def candidates(self, remains: Remains) -> SourceCandidates:
+        return remains.candidates()
+
+    def wish(self, remains: Remains) -> SourceWish:
+        """A name that leaves no choice only says which member the data belongs to."""
+        keeps, named = self.repair.consent.keeps, remains.named
+        if self.is_directory or [*remains.members] == [named]:
+            named = None
+        written = [each for each in remains.found if not each.copy.has_no_write]
+        return SourceWish(
+            named,
+            keeps if named in keeps else (),
+            is_split=len(written) > 1 and bool(keeps),
+            file=remains.base.name if remains.base else "",
+            prefers_file=self.is_directory,
+            insists=self.insists_on_backup,
+        )
+
+    def ask_history(self, remains: Remains) -> None:
+        """Let a person name the member to keep, who then knows of all writes of the others."""
+        self.run.user.show_copies(remains, None)
+        written = [each.copy for each in remains.found if not each.copy.has_no_write]
+        cause, shown = self.repair.cause, tuple(map(as_shown, written))
+        answers = []
+        for name in (each.name for each in written or [x.copy for x in remains.found]):
+            answer = Repair(
+                cause, Remedy(f"To keep the data of {name}:"), options=(("--member", name),)
+            )
+            answers.append(replace(answer, consent=Consent((name,), shown)))
+        text = "The members have separate histories. Whose data is kept?"
+        self.repair = self.run.answer(
+            Question(cause, Topic.HISTORY, text, tuple(answers), code="CLU-002")
+        )
+        remains.named = self.repair.consent.keeps[0]
+
+    async def source_from(self, remains: Remains) -> RestoreSource:
+        """Make the decision, and return the snapshot to use."""
+        candidates = self.candidates(remains)
+        decision = decide(candidates, self.wish(remains))
+        if open_topic(decision.loss, self.repair.consent) is Topic.HISTORY:
+            self.ask_history(remains)
+            decision = decide(candidates, self.wish(remains))
+        remains.keep_only(decision)
+        remains.given_up = {}  # their data is set aside where it is
         if not self.shown:
-            self.run.user.show_copies(remains, None if file else best)
-        if file is not None:
+            self.run.user.show_copies(remains, None if decision.takes_file else decision.chosen)
+        if decision.takes_file and (file := remains.base):
             terms = Terms(manifest=file.manifest, without_checksum=True)
             source = await judged_source(file.path, file.name, terms, remains.floor)
-            lost = [f"Writes after {file.name} are lost."]
-            if best is not None and best.source.revision > source.revision:
-                lost.append(f"Without --backup, {best.name} gives revision {best.source.revision}.")
-            return name, source, lost
-        if best is None:
+            decision = decision.with_file(source)
+        self.decision = decision
+        if decision.source is None:
             remedy = Remedy("If its disk is mounted, name a snapshot:", AGAIN.plus("--backup FILE"))
             raise Refused("No data of etcd can be salvaged.", remedy=remedy, code="REF-042")
-        return name, best.source, lost
+        return decision.source
 
     def peer_urls(
         self, remains: Remains, best: str, source: RestoreSource

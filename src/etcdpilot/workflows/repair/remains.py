@@ -61,6 +61,10 @@ class Remains(SurvivorCollector):
                 return read_tables(database).members
         return ()
 
+    def voters_by(self, name: str) -> frozenset[str]:
+        voters = (each for each in self.member_list(name) if not each.is_learner)
+        return frozenset(each.name or f"{each.id:x}" for each in voters)
+
     async def salvaged(
         self, name: str, out: Path, base: BackupInput | None
     ) -> tuple[Salvage, Survivor]:

@@ -37,6 +37,7 @@ from etcdpilot.model.state.restore_record import Programs, RestoreSource
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
 from etcdpilot.model.units import plural
 from etcdpilot.observing.members.member_status import ask
+from etcdpilot.planning.repair.source import SourceCandidates
 from etcdpilot.state.directory import LockedState
 from etcdpilot.workflows.context.external import open_endpoints, open_members
 from etcdpilot.workflows.repair.lost_hosts import require_left_out_lost
@@ -85,13 +86,12 @@ class ServiceRebuild(RebuildChange):
             self.snapshots[name] = folder / saved.manifest.snapshot_name
         return self.snapshots[name]
 
-    async def source_from(self, remains: Remains) -> tuple[str, RestoreSource, list[str]]:
-        best, source, lost = await super().source_from(remains)
-        for copy in () if remains.is_split else answering_copies(self.evidence):
-            if copy.name in remains.members and (copy.revision or 0) > source.revision and not lost:
-                lost.append(
-                    f"{copy.name} has served revision {copy.revision}, but {source.name} ends at {source.revision}."
-                )
+    def candidates(self, remains: Remains) -> SourceCandidates:
+        own = (each for each in answering_copies(self.evidence) if each.name in remains.members)
+        return replace(remains.candidates(), served={x.name: x.revision or 0 for x in own})
+
+    async def source_from(self, remains: Remains) -> RestoreSource:
+        source = await super().source_from(remains)
         if self.run.backup:
             require_readable(source, self.evidence)
         if self.programs is None:
@@ -102,7 +102,7 @@ class ServiceRebuild(RebuildChange):
                     "These clients keep their state in this cluster. Prepare them before you go on."
                 )
                 self.run.user.tell(Remedy(what, *lines))
-        return best, source, lost
+        return source
 
     def peer_urls(
         self, remains: Remains, best: str, source: RestoreSource
@@ -119,9 +119,9 @@ class ServiceRebuild(RebuildChange):
         require_distinct(peer_urls, {x.place.host for x in self.rebuild.members.values()})
         return peer_urls
 
-    def consent_needed(self, remains: Remains, best: str, lost: list[str]) -> dict[Option, str]:
+    def consent_needed(self, remains: Remains) -> dict[Option, str]:
         """Also a single member needs it. Who accepts the loss of a backup expects a new cluster."""
-        needs = super().consent_needed(remains, best, lost)
+        needs = super().consent_needed(remains)
         needs.pop(DELETE_HISTORY, None)
         needs.setdefault(REBUILD, "This makes a new cluster.")
         if self.run.backup and ACCEPT_LOSS in needs:

@@ -1,0 +1,29 @@
+"""Decides whether a consent covers a loss. The gate, recoveries and rebuilds all ask here."""
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.consent import Consent
+from etcdpilot.model.next_step import Topic
+from etcdpilot.model.reports.copies import DataCopy, consent_covers
+
+
+@dataclass(frozen=True, slots=True)
+class PlannedLoss:
+    """Holds what a change is known to give up."""
+
+    is_chosen: bool = True  # False: the histories are separate, and nobody has named one
+    others: tuple[DataCopy, ...] = ()  # of the histories that are not kept
+    writes: tuple[str, ...] = ()  # of the one that is kept, a sentence for each gap
+
+
+def open_topic(loss: PlannedLoss, consent: Consent) -> Topic | None:
+    """Return what a person must still be asked, or None.
+
+    Only a name gives up a history, and only `accepts_loss` gives up writes of the kept one. An
+    answer covers what its question has shown, and an option covers everything of its kind.
+    """
+    if not (loss.is_chosen and consent_covers(consent, loss.others)):
+        return Topic.HISTORY
+    is_shown = consent.shown_loss is None or set(loss.writes) <= set(consent.shown_loss)
+    if loss.writes and not (consent.accepts_loss and is_shown):
+        return Topic.DATA_LOSS
+    return None

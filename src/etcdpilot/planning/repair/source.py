@@ -1,0 +1,181 @@
+"""Decides from which data a cluster is built again, and what that gives up.
+
+Every recovery and rebuild asks `decide`, on every platform. They differ only in their `SourceWish`.
+"""
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import field, replace
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.reports.clearance import PlannedLoss
+from etcdpilot.model.reports.copies import DataCopy, compare
+from etcdpilot.model.reports.raft_logs import Relation
+from etcdpilot.model.reports.sources import best_source, rivals_of, stored_losses
+from etcdpilot.model.reports.survivors import Survivor, losses
+from etcdpilot.model.state.old_logs import LogEnd
+from etcdpilot.model.state.restore_record import RestoreSource
+from etcdpilot.model.units import plural
+
+
+@dataclass(frozen=True, slots=True)
+class SourceCandidates:
+    """Holds what was read. The mappings are by member."""
+
+    members: Sequence[Survivor]
+    logs: Mapping[str, LogEnd]  # of those with writes, also if their data cannot be used
+    backups: Sequence[Survivor] = ()  # the stored copies that were read
+    stored: Sequence[DataCopy] = ()  # all of them, the highest revision first
+    logs_left_out: Mapping[str, LogEnd] = field(default_factory=dict)
+    voters: Mapping[str, Collection[str]] = field(default_factory=dict)  # "": without a member
+    v2_keys: Mapping[str, int] = field(default_factory=dict)
+    served: Mapping[str, int] = field(default_factory=dict)  # revisions that clients have seen
+
+
+@dataclass(frozen=True, slots=True)
+class SourceWish:
+    """Holds what the user has said, and what that means for their command."""
+
+    member: str | None = None
+    side: tuple[str, ...] = ()  # others with its history, which may have got further
+    is_split: bool = False  # the histories are separate, even if the files do not show that
+    covers_logs: bool = False  # naming a member also gives up the later writes of its peers
+    newer: Collection[str] = ()  # but not of these, whose logs have gone on since
+    file: str = ""  # a snapshot, used if the members' data loses something
+    prefers_file: bool = False  # also if it does not, unless the file has completed that data
+    insists: bool = False  # on exactly that file
+    exports_v2: bool = False  # an export of the v2 keys counts as keeping them
+
+
+@dataclass(frozen=True, slots=True)
+class SourceDecision:
+    member: Survivor | None = None  # with the best data of the history that is kept
+    chosen: Survivor | None = None  # that member, or a stored copy that continues it
+    source: RestoreSource | None = None  # None if there is no data, or until `with_file`
+    takes_file: bool = False  # in place of `chosen`
+    rivals: tuple[Survivor, ...] = ()  # a person must name one; nothing else is decided then
+    history: tuple[str, ...] = ()  # the members of the kept one, if there are several
+    given_up: tuple[Survivor, ...] = ()  # those of the others
+    lost: tuple[str, ...] = ()  # a sentence for each gap in the keys
+    v2_lost: tuple[str, ...] = ()
+    lacks_stored: bool = False  # a stored copy has some of the lost writes
+
+    @property
+    def loss(self) -> PlannedLoss:
+        others = tuple(each.copy for each in self.given_up if not each.copy.has_no_write)
+        return PlannedLoss(not self.rivals, others, (*self.lost, *self.v2_lost))
+
+    @property
+    def gives_up(self) -> bool:
+        return bool(self.loss.others or self.loss.writes)
+
+    def with_file(self, file: RestoreSource) -> "SourceDecision":
+        """Add the file, which is verified only if it is taken."""
+        best, lost = self.chosen, [f"Writes after {file.name} are lost."]
+        if best is not None and best.source.revision > file.revision:
+            lost.append(f"Without --backup, {best.name} gives revision {best.source.revision}.")
+        return replace(self, source=file, lost=tuple(lost))
+
+
+def decide(read: SourceCandidates, wish: SourceWish) -> SourceDecision:
+    """Choose the history, then its best copy, and say what that lacks.
+
+    The longer of two histories need not be the right one, so only a name chooses between them.
+    """
+    decision = chosen_copy(read, wish)
+    if decision.rivals:
+        return decision
+    chosen = decision.chosen
+    if not wish.exports_v2:
+        owner = decision.member if decision.history else chosen
+        decision = replace(decision, v2_lost=v2_losses(read.v2_keys, owner))
+    if chosen is None:
+        return replace(decision, takes_file=bool(wish.file))
+    in_stores = () if decision.history else losses_in_stores(chosen, read, wish)
+    lost = (*losses_in_logs(chosen, decision, read, wish), *in_stores)
+    is_file_unused = wish.file and wish.file not in (chosen.name, chosen.base)
+    if wish.insists or (is_file_unused and (wish.prefers_file or lost)):
+        return replace(decision, takes_file=True)
+    if not (lost or decision.history):
+        lost = losses_of_clients(chosen.source, read.served)
+    return replace(decision, source=chosen.source, lost=lost, lacks_stored=bool(in_stores))
+
+
+def chosen_copy(read: SourceCandidates, wish: SourceWish) -> SourceDecision:
+    rivals = tuple(read.members) if wish.is_split else rivals_among(read.members, read.logs)
+    if wish.member is None and (wish.insists or not rivals):
+        member = best_source(read.members, ())
+        return SourceDecision(member, best_source(read.members, read.backups))
+    if all(each.name != wish.member for each in read.members):
+        if not read.members:
+            return SourceDecision(None, best_source((), read.backups))
+        return SourceDecision(rivals=rivals or tuple(read.members))
+    assert wish.member is not None
+    history = tuple(dict.fromkeys((wish.member, *wish.side)))
+    kept = [each for each in read.members if each.name in history]
+    member = best_source(kept, ())
+    assert member is not None
+    if not rivals:
+        return SourceDecision(member, member)
+    others = tuple(each for each in read.members if each.name not in history)
+    chosen = best_source(kept, backups_of_history(member, others, read.backups))
+    return SourceDecision(member, chosen, history=history, given_up=others)
+
+
+def rivals_among(members: Sequence[Survivor], logs: Mapping[str, LogEnd]) -> tuple[Survivor, ...]:
+    """Return the members between whose histories a person must choose, or nothing."""
+    best = best_source(members, ())
+    others = rivals_of(best, members, logs) if best else []
+    return (best, *others) if best and others else ()
+
+
+def backups_of_history(
+    member: Survivor, others: Sequence[Survivor], backups: Sequence[Survivor]
+) -> list[Survivor]:
+    """Return those that have the writes of this member, and none of another history."""
+    apart = [x.copy for x in others if compare(member.copy, x.copy) is Relation.DIFFERS]
+    own = (x for x in backups if compare(x.copy, member.copy) is Relation.CONTAINS)
+    return [x for x in own if all(compare(x.copy, y) is Relation.DIFFERS for y in apart)]
+
+
+def losses_in_logs(
+    chosen: Survivor, decision: SourceDecision, read: SourceCandidates, wish: SourceWish
+) -> Iterator[str]:
+    """Compare with the WALs. Of a member that is left out, only entries that were found count."""
+    history = decision.history or read.logs
+    logs = {name: log for name, log in read.logs.items() if name in history}
+    logs |= {name: log for name, log in read.logs_left_out.items() if log.goes_beyond(chosen)}
+    if wish.member and wish.covers_logs:
+        counting = (chosen.name, *wish.newer)
+        return losses(chosen, {name: log for name, log in logs.items() if name in counting})
+    return losses(
+        chosen, logs, read.voters.get(decision.member.name if decision.member else "", ())
+    )
+
+
+def losses_in_stores(chosen: Survivor, read: SourceCandidates, wish: SourceWish) -> tuple[str, ...]:
+    """Say which writes of stored copies it lacks. Naming a member covers those of others."""
+    covered = max((x.source.revision for x in read.members), default=0) if wish.member else 0
+    samples = {each.name: each.copy.samples for each in read.backups}
+    related = (x for x in read.stored if x.revision and x.may_share_lineage(chosen.copy))
+    stored = (replace(x, samples=samples.get(x.name, {})) for x in related)
+    own = chosen.source.revision  # a backup of this revision may have later users
+    uncovered = [x for x in stored if (x.revision or 0) > covered or x.revision == own]
+    return tuple(stored_losses(chosen, read.members, uncovered))
+
+
+def losses_of_clients(source: RestoreSource, served: Mapping[str, int]) -> tuple[str, ...]:
+    for name, revision in served.items():
+        if revision > source.revision:
+            ends = f"{source.name} ends at {source.revision}"
+            return (f"{name} has served revision {revision}, but {ends}.",)
+    return ()
+
+
+def v2_losses(counts: Mapping[str, int], member: Survivor | None) -> tuple[str, ...]:
+    """Count the v2 keys, which no snapshot has: of this member, or else of the one with most."""
+    name = max(counts, key=counts.__getitem__, default="")
+    if member is not None and member.name in counts:
+        name = member.name
+    if count := counts.get(name):
+        return (f"{name} has {plural(count, 'v2 key')}, and the new data has none.",)
+    return ()

@@ -1,0 +1,99 @@
+"""The one decision of all recoveries and rebuilds: which data, and which consent that needs."""
+
+from dataclasses import replace
+
+from etcdpilot.model.consent import NO_CONSENT, Consent, ShownCopy
+from etcdpilot.model.next_step import Topic
+from etcdpilot.model.reports.clearance import PlannedLoss, open_topic
+from etcdpilot.model.reports.copies import CopyKind, DataCopy
+from etcdpilot.model.reports.raft_logs import Relation
+from etcdpilot.model.reports.survivors import Survivor
+from etcdpilot.model.state.old_logs import LogEnd
+from etcdpilot.model.state.restore_record import RestoreSource
+from etcdpilot.planning.repair.source import SourceCandidates, SourceWish, decide
+from tests.unit.tables import cases
+
+HISTORY, LOSS = Topic.HISTORY, Topic.DATA_LOSS
+
+
+def data(name, revision, cluster_id="c1", **of_copy):
+    source = RestoreSource(name, name, 1, "", revision, None)
+    copy = DataCopy(name, cluster_id, revision=revision, **of_copy)
+    return Survivor(name, False, 2, revision, source, copy=copy)
+
+
+def read(*members, unreadable="", **more):
+    logs = {each.name: LogEnd(2, each.index, is_certain=True) for each in members}
+    logs |= dict.fromkeys(unreadable, LogEnd())
+    return SourceCandidates(members, logs, voters=dict.fromkeys("abc", tuple("abc")), **more)
+
+
+A = data("a", 10, samples={"backup": Relation.CONTAINS})
+B = data("b", 20, samples={"backup": Relation.CONTAINS})
+OTHER = data("c", 15, "c2")
+BACKUP, FILE = data("backup", 30, kind=CopyKind.BACKUP), data("file", 5).source
+ONLY_A = {"member": "a", "covers_logs": True}
+
+
+@cases(
+    "candidates, wish, source, topic",
+    {
+        "no data": (read(), {}, None, None),
+        "the newest member": (read(A, B), {}, "b", None),
+        "a backup that continues it": (read(A, backups=[BACKUP]), {}, "backup", None),
+        "only a backup": (read(backups=[BACKUP]), {}, "backup", LOSS),
+        "a newer backup that cannot be read": (read(A, stored=[BACKUP.copy]), {}, "a", LOSS),
+        "a backup of another cluster": (read(OTHER, stored=[BACKUP.copy]), {}, "c", None),
+        "an unreadable WAL": (read(A, unreadable="c"), {}, "a", LOSS),
+        "the same beside a quorum of WALs": (read(A, B, unreadable="c"), {}, "b", None),
+        "left out and unreadable": (read(A, logs_left_out={"c": LogEnd()}), {}, "a", None),
+        "left out and ahead": (read(A, logs_left_out={"c": LogEnd(2, 11)}), {}, "a", LOSS),
+        "clients have seen more": (read(A, served={"a": 11}), {}, "a", LOSS),
+        "they have seen no more": (read(A, served={"a": 10}), {}, "a", None),
+        "an older member is named": (read(A, B), {"member": "a"}, "a", LOSS),
+        "its name covers the others": (read(A, B), ONLY_A, "a", None),
+        "but not their writes since": (read(A, B), ONLY_A | {"newer": ["b"]}, "a", LOSS),
+        "nor a newer backup": (read(A, B, stored=[BACKUP.copy]), ONLY_A, "a", LOSS),
+        "a mistyped name": (read(A, B), {"member": "z"}, None, HISTORY),
+        "two histories": (read(A, OTHER), {}, None, HISTORY),
+        "two that look alike": (read(A, B), {"is_split": True}, None, HISTORY),
+        "one is named": (read(A, OTHER), {"member": "a"}, "a", None),
+        "the best of its side": (read(A, B, OTHER), {"member": "a", "side": ("b",)}, "b", None),
+        "its backup": (read(A, OTHER, backups=[BACKUP]), {"member": "a"}, "backup", None),
+        "not the other's": (read(A, OTHER, backups=[BACKUP]), {"member": "c"}, "c", None),
+        "v2 keys": (read(A, v2_keys={"a": 1}), {}, "a", LOSS),
+        "v2 keys and a backup": (read(A, backups=[BACKUP], v2_keys={"a": 1}), {}, "backup", LOSS),
+        "exported v2 keys": (read(A, v2_keys={"a": 1}), {"exports_v2": True}, "a", None),
+        "a needless file": (read(A), {"file": "file"}, "a", None),
+        "a file for gaps": (read(replace(A, is_exact=False)), {"file": "file"}, "file", LOSS),
+        "only a file": (read(), {"file": "file"}, "file", LOSS),
+        "a preferred file": (read(A), {"file": "file", "prefers_file": True}, "file", LOSS),
+        "exactly this file": (read(A, OTHER), {"file": "file", "insists": True}, "file", LOSS),
+    },
+)
+def test_the_source_and_its_question(candidates, wish, source, topic):
+    decision = decide(candidates, SourceWish(**wish))
+    if decision.takes_file:
+        decision = decision.with_file(FILE)
+    assert (decision.source and decision.source.name) == source
+    assert open_topic(decision.loss, NO_CONSENT) is topic
+
+
+GAP, RIVAL = PlannedLoss(writes=("one", "two")), PlannedLoss(others=(OTHER.copy,))
+ACCEPTING = Consent(accepts_loss=True)
+
+
+@cases(
+    "loss, consent, topic",
+    {
+        "the option": (GAP, ACCEPTING, None),
+        "an answer": (GAP, replace(ACCEPTING, shown_loss=GAP.writes), None),
+        "an answer about less": (GAP, replace(ACCEPTING, shown_loss=("one",)), LOSS),
+        "a name accepts no gap": (GAP, Consent(("a",)), LOSS),
+        "the option chooses no history": (PlannedLoss(is_chosen=False), ACCEPTING, HISTORY),
+        "a history as shown": (RIVAL, Consent(("a",), (ShownCopy("c", 15, 0),)), None),
+        "it has gone on": (RIVAL, Consent(("a",), (ShownCopy("c", 14, 0),), True), HISTORY),
+    },
+)
+def test_a_consent_covers_only_its_own_loss(loss, consent, topic):
+    assert open_topic(loss, consent) is topic
