@@ -20,6 +20,7 @@ from etcdpilot.model.reports.starts import StartFault, StartQuestion
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.correction_steps import CorrectMembers, EmptyMembers, RecordCorrections
 from etcdpilot.observing.members.member_status import ask_only
+from etcdpilot.state.given_up import note_place
 
 # A member that was down may wait for others, or answer at another URL from now on. Then it is
 # enough that its process lasts so long.
@@ -38,6 +39,8 @@ async def change_in_place(
             case EmptyMembers():
                 await member.make_edits(correction)
                 await member.set_data_aside(correction)
+                kept = member.data_of(correction).aside(correction.stamp)
+                note_place(context.state, correction.name, kept, member.installed.name)
             case CorrectMembers():
                 await member.make_edits(correction)
                 if correction.rejoins:

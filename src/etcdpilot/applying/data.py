@@ -12,6 +12,7 @@ from etcdpilot.model.next_step import Topic
 from etcdpilot.model.state.installed import machine_at
 from etcdpilot.model.steps.steps import FreeHosts, KeepCopy, MoveData, MoveDataAside, RenameData
 from etcdpilot.model.units import size
+from etcdpilot.state.given_up import note_place
 from etcdpilot.state.records import KEPT_DATA, KeptData
 from etcdpilot.state.restores import note_kept
 
@@ -35,6 +36,7 @@ async def move_aside(step: MoveDataAside, context: StepContext) -> None:
     kept = await renamed(step.member, step.path, time_suffix(context), context)
     if kept:
         note_kept(context.state, step.member, kept)
+        note_place(context.state, step.member, kept)
 
 
 async def keep_copy(step: KeepCopy, context: StepContext) -> None:

@@ -89,7 +89,7 @@ def repair(
                 else:
                     RepairLoop(run).repair()
         except EtcdpilotError as error:
-            if not report.causes:
+            if not (report.causes or report.given_up):
                 raise
             report.error = error
     click.echo(dump(report_document(report)) if call.wants_json else report_text(report))

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, ClassVar
@@ -22,6 +22,7 @@ from etcdpilot.workflows.context.prompts import ask_in_own_thread
 if TYPE_CHECKING:
     from etcdpilot.model.plans.events import Event
     from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.model.reports.way_back import WayBack
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 # Returns if the user agrees, and raises Refused otherwise.
@@ -63,6 +64,21 @@ class Terminal:
                 click.echo(documents.event_line(event))
             elif self.format is Format.TEXT:
                 self.progress.show(event)
+
+    def show_way_back(self, ways: Sequence[WayBack]) -> None:
+        """Print it when the command has printed all else but its error."""
+        from etcdpilot.console.way_back import way_back_document, way_back_text
+
+        text = "\n" + way_back_text(ways)
+        if self.format is Format.EVENTS:
+            entries = [way_back_document(each) for each in ways]
+            text = documents.line({"event": "way-back", "way_back": entries})
+
+        def show() -> None:
+            with ignoring_closed_output():
+                click.echo(text, err=self.format is Format.NOTHING)
+
+        click.get_current_context().find_root().call_on_close(show)
 
     def conclude(self, unhealthy: ClusterFailed | None) -> None:
         """`cli.main` raises it when the command has done and printed everything else."""

@@ -24,7 +24,7 @@ from etcdpilot.model.etcd.answers import Access, Permission
 from etcdpilot.model.etcd.revisions import BUMP, RevisionFloor
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.spec.users import AuthObservation, RoleSpec
-from etcdpilot.model.state.restore_record import Programs, RestoreSource
+from etcdpilot.model.state.restore_record import KUBERNETES, Programs, RestoreSource
 from etcdpilot.observing.members.users import grant_of
 from etcdpilot.state.places import FETCHED
 
@@ -213,7 +213,6 @@ async def require_unchanged(source: RestoreSource) -> None:
 
 
 PATRONI = (b"/initialize", b"/config")  # written when a Patroni cluster is created, and kept
-KUBERNETES = b"/registry/"
 
 
 def find_programs(live: Mapping[bytes, bytes]) -> Programs:

@@ -22,7 +22,7 @@ from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.locks import Controller
 from etcdpilot.model.state.operations import OpenOperation
 from etcdpilot.model.state.recorded_state import IssuedClient
-from etcdpilot.model.state.restore_record import Former, Restore
+from etcdpilot.model.state.restore_record import Former, GivenUpCopy, Restore
 from etcdpilot.model.state.rollout import Rollout
 from etcdpilot.model.state.rotation import Rotation
 from etcdpilot.state.places import RecordPlaces
@@ -153,6 +153,10 @@ STOPPED = Record[Mapping[str, datetime]]("stopped.json", dict[str, datetime], {}
 KEPT_DATA = Record[tuple[KeptData, ...]](
     "kept-data.json", tuple[KeptData, ...], (), if_damaged=None
 )
+# Until a change that succeeds has shown the way back to them.
+GIVEN_UP = Record[tuple[GivenUpCopy, ...]](
+    "given-up.json", tuple[GivenUpCopy, ...], (), if_damaged=None
+)
 
 # ---- certificates and passwords ----
 
@@ -235,6 +239,10 @@ SIZES = Note[tuple[tuple[float, int], ...]](
 )
 # An import replaces OPERATIONS, so it is noted here. So is the take-over that follows it.
 IMPORTING = Note[OpenOperation | None]("importing.json", OpenOperation, None, if_damaged=None)
+# Where members have been, the oldest first. Their data was set aside there.
+FORMER_MACHINES = Note[MachineDocuments](
+    "former-machines.json", MachineDocuments, (), if_damaged=None
+)
 # The newest segment of `backup stream`.
 RECORDING = Note("recording.json", Recording, Recording(), if_damaged=None)
 SCHEDULES = Note("schedules.json", NotedSchedules, NotedSchedules(), if_damaged=None)

@@ -8,6 +8,7 @@ from etcdpilot.console import errors
 from etcdpilot.console.advice import selection
 from etcdpilot.console.documents import finding_document, plan_document
 from etcdpilot.console.text import clean, marked, wrapped
+from etcdpilot.console.way_back import way_back_document, way_back_text
 from etcdpilot.model.advice import Command, Remedy, remedy_fields
 from etcdpilot.model.repair_picture import Picture
 from etcdpilot.model.units import plural
@@ -42,6 +43,8 @@ def report_text(report: RepairReport) -> str:
         lines.append(wrapped("! ", Remedy(what, *edits, "To see their plan:", Command("plan"))))
     if report.error is None:
         lines += (wrapped("! ", each) for each in report.unfinished)
+    if report.given_up:
+        lines.append(way_back_text(report.ways_back))
     return "\n".join(lines)
 
 
@@ -57,6 +60,7 @@ def report_document(report: RepairReport) -> dict[str, Any]:
         "unapplied": [asdict(each) for each in report.edits],
         "unfinished": [remedy_fields(each, selection()) for each in report.unfinished],
         "afterwards": [remedy_fields(each, selection()) for each in report.afterwards],
+        "way_back": [way_back_document(each) for each in report.ways_back],
         "backup": report.backup,
         "cluster_file": report.cluster_file,
         "error": report.error and errors.document(report.error, selection()),

@@ -11,6 +11,7 @@ import asyncio
 import hashlib
 import json
 import time
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
@@ -30,6 +31,7 @@ if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.model.plans.events import Event
     from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.model.reports.way_back import WayBack
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 MOST = 50  # proposals that are remembered
@@ -54,6 +56,7 @@ class Approving:
     removes: tuple[str, ...] = ()  # members that the user wants to remove
     begun: asyncio.Event = field(default_factory=asyncio.Event)
     unhealthy: ClusterFailed | None = None  # what the change has left
+    ways_back: list[WayBack] = field(default_factory=list)
 
     def show_plan(self, plan: Plan) -> None: ...
 
@@ -67,6 +70,9 @@ class Approving:
 
     def show_event(self, event: Event) -> None:
         self.begun.set()
+
+    def show_way_back(self, ways: Sequence[WayBack]) -> None:
+        self.ways_back += ways
 
     def conclude(self, unhealthy: ClusterFailed | None) -> None:
         self.unhealthy = unhealthy

@@ -10,7 +10,7 @@ import asyncio
 import contextvars
 import secrets
 import threading
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
@@ -42,6 +42,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.findings import Finding
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.reports.survivors import Survivor
+    from etcdpilot.model.reports.way_back import WayBack
     from etcdpilot.workflows.backup.survivors import SurvivorCollector
     from etcdpilot.workflows.context.cluster_context import ClusterContext
     from etcdpilot.workflows.context.selected_cluster import SelectedCluster
@@ -158,6 +159,9 @@ class PageDialog:
                 self.repair.log.append(tag("p", label(kind, event.step.title)))
                 self.repair.doing = LOOKING
         self.repair.publish()
+
+    def show_way_back(self, ways: Sequence[WayBack]) -> None:
+        """The summary of the repair has it."""
 
     def conclude(self, unhealthy: ClusterFailed | None) -> None:
         """The next look of the loop judges the cluster."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -11,7 +11,7 @@ from typing import Any
 from etcdpilot.clusterfile.resource import revision_of
 from etcdpilot.features.operator import conditions
 from etcdpilot.features.operator.conditions import ResourceCondition, available, timestamp, unknown
-from etcdpilot.features.operator.kubectl_advice import LONGEST
+from etcdpilot.features.operator.kubectl_advice import LONGEST, for_reader
 from etcdpilot.features.operator.log import log
 from etcdpilot.features.operator.manifests import NAME
 from etcdpilot.kube.client import KubeApi
@@ -20,6 +20,7 @@ from etcdpilot.kube.interface import EVENT, KubeObject
 from etcdpilot.model.errors import Busy, ClusterFailed
 from etcdpilot.model.plans.events import Done, Event, Failed, Planned, Started
 from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.way_back import WayBack
 from etcdpilot.model.spec.resources import ResourceName
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.steps.member_steps import RemoveMember
@@ -167,6 +168,14 @@ class StatusDialog:
 
     def is_superseded(self, now: KubeObject | None) -> bool:
         return now is None or revision_of(now) != revision_of(self.report.resource)
+
+    def show_way_back(self, ways: Sequence[WayBack]) -> None:
+        """It stays in the status until the next loss, because events expire within an hour."""
+        advice = [for_reader(each.remedy, self.report.name) for each in ways]
+        for text in advice:
+            self.report.event("WritesGivenUp", text, is_warning=True)
+        entries = [{"copy": x.copy.name, "advice": y} for x, y in zip(ways, advice, strict=True)]
+        self.report.write({"wayBack": entries})
 
     def conclude(self, unhealthy: ClusterFailed | None) -> None:
         """The round judges the cluster at its end."""

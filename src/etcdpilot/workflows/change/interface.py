@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from enum import Enum, auto
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
@@ -21,6 +21,7 @@ from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedCo
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.status import Status
+    from etcdpilot.model.reports.way_back import WayBack
     from etcdpilot.model.spec.cluster import ClusterSpec
 
 
@@ -120,6 +121,9 @@ class Dialog(Protocol):
         """Return when the user agrees to the plan; raise Refused otherwise."""
 
     def show_event(self, event: Event) -> None: ...
+
+    def show_way_back(self, ways: Sequence[WayBack]) -> None:
+        """Take the commands that bring back given-up writes, also after a failure."""
 
     def conclude(self, unhealthy: ClusterFailed | None) -> None:
         """Take the verdict after the last step. A command may go on with another change, but it

@@ -23,6 +23,7 @@ from etcdpilot.workflows.change import open_operations, operations
 from etcdpilot.workflows.change.generations import StageGenerations
 from etcdpilot.workflows.change.interface import Agreement, Change, Dialog, Goal
 from etcdpilot.workflows.change.lost_members import require_lost
+from etcdpilot.workflows.change.way_back import record_given_up
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 
 FRESH = timedelta(seconds=3)
@@ -180,6 +181,7 @@ async def record_beginning(stage: Stage, generations: StageGenerations | None) -
     if generations is not None:
         await generations.begin()
     stage.change.record(stage.context)
+    await record_given_up(stage.context)
     if stage.change.goal is Goal.MATCH_FILE:
         open_operations.open_described(stage.context, stage.change.command)
 

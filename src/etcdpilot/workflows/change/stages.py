@@ -28,6 +28,7 @@ from etcdpilot.workflows.change.interface import ChangeOutcome, Goal, Origin
 from etcdpilot.workflows.change.open_operations import abandon_destruction
 from etcdpilot.workflows.change.outdated_copies import require_current
 from etcdpilot.workflows.change.plan_loop import Stage, follow_plan, follow_plans
+from etcdpilot.workflows.change.way_back import ending_with_way_back
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
 from etcdpilot.workflows.context.machines import note_machines, note_new_addresses
 
@@ -39,7 +40,8 @@ async def run_stage(stage: Stage, file: EditedFile) -> ChangeOutcome:
     generations = await check_generations(stage, file)
 
     after_agreement = partial(write_agreed, context, file)
-    first, last = await follow_plans(stage, after_agreement, generations, edits=file.differs)
+    async with ending_with_way_back(context, stage.change, stage.dialog):
+        first, last = await follow_plans(stage, after_agreement, generations, edits=file.differs)
     steps = len(context.done)
 
     keep_root_password(context.state, context.connection.accepted_password, works=True)
@@ -72,7 +74,8 @@ async def run_external_stage(stage: Stage) -> ChangeOutcome:
             await context.lock.require()
         keep_findings(context)
 
-    first, last = await follow_plans(stage, after_agreement)
+    async with ending_with_way_back(context, stage.change, stage.dialog):
+        first, last = await follow_plans(stage, after_agreement)
     forget_removed(context)
     status = await final_status(stage, last)
     if status is not None and any(row.state == "added" for row in status.members):

@@ -20,6 +20,7 @@ from etcdpilot.model.spec.cluster import ClientAccess, ClusterSpec, Discovery, M
 from etcdpilot.model.spec.interfaces import unread, with_addresses
 from etcdpilot.model.state.installed import InstalledMember, manager_of
 from etcdpilot.model.state.operations import OperationKind
+from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.observing.clock import Clock, SystemClock
 from etcdpilot.observing.recorded_state import open_connection
 from etcdpilot.state.directory import LockedState, StateFolder, state_home
@@ -66,6 +67,7 @@ class ClusterContext:
     shared_look: Observation | None = None  # in place of a new one, for plans that are only tried
     change_volumes: Callable[[ChangeVolumes], Awaitable[None]] | None = None  # set by `repair`
     volume_copies: tuple[DataCopy, ...] = ()  # of a chart, which only `repair` reads
+    given_up: tuple[GivenUpCopy, ...] = ()  # by the plan that has passed the gate last
     left_hosts_asked: bool = False  # whether they are back, which is asked once
     installed: tuple[InstalledMember, ...] = ()  # of an external cluster, where they are seen
 

@@ -1,12 +1,13 @@
 """Shows the plans of a repair, saves the data before its first step, and notes each step."""
 
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError
 from etcdpilot.model.plans.events import Done, Event, Failed
 from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.way_back import WayBack
 from etcdpilot.model.steps.steps import SaveSnapshot
 from etcdpilot.workflows.backup.backups import save
 from etcdpilot.workflows.change.interface import Dialog
@@ -49,6 +50,9 @@ class RepairDialog:
             self.report.note_step(event.step)
         elif isinstance(event, Failed) and not event.needs_new_plan:
             self.report.changes.append(f"{event.step.title} (begun, but failed)")
+
+    def show_way_back(self, ways: Sequence[WayBack]) -> None:
+        self.report.given_up += (each.copy for each in ways)
 
     def conclude(self, unhealthy: ClusterFailed | None) -> None:
         self.unhealthy = unhealthy  # only the next look decides the exit code

@@ -7,6 +7,7 @@ import asyncio
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 
 from etcdpilot.libs.countdown import waiting_up_to
@@ -35,9 +36,10 @@ from etcdpilot.model.next_step import (
     Repair,
     Topic,
 )
-from etcdpilot.model.repair_picture import Cure
+from etcdpilot.model.repair_picture import Cure, HostState, MemberPicture, Seat
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.survivors import RECOVERIES
+from etcdpilot.model.reports.way_back import by_restore
 from etcdpilot.planning.checks.suspects import FAILED_BEFORE
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
@@ -164,6 +166,8 @@ class RepairLoop:
                 async with own_platform(cluster, context, diagnosis, run, effort) as platform:
                     run.report.edits = (*platform.goal.left, *platform.goal.inseparable)
                     run.report.unfinished = list(platform.own_ways.unfinished())
+                    gone = platform.picture.names(is_gone)
+                    run.report.way_to = partial(by_restore, lost=gone)
                     return platform, await own_step(platform, run)
         except EtcdpilotError as error:  # give the advice of `doctor`: the site may be lost
             diagnosis = await diagnose_unopened(cluster.wanted, cluster.state, error)
@@ -311,6 +315,11 @@ class RepairLoop:
         else:
             self.run.user.tell(refusal.what)
             self.effort = Effort.COMPLETE
+
+
+def is_gone(member: MemberPicture) -> bool:
+    """Tell whether it was left out with its host, so that a restore must leave it out too."""
+    return member.host is not HostState.UP and member.seat is Seat.OUT
 
 
 def may_pass_by_itself(step: NextStep) -> bool:

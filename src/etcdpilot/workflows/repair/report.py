@@ -1,5 +1,6 @@
 """Collects what a repair has found and changed."""
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
@@ -11,7 +12,9 @@ from etcdpilot.model.findings import Finding
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Move, Picture
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.way_back import WayBack, best_of_each_side, by_repair
 from etcdpilot.model.state.generations import SettingChange
+from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.correction_steps import CorrectMembers, RecordCorrections
 from etcdpilot.model.steps.restore_steps import KeepDeletedFiles
@@ -41,6 +44,12 @@ class RepairReport:
     is_rebuilt_in_place: bool = False
     afterwards: list[Remedy] = field(default_factory=list)  # what the user must do now
     error: EtcdpilotError | None = None  # why it has ended before the cluster was healthy
+    given_up: list[GivenUpCopy] = field(default_factory=list)
+    way_to: Callable[[GivenUpCopy], WayBack] = by_repair  # for the cluster as it was seen last
+
+    @property
+    def ways_back(self) -> list[WayBack]:
+        return [self.way_to(each) for each in best_of_each_side(self.given_up)]
 
     def note_step(self, step: Step) -> None:
         self.changes.append(step.title)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field, replace
 from datetime import datetime
@@ -48,6 +48,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.plans.events import Event
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.reports.diagnosis import Diagnosis
+    from etcdpilot.model.reports.way_back import WayBack
     from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.workflows.change.interface import ChangeOutcome, Dialog
     from etcdpilot.workflows.context.cluster_context import ClusterContext
@@ -130,6 +131,9 @@ class Unattended:
 
     def show_event(self, event: Event) -> None:
         """The journal has them."""
+
+    def show_way_back(self, ways: Sequence[WayBack]) -> None:
+        """Maintenance gives up no write."""
 
     def conclude(self, unhealthy: ClusterFailed | None) -> None:
         self.cluster.verdicts.append(unhealthy)

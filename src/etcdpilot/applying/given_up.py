@@ -1,0 +1,161 @@
+"""Finds out which members have writes that a restore gives up, at the moment of their stop.
+
+Members that serve are judged by their answers, so that no reading of files prolongs the outage.
+"""
+
+import asyncio
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from etcdpilot.applying.context import StepContext
+from etcdpilot.applying.old_members import Hosts
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
+from etcdpilot.libs.snapshot.samples import counterparts_in
+from etcdpilot.libs.snapshot.tables import read_progress
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.etcd.answers import MemberStatus
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.given_up import as_sides
+from etcdpilot.model.reports.raft_logs import RaftLog
+from etcdpilot.model.reports.starts import DataReport
+from etcdpilot.model.state.restore_record import KUBERNETES, Restore, RestoreSource
+from etcdpilot.model.steps.restore_steps import RESCUED
+from etcdpilot.observing.keys.key_counts import count_differences
+from etcdpilot.observing.keys.kubernetes_keys import serves_kubernetes
+from etcdpilot.observing.starts.data_files import data_at
+from etcdpilot.state.given_up import note_given_up, note_place
+from etcdpilot.state.records import GIVEN_UP
+
+COMPARING_SECONDS = 1.0
+READING_SECONDS = 60.0
+
+
+@dataclass(frozen=True)
+class LastAnswers:
+    """What the old members have said right before their stop."""
+
+    statuses: Mapping[str, MemberStatus]
+    unchanged: tuple[str, ...] = ()  # leaders with exactly the keys of the snapshot
+    is_of_kubernetes: bool = False
+
+    def leader_of(self, name: str) -> str:
+        """Name the member that has all writes of this one. Without a leader, that is itself."""
+        own = self.statuses.get(name)
+        for other, status in self.statuses.items():
+            is_same = own and (own.cluster_id, own.leader) == (status.cluster_id, status.leader)
+            if is_same and status.is_leader:
+                return other
+        return name
+
+
+async def last_answers(
+    statuses: Mapping[str, MemberStatus], source: RestoreSource, context: StepContext
+) -> LastAnswers:
+    """Compare the keys, because an earlier restore and test writes also raise the revision.
+
+    Users may have changed without a key, so a cluster with users never counts as unchanged.
+    """
+    if source.old_logs is not None or not statuses:
+        return LastAnswers(statuses)
+    connection, unchanged = context.connection, []
+    has_users = source.auth_enabled or source.auth_was_enabled or context.wanted.auth
+    for name, status in statuses.items():
+        if status.is_leader and name in connection.endpoints and not has_users:
+            member = connection.client().at(connection.endpoints[name])
+            counts = await count_differences(member, Path(source.path), seconds=COMPARING_SECONDS)
+            if isinstance(counts, Known) and not (
+                counts.value.lost or counts.value.changed or counts.value.added
+            ):
+                unchanged.append(name)
+    return LastAnswers(statuses, tuple(unchanged), await serves_kubernetes(connection))
+
+
+async def note_stopped(
+    hosts: Hosts, answers: LastAnswers, restore: Restore, context: StepContext
+) -> None:
+    """Record the stopped members whose writes the restored cluster will lack."""
+    rescued = {name: path for name, path in restore.kept if path.endswith(RESCUED)}
+    if restore.source.old_logs is None:
+        old = {
+            name: host.data.cluster_id
+            for name, host in hosts.items()
+            if (host.data.has_member or name in rescued)
+            and host.data.cluster_id != restore.cluster_id
+        }
+        await judge_old_members(old, answers, restore.source, context)
+    # A recovery has judged them already. But a leader may have accepted more writes since, and a
+    # copy of deleted files lacks the last ones.
+    ranked = []
+    for copy in (each for each in context.state.read(GIVEN_UP) if not each.name):
+        status = answers.statuses.get(copy.member)
+        standing = -1 if copy.member in rescued else int(bool(status and status.is_leader))
+        ranked.append(replace(copy, rank=(standing, *copy.rank[1:])))
+    note_given_up(context.state, ranked, context.clock.now())
+    for name, path in rescued.items():
+        note_place(context.state, name, path)
+
+
+async def judge_old_members(
+    old: Mapping[str, str], answers: LastAnswers, source: RestoreSource, context: StepContext
+) -> None:
+    """`old`: their cluster IDs, by name. A member that cannot be read may have any write."""
+    leaders = {name: x if (x := answers.leader_of(name)) in old else name for name in old}
+    is_of_kubernetes = answers.is_of_kubernetes or source.programs.kubernetes
+    ahead: dict[str, DataCopy] = {}
+    for name in dict.fromkeys(leaders.values()):
+        status, copy = answers.statuses.get(name), DataCopy(name, old[name])
+        is_unchanged = name in answers.unchanged
+        is_further = status and status.is_leader and status.revision > source.revision
+        data = None if is_further and not is_unchanged else await files_of(name, context)
+        if data is None:
+            ahead[name] = copy
+        elif status and is_unchanged and data.log.written <= status.raft_index:
+            continue
+        elif goes_beyond(data, source):
+            ahead[name] = copy.with_files(data)
+            is_of_kubernetes |= any(each.key.startswith(KUBERNETES) for each in data.writes)
+    copies = []
+    for name in (each for each in old if leaders[each] in ahead):
+        status = answers.statuses.get(name)
+        has_leader = status and (status.is_leader or leaders[name] != name)
+        copies.append(as_answered(name, status) if status and has_leader else ahead[name])
+    sides = as_sides(copies, is_of_kubernetes=is_of_kubernetes)
+    note_given_up(context.state, sides, context.clock.now(), judged=old)
+
+
+def as_answered(name: str, status: MemberStatus) -> DataCopy:
+    copy = DataCopy(name, as_hex(status.cluster_id), as_hex(status.member_id), leader=status.leader)
+    return replace(copy, revision=status.revision, log=RaftLog(status.raft_term, status.raft_index))
+
+
+async def files_of(name: str, context: StepContext) -> DataReport | None:
+    driver = context.driver(name)
+    with suppress(EtcdpilotError, TimeoutError):
+        async with asyncio.timeout(READING_SECONDS), driver.at_data() as run:
+            data = await data_at(run, driver.start_question(), runs=False)
+        return data.value if isinstance(data, Known) else None
+    return None
+
+
+def goes_beyond(data: DataReport, source: RestoreSource) -> bool:
+    """Tell whether these files can give a write that the snapshot lacks."""
+    is_restorable = data.revision or data.in_the_way or not data.damage
+    if data.has_no_write or not is_restorable:
+        return False
+    if (data.revision or 0) > source.revision:
+        return True
+    try:
+        with BoltFile.open(Path(source.path)) as snapshot:
+            index = read_progress(snapshot).consistent_index
+            pairs = counterparts_in(snapshot, data.writes, reads_all=False)
+    except (OSError, Corrupt):  # another machine has begun this restore
+        return True
+    if len(pairs) < min(1, len(data.writes)) or any(own != theirs for own, theirs in pairs):
+        return True  # nothing shows that they have one history
+    if source.moment and data.revision and data.unapplied is not None:  # it has no raft index
+        return data.revision + data.unapplied > source.revision
+    return data.log.written > index

@@ -1,0 +1,65 @@
+"""Decides which copies have writes that a change gives up, and which of them share a history."""
+
+from collections.abc import Collection, Sequence
+from dataclasses import replace
+
+from etcdpilot.model.reports.copies import DataCopy, compare, may_set_aside
+from etcdpilot.model.reports.raft_logs import Relation
+from etcdpilot.model.state.restore_record import GivenUpCopy
+
+
+def given_up_beside(
+    copies: Sequence[DataCopy], leaving: Sequence[DataCopy], keeps: Collection[str]
+) -> list[GivenUpCopy]:
+    """Return the `leaving` copies with writes that the staying members are not known to have.
+
+    `keeps`: the history that a person has chosen. A quorum beside it proves nothing.
+    """
+    staying = [x for x in copies if x not in leaving and (x.name in keeps or not keeps)]
+
+    def has_own_writes(copy: DataCopy) -> bool:
+        if copy.has_no_write or copy.is_settled or copy.name in keeps or not copy.revision:
+            return False
+        if keeps:
+            return bool(copy.leader) or copy.found_in.isdisjoint(keeps)
+        return not may_set_aside(copy, staying)
+
+    own = as_sides([x for x in copies if x not in staying and has_own_writes(x)])
+    names = set(map(owner_of, leaving))
+    return [each for each in own if each.member in names]
+
+
+def as_sides(copies: Sequence[DataCopy], *, is_of_kubernetes: bool = False) -> list[GivenUpCopy]:
+    """Group the copies, so that the best one of each side has the writes of its others."""
+    sides: list[list[DataCopy]] = []
+    for copy in sorted(copies, key=rank_of, reverse=True):
+        side = next((each for each in sides if continues(each[0], copy)), None)
+        if side is None:
+            sides.append([copy])
+        else:
+            side.append(copy)
+    given_up = []
+    for side in sides:
+        shared = GivenUpCopy("", side[0].cluster_id, tuple(map(owner_of, side)))
+        shared = replace(shared, is_of_kubernetes=is_of_kubernetes)
+        given_up += (replace(shared, member=owner_of(x), rank=rank_of(x)) for x in side)
+    return given_up
+
+
+def continues(best: DataCopy, other: DataCopy) -> bool:
+    if best.leader and other.leader:
+        is_one_group = (best.cluster_id, best.leader) == (other.cluster_id, other.leader)
+        return is_one_group and best.name not in other.missing_in
+    return compare(best, other) is not Relation.DIFFERS
+
+
+def rank_of(copy: DataCopy) -> tuple[int, ...]:
+    """A leader has each write that its side acknowledges until it stops."""
+    leads = bool(copy.leader) and copy.leader == int(copy.member_id or "0", 16)
+    last = max(copy.log.last, copy.raft_index)
+    return int(leads), int(not copy.is_damaged), copy.log.term, last, copy.revision or 0
+
+
+def owner_of(copy: DataCopy) -> str:
+    """Name the member beside whose data it will be kept."""
+    return copy.place.name if copy.place else copy.name

@@ -1,0 +1,86 @@
+"""Ends each change that has given up writes with the way back to them.
+
+Whoever judges the copies records those with such writes, before they are set aside: the gate, a
+recovery, a rebuild, or the stop of a restore. The step that renames one adds its place. The record
+stays until a change succeeds, so the run that finishes an interrupted one shows it too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.reports.way_back import best_of_each_side, by_repair, by_restore
+from etcdpilot.state.given_up import note_given_up, note_place
+from etcdpilot.state.records import GIVEN_UP
+from etcdpilot.state.restores import last_restore, unfinished
+from etcdpilot.workflows.change.interface import Change, Dialog, Origin
+
+if TYPE_CHECKING:
+    from etcdpilot.workflows.context.cluster_context import LockedContext
+
+
+async def record_given_up(context: LockedContext) -> None:
+    """Record what the gate has found for the plan that begins now."""
+    if context.given_up:
+        from etcdpilot.observing.keys.kubernetes_keys import serves_kubernetes
+
+        is_served = await serves_kubernetes(context.connection)
+        copies = (
+            replace(each, is_of_kubernetes=each.is_of_kubernetes or is_served)
+            for each in context.given_up
+        )
+        note_given_up(context.state, copies, context.clock.now())
+
+
+@asynccontextmanager
+async def ending_with_way_back(
+    context: LockedContext, change: Change, dialog: Dialog
+) -> AsyncIterator[None]:
+    """Show it after the steps, also if one fails. Nobody reads what a timer prints."""
+    if change.origin is Origin.UPKEEP:
+        yield
+        return
+    try:
+        yield
+    except BaseException:
+        with suppress(EtcdpilotError):  # the state may be what has failed
+            show_way_back(context, dialog)
+        raise
+    if context.state.read(GIVEN_UP):
+        await find_unrecorded_places(context)
+        show_way_back(context, dialog)
+        if unfinished(context.state) is None:
+            context.state.write(GIVEN_UP, ())
+
+
+async def find_unrecorded_places(context: LockedContext) -> None:
+    """Search for data that a killed command has renamed, and not recorded."""
+    from etcdpilot.workflows.context.kept_copies import kept_copies
+
+    waiting = {x.member: x.noted_at for x in context.state.read(GIVEN_UP) if not x.name}
+    if not waiting:
+        return
+    kept = await kept_copies(context, reads_volumes=False, silent=still_lost(context))
+    for copy in reversed(kept.copies):  # the first after that moment
+        noted_at = waiting.get(copy.member)
+        if noted_at and copy.time and copy.time >= noted_at.replace(microsecond=0):
+            note_place(context.state, copy.member, copy.path)
+
+
+def show_way_back(context: LockedContext, dialog: Dialog) -> None:
+    copies = best_of_each_side(context.state.read(GIVEN_UP))
+    if copies and context.wanted.has_hosts:
+        dialog.show_way_back([by_restore(each, still_lost(context)) for each in copies])
+    elif copies:
+        dialog.show_way_back([by_repair(each) for each in copies])
+
+
+def still_lost(context: LockedContext) -> list[str]:
+    """Name the members that the last restore has left out, and that have not been replaced."""
+    restore, present = last_restore(context.state), dict(context.identity.member_ids)
+    known = {*context.wanted.names, *context.wanted.former_names}
+    return [x for x in (restore.lost if restore else ()) if x in known and x not in present]
