@@ -16,6 +16,12 @@ FOLDER = click.Path(exists=True, file_okay=False, resolve_path=True)
 PATH = click.Path(exists=True, resolve_path=True)
 
 
+def file_or_kept_copy(ctx: click.Context, option: click.Parameter, word: str | None) -> str | None:
+    from etcdpilot.console.backup_stores import is_on_member
+
+    return word if word is None or is_on_member(word) else str(PATH.convert(word, option, ctx))
+
+
 @click.command()
 @invocation.shared(invocation.FILE, invocation.OUTPUT, invocation.YES, invocation.DIFF)
 @flag("--dry-run", help="Show the cause and the first plan. Change nothing.")
@@ -31,7 +37,12 @@ PATH = click.Path(exists=True, resolve_path=True)
 @flag("--new-ca", help="Allow a new CA. Clients then need new certificates.")
 @flag("--reset-password", help="Allow a new password for root.")
 @flag("--finish-change", help="Allow finishing a change of TLS.")
-@click.option("--backup", type=PATH, help="If data is lost, take the keys from this backup.")
+@click.option(
+    "--backup",
+    metavar="PATH|NAME",
+    callback=file_or_kept_copy,
+    help="If data is lost, take the keys from this backup or kept copy.",
+)
 @click.option("--data-dir", type=FOLDER, help="Repair a stopped member's data directory in place.")
 @click.option("--wal-dir", type=FOLDER, help="With --data-dir: the member's separate WAL.")
 @click.option("--etcd-dir", type=FOLDER, help="For an adoption: directory with etcd's binaries.")
@@ -79,7 +90,9 @@ def repair(
     adoption = AdoptionOptions((), "", ssh.identity, ssh.accept_new, ca_key or "")
     adoption = replace(adoption, user=user or "", password=password, etcd_dir=etcd_dir or "")
     with scratch_folder() if dry_run else nullcontext() as scratch:
-        terminal = RepairTerminal(call, dry_run)
+        terminal = RepairTerminal(
+            call, dry_run, data_dir=data_dir, wal_dir=wal_dir, tools_image=tools_image
+        )
         run = RepairRun(terminal, [*answers], adoption, backup, dry_run, scratch, tools_image)
         report = run.report
         try:

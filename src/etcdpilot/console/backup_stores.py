@@ -3,7 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterator
-from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
+from contextlib import (
+    AbstractAsyncContextManager,
+    AsyncExitStack,
+    asynccontextmanager,
+    contextmanager,
+    suppress,
+)
 from contextvars import ContextVar
 from dataclasses import replace
 from functools import partial
@@ -13,7 +19,9 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from etcdpilot.console.cluster_selection import Callback, NoClusterFile, select_cluster
+from etcdpilot.console.endpoints import ExternalCluster
 from etcdpilot.console.groups import RenamedOption
+from etcdpilot.console.invocation import Invocation
 from etcdpilot.console.text import clean
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
@@ -186,8 +194,17 @@ def other_folder(where: BackupLocation) -> Path | None:
     return folder if folder.is_dir() and open_store(str(folder)).url != where.store.url else None
 
 
+def is_on_member(word: str) -> bool:
+    """Tell whether this is the name of a kept copy on a host or a volume."""
+    from etcdpilot.model.reports.kept_copies import split_name
+
+    return split_name(word) is not None and not Path(word).exists()
+
+
 def is_path(word: str) -> bool:
-    """Whether a snapshot is named by its path, and not as a backup in the store."""
+    """Whether a snapshot is named by its path, here or on a host, and not as in the store."""
+    if is_on_member(word):
+        return True
     path = Path(word)
     is_file_name = path.exists() or (path.suffix in (".db", ".age") and "/" not in word)
     is_file_name |= path.suffix in (".gz", ".tgz", ".xz", ".zst", ".bz2", ".zip", ".tar")
@@ -202,6 +219,11 @@ class Finder:
     file: str | None
     state: str | None
     url: str | None
+    # The rest says where kept copies are, if there is no cluster file.
+    external: ExternalCluster = ExternalCluster()
+    data_dir: str | None = None
+    wal_dir: str | None = None
+    tools_image: str = ""
 
     @property
     def where(self) -> BackupLocation:
@@ -221,13 +243,24 @@ class Finder:
             return Keyring()
         return keyring_of(chosen.wanted, chosen.state)
 
+    def kept_data(self, name: str) -> AbstractAsyncContextManager[BackupInput]:
+        """Fetch a kept copy into a temporary data directory."""
+        from etcdpilot.console.kept_copies import selected_copy
+
+        call = Invocation(self.file, self.state, self.external)
+        return selected_copy(call, name, self.data_dir, self.wal_dir, self.tools_image)
+
     @asynccontextmanager
     async def snapshot(self, word: str, *, quiet: bool = False) -> AsyncIterator[BackupInput]:
         """As a plain file. Unless `quiet`, says on standard error how that was made."""
+        from etcdpilot.backups.plain_snapshot import readable
         from etcdpilot.backups.verification import snapshot_at, snapshot_named
 
         async with AsyncExitStack() as stack:
-            if is_path(word):
+            if is_on_member(word):
+                data = await stack.enter_async_context(self.kept_data(word))
+                found = await stack.enter_async_context(readable(data))
+            elif is_path(word):
                 found = await stack.enter_async_context(snapshot_at(Path(word), word, self.keyring))
             else:
                 where = self.where

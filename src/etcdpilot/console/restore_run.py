@@ -29,6 +29,7 @@ from etcdpilot.workflows.backup.restore_checks import require_newest
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.change.execute import execute, preview
 from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.context.kept_copies import is_kept
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.state import lost_site
 from etcdpilot.workflows.state.stored_states import StateRequest
@@ -163,7 +164,7 @@ class RestoreRun:
                 source_state(call),
                 found.manifest,
                 without_checksum=self.without_checksum,
-                of_another=self.of_another or bool(REQUESTED.get()),
+                of_another=self.of_another or bool(REQUESTED.get()) or is_kept(word, cluster.state),
             )
             terms = replace(terms, moment=moment)
             snapshot = restore.SnapshotFile(found.path, found.name, terms, found.is_temporary)

@@ -1,6 +1,8 @@
 """`backup list`: lists the backups of a cluster."""
 
 import asyncio
+from contextlib import nullcontext, suppress
+from typing import Any
 
 import click
 
@@ -8,6 +10,7 @@ from etcdpilot.console import backups as views
 from etcdpilot.console import documents
 from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import (
+    BackupLocation,
     Finder,
     names_in,
     other_folder,
@@ -16,7 +19,11 @@ from etcdpilot.console.backup_stores import (
     with_store,
     without_signature,
 )
-from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.cluster_selection import NoClusterFile
+from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.options import TOOLS_IMAGE
+
+FOLDER = click.Path(file_okay=False, resolve_path=True)
 
 
 @click.command(name="list")
@@ -25,28 +32,72 @@ from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
 @with_cluster
 @with_lineage
 @without_signature
-def list_(call: Invocation, url: str | None) -> None:
-    """List the cluster's backups from old to new, incomplete ones, and the recorded periods.
+@click.option(
+    "--kept-copies/--no-kept-copies",
+    "only_kept",
+    default=None,
+    help="List only the kept copies, or leave them out and ask no host.",
+)
+@click.option("--data-dir", type=FOLDER, help="List the kept copies of this data directory.")
+@click.option("--wal-dir", type=FOLDER, help="With --data-dir: the member's separate WAL.")
+@TOOLS_IMAGE
+@shared(ENDPOINTS)
+def list_(
+    call: Invocation,
+    url: str | None,
+    only_kept: bool | None,
+    data_dir: str | None,
+    wal_dir: str | None,
+    tools_image: str,
+) -> None:
+    """List the cluster's backups from old to new, the recorded periods, and the kept copies.
 
     The list also includes the backups in the state directory. Commands such as `upgrade` save a
     snapshot there before they change the cluster. Backups that you took before you set
     `backup.store` in the cluster file are there too.
+
+    Kept copies are old data that etcdpilot has set aside, or that somebody has renamed or copied
+    beside a data directory. Commands take their names in place of a backup. Without a cluster
+    file, only they are listed. With --store, only that store is.
     """
+    if wal_dir and not data_dir:
+        raise click.UsageError("--wal-dir needs --data-dir.")
+    is_about_members = bool(only_kept or data_dir or call.external.is_named)
+    where, document = None, dict[str, Any](backups=[])
+    if not only_kept and (url or only_kept is False or not is_about_members):
+        with suppress(NoClusterFile) if only_kept is None else nullcontext():
+            where = Finder(call.file, call.state, url).where
+    if where is not None:
+        document = list_store(call, where, url)
+    if only_kept is not False and (is_about_members or not url):
+        from etcdpilot.console import kept_copies
+
+        kept = kept_copies.without_hosts(where.chosen) if where and not url else None
+        kept = kept or asyncio.run(
+            kept_copies.selected_copies(call, data_dir, wal_dir, tools_image)
+        )
+        document |= kept_copies.kept_document(kept)
+        if not call.wants_json and (kept.copies or kept.unexamined or where is None):
+            say(("\n" if where else "") + kept_copies.kept_text(kept))
+    if call.wants_json:
+        click.echo(documents.dump(document))
+
+
+def list_store(call: Invocation, where: BackupLocation, url: str | None) -> dict[str, Any]:
+    """Return the document, or print the text at once: a host may take long to answer."""
     from etcdpilot.backups.interface import StorePair
     from etcdpilot.backups.store_urls import open_store
     from etcdpilot.backups.verification import backups
     from etcdpilot.console.moments import periods_document, periods_text
     from etcdpilot.workflows.context.recorded_changes import chains_in
 
-    where = Finder(call.file, call.state, url).where
     stored, chains = asyncio.run(chains_in(where.store, where.cluster, where.chosen.state).own())
     folder = None if url else other_folder(where)
     others = asyncio.run(backups(open_store(str(folder)), where.cluster)).backups if folder else ()
     warnings = StorePair.of(where.store).warnings
     if call.wants_json:
         document = views.backups_document(stored) | views.others_document(others, folder)
-        click.echo(documents.dump(document | periods_document(chains) | {"warnings": warnings}))
-        return
+        return document | periods_document(chains) | {"warnings": warnings}
     say(views.backups_text(stored, where.store.url))
     if not stored.manifests and (names := names_in(where.store)):
         say(f"It has backups of {', '.join(names)}. The cluster file is for {where.cluster}.")
@@ -56,3 +107,4 @@ def list_(call: Invocation, url: str | None) -> None:
         say(f"! {warning}")
     if folder and others:
         say(views.others_text(others, folder))
+    return {}

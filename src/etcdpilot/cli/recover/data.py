@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.backup_stores import Finder
+from etcdpilot.console.backup_stores import Finder, is_on_member
 from etcdpilot.console.groups import flag, renamed_option
 from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.recoveries import RECOVERY, recover_cluster
@@ -117,10 +117,15 @@ def refuse_options(given: Mapping[str, object], why: str) -> None:
 async def to_file(call: Invocation, order: SalvageOrder, base: str | None) -> SalvagedFile:
     from etcdpilot.workflows.backup.salvage import salvage_unpacked
 
-    finder = Finder(call.file, call.state, None)
-    async with finder.snapshot(base) if base else nullcontext() as backup:
+    finder = Finder(call.file, call.state, None, call.external)
+    name = str(order.path)
+    async with (
+        finder.snapshot(base) if base else nullcontext() as backup,
+        finder.kept_data(name) if is_on_member(name) else nullcontext() as kept,
+    ):
         if backup is not None and not backup.path.exists():
             raise SpecError(f"The snapshot {backup.name} does not exist.")
+        order = replace(order, path=kept.path) if kept else order
         return await salvage_unpacked(
-            replace(order, base=backup.path if backup else None), finder.keyring
+            replace(order, base=backup.path if backup else None), finder.keyring, name
         )

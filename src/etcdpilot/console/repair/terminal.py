@@ -64,6 +64,9 @@ class RepairTerminal:
     dry_run: bool
     typed: Selection | None = None  # before an adoption
     heartbeat: Heartbeat = field(default_factory=Heartbeat)
+    data_dir: str | None = None
+    wal_dir: str | None = None
+    tools_image: str = ""
 
     @contextmanager
     def select(self, file: str | None) -> Iterator[SelectedCluster | ForeignCluster]:
@@ -94,7 +97,8 @@ class RepairTerminal:
         self.call.external.log_in(connection)
 
     def open_backup(self, path: str) -> AbstractAsyncContextManager[BackupInput]:
-        return Finder(self.call.file, self.call.state, None).snapshot(path)
+        call, places = self.call, (self.data_dir, self.wal_dir, self.tools_image)
+        return Finder(call.file, call.state, None, call.external, *places).snapshot(path)
 
     def tell(self, advice: Advice, mark: str = "! ") -> None:
         say(wrapped(mark, advice) if mark else Remedy(*indented("", Remedy(advice))))

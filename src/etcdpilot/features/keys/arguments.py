@@ -45,7 +45,7 @@ class KeyCluster:
 
     @property
     def finder(self) -> Finder:
-        return Finder(self.call.file, self.call.state, self.store)
+        return Finder(self.call.file, self.call.state, self.store, self.call.external)
 
     @asynccontextmanager
     async def connection(self) -> AsyncIterator[ClusterConnection]:

@@ -2,7 +2,7 @@
 
 import posixpath
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import field
 from datetime import datetime
 
@@ -55,3 +55,8 @@ class KeptCopies:
 
     copies: tuple[KeptCopy, ...] = ()
     unexamined: Mapping[str, str] = field(default_factory=dict)  # the reason, by member
+
+    def plus(self, copies: Iterable[KeptCopy], unexamined: Mapping[str, str]) -> "KeptCopies":
+        both = sorted((*self.copies, *copies), key=lambda each: each.name)
+        both.sort(key=lambda each: -each.time.timestamp() if each.time else 0)
+        return KeptCopies(tuple(both), dict(sorted({**self.unexamined, **unexamined}.items())))

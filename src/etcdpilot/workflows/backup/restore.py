@@ -9,6 +9,7 @@ from pathlib import Path
 
 from etcdpilot.backups.directory import looks_unmounted
 from etcdpilot.backups.interface import StorePair
+from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.diagnosing.histories import sides_of
@@ -23,6 +24,7 @@ from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.reports.clearance import open_topic
 from etcdpilot.model.reports.copies import CopyKind
 from etcdpilot.model.reports.histories import History, contested
+from etcdpilot.model.reports.kept_copies import split_name
 from etcdpilot.model.reports.survivors import RECOVERIES, Survivor
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.old_logs import UNTIL_STOP, OldLogs
@@ -111,7 +113,8 @@ class SnapshotRestore:
         """Check the CAs, and note how far the store has the timeline that this restore leaves."""
         assert self.restore is not None
         wanted, root, terms = context.wanted, context.state.root, snapshot.terms
-        is_file = Path(snapshot.name).exists()  # then a dead store must not prolong the outage
+        # If it is not from the store, a dead one must not prolong the outage.
+        is_file = Path(snapshot.name).exists() or split_name(snapshot.name) is not None
         try:
             async with asyncio.timeout(STORE_SECONDS if is_file else LISTING_SECONDS):
                 store = store_of(wanted, root, self.options.store)
@@ -354,7 +357,8 @@ class QuorumRecovery:
         assert self.restore is not None
         self.needs_copies = True
         if self.gathering is not None:
-            self.gathering.save_given_up()
+            keyring = Keyring.of(context.wanted, context.state)
+            self.gathering.save_given_up(keyring, context.wanted.name)
         note_restore(context.state, self.restore)
 
     def discard_copies(self) -> None:

@@ -46,10 +46,10 @@ class SalvagedFile:
 
 
 async def salvage_unpacked(
-    order: SalvageOrder, find_keyring: Callable[[], Keyring] = Keyring
+    order: SalvageOrder, find_keyring: Callable[[], Keyring] = Keyring, name: str = ""
 ) -> SalvagedFile:
     """Its path may be compressed or an archive. Messages name that, and not the temporary copy."""
-    given = BackupInput(order.path, str(order.path))
+    given = BackupInput(order.path, name or str(order.path))
     if is_age(head_of(order.path) or b""):
         given = replace(given, keyring=find_keyring())
     async with unpacked(given, may_be_noise=True) as found:

@@ -21,11 +21,12 @@ from pathlib import Path
 
 from etcdpilot.backups.catalogue import manifest_path
 from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.plain_snapshot import BackupInput, damage_in, require_sqlite, within
 from etcdpilot.backups.save import save_to_store
+from etcdpilot.backups.sealed_copies import keep_snapshot
 from etcdpilot.drivers.interface import Driver
 from etcdpilot.files.atomic_writes import writing
-from etcdpilot.files.permissions import make_directory
 from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.hosts.wal_extent import log_end
 from etcdpilot.libs.durable_files import rename_durably
@@ -42,6 +43,7 @@ from etcdpilot.libs.snapshot.samples import (
 from etcdpilot.libs.snapshot.tables import read_progress, read_tables
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, VolumeIsEmpty
 from etcdpilot.model.etcd.revisions import RevisionFloor
+from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.sources import best_source
@@ -309,11 +311,11 @@ class SurvivorCollector:
         empty = {each.name for each in self.found if each.copy.has_no_write}
         return {name: log for name, log in self.logs.items() if name not in empty}
 
-    def save_given_up(self) -> None:
+    def save_given_up(self, keyring: Keyring, cluster: str) -> None:
         for path, survivor in self.given_up.items():
             if not path.exists():
-                make_directory(path.parent)
-                rename_durably(Path(survivor.source.path), path)
+                plain = Path(survivor.source.path)
+                keep_snapshot(plain, path, keyring.sealing(), cluster, plain_name(survivor.name))
 
     def old_logs(self, cluster_id: str, chosen: Survivor) -> OldLogs:
         seen = ((name, log) for name, log in (self.logs | self.logs_left_out).items() if log.index)

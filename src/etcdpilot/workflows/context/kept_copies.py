@@ -63,8 +63,7 @@ async def kept_copies(
         return replace(await copies_at((), context.state), unexamined=unexamined)
     sites = [each for each in sites if each.place.name not in silent]
     kept = await copies_at(sites, context.state, reads_volumes=reads_volumes)
-    unasked = dict.fromkeys(silent, "Its host is unreachable.")
-    return replace(kept, unexamined={**unasked, **kept.unexamined})
+    return kept.plus((), dict.fromkeys(silent, "Its host is unreachable."))
 
 
 async def copies_at(
@@ -92,8 +91,7 @@ async def copies_at(
     everything = list(copies.values())
     if state is not None:
         everything = [*with_commands(everything, state), *copies_in_state(state.root)]
-    everything.sort(key=lambda each: (-each.time.timestamp() if each.time else 0, each.name))
-    return KeptCopies(tuple(everything), dict(sorted(unexamined.items())))
+    return KeptCopies().plus(everything, unexamined)
 
 
 async def copies_of(site: CopySite) -> list[KeptCopy]:
@@ -157,9 +155,15 @@ def with_commands(copies: Sequence[KeptCopy], state: StateFolder) -> Iterator[Ke
 
 def copies_in_state(root: Path) -> Iterator[KeptCopy]:
     for pattern, reason in IN_STATE.items():
-        for path in (*root.glob(pattern), *root.glob(f"{pattern}.age")):
+        for path in root.glob(pattern):
             with suppress(FileNotFoundError):
                 yield copy_in_file(path.absolute(), reason)
+
+
+def is_kept(name: str, root: Path) -> bool:
+    """Tell whether this names a kept copy. After a split brain, it may have another cluster ID."""
+    is_set_aside = Path(name).resolve().parent == (root / "set-aside").resolve()
+    return is_set_aside or split_name(name) is not None
 
 
 def copy_in_file(path: Path, reason: str) -> KeptCopy:
@@ -218,7 +222,8 @@ async def fetch_named(sites: Sequence[CopySite], name: str, into: Path) -> None:
                 live = (await layout_at(run, site.place)).live
                 copies |= {path: live} if live.database or live.logs else {}
             files = copies.get(path) or copies.get(path.removesuffix("/member"))
-            if files := files or moved_along(path, copies, site):
+            files = files or moved_along(path, copies, site)
+            if files := files or await behind_link(run, path, copies, site):
                 if files.problem:
                     raise SpecError(f"{name} cannot be read: {files.problem}.")
                 return await fetch_kept(run, member, files, into)
@@ -238,6 +243,17 @@ def moved_along(path: str, copies: dict[str, KeptFiles], site: CopySite) -> Kept
     inner = path.removeprefix(data)
     fitting = [x for x in copies if x.startswith(f"{data}.aside-") and x.endswith(inner)]
     return copies[fitting[0]] if len(fitting) == 1 else None
+
+
+async def behind_link(
+    run: RunScript, path: str, copies: dict[str, KeptFiles], site: CopySite
+) -> KeptFiles | None:
+    """Find a copy that is listed under another path to the same directory."""
+    if site.needs_pod or not copies:
+        return None
+    folder = (await layout_at(run, replace(site.place, data=path))).folders.get(path)
+    parts = {f"{folder.real}/snap", f"{folder.real}/member/snap"} if folder else set()
+    return next((each for each in copies.values() if parts.intersection(each.parts)), None)
 
 
 def no_such_copy(

@@ -41,6 +41,7 @@ from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_ref
 from etcdpilot.workflows.commands.table import open_change
 from etcdpilot.workflows.context.cluster_context import ClusterContext, open_cluster, open_through
 from etcdpilot.workflows.context.cluster_file import interpret
+from etcdpilot.workflows.context.kept_copies import is_kept
 from etcdpilot.workflows.repair.backups import LATEST
 from etcdpilot.workflows.repair.goal import OnlyCure, RepairGoal
 from etcdpilot.workflows.repair.interface import RepairRun
@@ -238,7 +239,8 @@ class OwnMembers:
             return files.enter_context(restore.recovery_change(cluster, recovery))
         if backup is None:
             return restore.BestBackupRestore(None, RestoreOptions(lost=lost), files=files).change
-        terms = restore.terms_for(cluster.state, backup.manifest)
+        has_any_id = is_kept(backup.name, cluster.state)
+        terms = restore.terms_for(cluster.state, backup.manifest, of_another=has_any_id)
         file = restore.SnapshotFile(backup.path, backup.name, terms, backup.is_temporary)
         return restore.restoring(cluster.state, file, RestoreOptions(lost=lost))
 
