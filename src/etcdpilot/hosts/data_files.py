@@ -25,13 +25,6 @@ for file in "$1"/member/snap/* "$2"/*.wal; do
 done
 """
 
-# The same arguments. Prints the WAL directories of data that was set aside.
-LIST_ASIDE = r"""
-for wal in "$1".aside-*/member/wal "$1"/member.aside-*/wal "$2".aside-*; do
-    [ ! -d "$wal" ] || printf 'wal\0%s\0' "$wal"
-done
-"""
-
 # The same arguments. Prints the KiB that are lacking, or nothing. The leader may send its database
 # afterwards, which needs room too. The copy is named after its WAL, so a start that fails again and
 # again leaves only one.

@@ -48,7 +48,6 @@ walk() {
     if is_of_etcd "$1"; then
         report "$1" '*'
     else
-        case $1 in *.pruning | *.pruning/*) report "$1" '*' ;; esac
         [ "$3" -gt 0 ] || return 0
         if is_closed "$1"; then report "$1" '*'; fi
         set -- "$1" "$2" $(($3 - 1))

@@ -9,7 +9,6 @@ from datetime import datetime
 from etcdpilot.libs.values import dataclass
 
 CLAIM_PREFIX = "pvc/"
-PRUNING = ".pruning"  # ends the name of a copy while it is deleted
 # The member may have a host, also an IPv6 address. Then a path, or a claim.
 NAME = re.compile(r"([^/]+):(/(?!/).*|pvc/.+|[a-z][a-z0-9.-]*-data-\d+)")
 

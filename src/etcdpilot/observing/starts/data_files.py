@@ -11,9 +11,8 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple, TypeVar
 
-from etcdpilot.hosts.data_files import LIST, LIST_ASIDE, listed_files
+from etcdpilot.hosts.data_files import LIST, listed_files
 from etcdpilot.hosts.failed_start_scripts import BLOCK, READ_BLOCKS, RunScript
-from etcdpilot.hosts.script_output import answers
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.libs.snapshot.table_values import Tables
@@ -48,14 +47,6 @@ async def data_at(
         data_report, place, files, is_changing=runs, has_crashed=False, needs_snap_files=False
     )
     return await in_pieces(run, report)
-
-
-async def places_set_aside(run: RunScript, place: StartQuestion) -> list[StartQuestion]:
-    """Return the data that etcdpilot has renamed beside that of a member."""
-    wals = answers(await run(DOING, LIST_ASIDE, place.data, place.wal))["wal"]
-    return [
-        replace(place, data=x.removesuffix("/member/wal"), options={"wal-dir": x}) for x in wals
-    ]
 
 
 async def entries_at(

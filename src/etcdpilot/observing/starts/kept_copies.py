@@ -30,6 +30,8 @@ from etcdpilot.observing.starts.kept_layout import (
 )
 from etcdpilot.observing.starts.last_revision import LastRevision, last_revision
 
+DEFAULT_PEER_URL = "http://localhost:2380"
+
 
 @dataclass(frozen=True, slots=True)
 class DataOwner:
@@ -62,6 +64,13 @@ async def kept_beside(
 async def layout_at(run: RunScript, place: StartQuestion, others: Iterable[str] = ()) -> KeptLayout:
     printed = await run("looking for kept copies", SEARCH_KEPT, place.data, place.wal, *others)
     return KeptLayout(parse_survey(printed), place)
+
+
+async def places_set_aside(run: RunScript, place: StartQuestion) -> list[StartQuestion]:
+    """Return the WALs that etcdpilot has set aside there, and not those that people have."""
+    copies = (await layout_at(run, place)).copies()
+    own = (each for each in copies if ".aside-" in Path(each.path).name)
+    return [replace(place, data=x.path, options={"wal-dir": x.wal.path}) for x in own if x.wal]
 
 
 async def kept_files(
@@ -108,7 +117,7 @@ def with_separate_logs(
 
 
 def is_own(files: KeptFiles, whose: DataOwner, layout: KeptLayout, live: DataOwner) -> bool:
-    """Tell a copy from the data of a stopped neighbour, which never has the same peer URL."""
+    """Tell a copy from the data of a stopped neighbour, by the member's peer URL and name."""
     place = layout.place
     if layout.is_own_by_place(files.path):
         return True
@@ -116,10 +125,13 @@ def is_own(files: KeptFiles, whose: DataOwner, layout: KeptLayout, live: DataOwn
     if "initial-advertise-peer-urls" in place.options:
         urls = set(place.peer_urls)
     has_old_name = layout.has_old_name(files.path)
+    if urls == {DEFAULT_PEER_URL} and not has_old_name:  # unrelated etcds even have the same IDs
+        return False
     if not (urls and whose.candidates):
         return has_old_name or (bool(live.member_id) and whose.member_id == live.member_id)
-    if any(urls.intersection(each.peer_urls) for each in whose.candidates):
-        return True
+    names = {place.name.partition("@")[0], *(each.name for each in live.candidates)}
+    if same := [each for each in whose.candidates if urls.intersection(each.peer_urls)]:
+        return has_old_name or same[0].name in names
     # The member has got another address since, or TLS.
     ports = {url.rpartition(":")[2] for url in urls}
     former = (url for each in whose.candidates if each.name == place.name for url in each.peer_urls)

@@ -8,7 +8,6 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 
 from etcdpilot.hosts.kept_folders import DiskEntry, DiskFolder, DiskSurvey
-from etcdpilot.model.reports.kept_copies import PRUNING
 from etcdpilot.model.reports.starts import StartQuestion
 
 STAMP = re.compile(r"(\d{8}T\d{6})(\.\d{1,6})?Z")
@@ -84,7 +83,7 @@ class KeptLayout:
 
     def copies(self) -> list[KeptFiles]:
         """Return each once, even if links or mounts give it several paths."""
-        folders = [x for x in self.folders.values() if f"{PRUNING}/" not in f"{x.path}/"]
+        folders = list(self.folders.values())
         folders.sort(key=lambda x: (not self.is_own_by_place(x.path), x.path != x.real, x.path))
         unused = [each for each in folders if each.real not in self.in_use]
         candidates = (
@@ -155,19 +154,14 @@ class KeptLayout:
 
     def single_files(self, folder: DiskFolder) -> Iterator[KeptFiles]:
         for name, file in folder.files.items():
-            is_other = name == "db" or name.endswith(PRUNING) or WORKING_FILE.fullmatch(name)
+            is_other = name == "db" or WORKING_FILE.fullmatch(name)
             if file.size >= 4 * PAGE and not (file.size % PAGE or is_other):
                 yield self.of_file(folder, file)
 
     def unreadable(self) -> Iterator[KeptFiles]:
-        interrupted = "its deletion was interrupted"
         for path, folder in self.folders.items():
-            if path.endswith(PRUNING) and not self.has_live_data(folder):
-                yield KeptFiles(path, (folder.real,), folder.changed, problem=interrupted)
-            elif folder.is_closed and self.has_old_name(path):
+            if folder.is_closed and self.has_old_name(path):
                 yield KeptFiles(path, (), folder.changed, problem="permission denied")
-            for file in (each for each in folder.files.values() if each.name.endswith(PRUNING)):
-                yield replace(self.of_file(folder, file), problem=interrupted)
 
     def is_own_by_place(self, path: str) -> bool:
         """Tell whether it was this member's, whatever it contains. No etcd can run with it."""

@@ -281,7 +281,8 @@ class Inventory:
 
 async def is_in_old_data(copy: DataCopy, run: RunScript, place: StartQuestion) -> bool:
     """Tell whether data that was set aside at this place has the last write of the copy."""
-    from etcdpilot.observing.starts.data_files import entries_at, places_set_aside
+    from etcdpilot.observing.starts.data_files import entries_at
+    from etcdpilot.observing.starts.kept_copies import places_set_aside
 
     log = replace(copy.log, committed=copy.log.written)  # it may have been acknowledged
     for aside in await places_set_aside(run, place):
