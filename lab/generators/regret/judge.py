@@ -84,7 +84,8 @@ def in_use(copies: Iterable[Held]) -> list[Held]:
 def printed_commands(text: str) -> list[Words]:
     lines = PRINTED.findall(re.sub(r" \\\n +", " ", text))
     ours = (line for line in lines if line.startswith(("repair", "restore", "recover", "kv undo")))
-    return list(dict.fromkeys(tuple(shlex.split(line)) for line in ours))
+    commands = dict.fromkeys(tuple(shlex.split(line)) for line in ours)
+    return [each for each in commands if not any(map(PLACEHOLDER.fullmatch, each))]
 
 
 def ways_back(text: str) -> list[dict[str, Words]]:
@@ -181,10 +182,7 @@ class RegretJudge(ABC):
             self.last.printed += text
             typed |= {each["restore"] for each in ways_back(text)}
             offered = [
-                each
-                for each in printed_commands(text)
-                if each[0] != "kv" and each not in typed
-                if not any(map(PLACEHOLDER.fullmatch, each))
+                each for each in printed_commands(text) if each[0] != "kv" and each not in typed
             ]
             if code == 0 or not offered:
                 return

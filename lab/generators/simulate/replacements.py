@@ -38,7 +38,7 @@ from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.observing import clock
 from etcdpilot.observing.installed import adoptable_members, consumers, own_machine, stored_data
 from etcdpilot.observing.probes import handshake, listeners
-from etcdpilot.observing.starts import data_copies, data_files
+from etcdpilot.observing.starts import data_copies, data_files, kept_copies
 from etcdpilot.pki import certificate_parser
 from etcdpilot.releases import local_binaries, timeouts
 from etcdpilot.rendering import marker, process_options
@@ -122,6 +122,9 @@ def of_etcdpilot(stage):
         data_copies.entries_of_copy: raft_files.entries_of_copy,
         data_files.data_at: raft_files.data_at,
         data_files.entries_at: raft_files.entries_at,
+        kept_copies.read_owner: raft_files.read_owner,
+        kept_copies.read_revision: raft_files.read_revision,
+        kept_copies.fetch_kept: lambda *given: raft_files.fetch_kept(stage.world, *given),
         ssh.SshHost: type("SshHost", (MemoryHost,), {"__init__": on_network(stage, MemoryHost)}),
         connections.Connection: lambda *given: MemoryConnection(stage.network, *given),
         api_factory.open_api: lambda *_: stage.kube,
@@ -218,7 +221,7 @@ def all_modules():
     """Imported before anything is replaced, so that none keeps a replacement afterwards."""
     optional = ("etcdpilot.__main__", "etcdpilot.testing", "etcdpilot.features", "etcdpilot.libs")
     for module in walk_packages(etcdpilot.__path__, "etcdpilot."):
-        if not module.name.startswith(optional):
+        if not module.name.startswith(optional) or ".features.keys" in module.name:
             import_module(module.name)
     import_module("etcdpilot.features.cfssl.command")
     return [module for name, module in sys.modules.items() if name.startswith("etcdpilot")]

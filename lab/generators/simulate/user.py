@@ -143,6 +143,7 @@ class User:
         promises = self.world.promises
         promises.may_stop = name in STOPPING or self.is_expired()
         promises.may_stop |= "--allow-interruption" in words
+        promises.may_prune = "--kept-copies" in words
         promises.is_destroyed |= name == "destroy"
         if name == "repair":
             answers = {"--lost", "--rebuild", "--accept-data-loss", "--member"}

@@ -28,7 +28,7 @@ from etcdpilot.model.state import observation
 from etcdpilot.observing.certificates.key_modes import KEY_MODES
 from etcdpilot.observing.installed.adoptable_members import ASK_RELEASE, OF_OTHERS
 from etcdpilot.observing.probes.from_hosts import KNOCK
-from lab.generators.simulate.world import raft
+from lab.generators.simulate.world import disk, raft
 from lab.generators.simulate.world.machine import (
     PANIC,
     UNITS,
@@ -38,8 +38,7 @@ from lab.generators.simulate.world.machine import (
     StartFailed,
     Unit,
 )
-from lab.generators.simulate.world.raft_files import keep_copy, listing, note_copy, wals_set_aside
-from lab.generators.simulate.world.salvage import DAMAGED
+from lab.generators.simulate.world.raft_files import note_copy, write_directory
 from lab.generators.simulate.world.stand_in import stand_in
 
 GIB = 1 << 30
@@ -97,19 +96,16 @@ class MemoryHost:
                 x and x.is_damaged for at, x in self.machine.data.items() if "." not in at
             )
             return f"log\0{PANIC}\0written\0\0".encode() if is_damaged else b""
-        if script == data_files.LIST:
-            return listing(self.machine.data.get(arguments[0]))
-        if script == data_files.LIST_ASIDE:
-            return wals_set_aside(self.machine.data, arguments[0])
+        if script in disk.READING:
+            return disk.READING[script](disk.Disk(self.machine.data), *arguments)
         if script == data_files.SNAPSHOTS:
             files = (x for x in self.machine.files.items() if x[0].startswith(f"{arguments[0]}/"))
             return "".join(f"size\0{len(x.content)}\0path\0{at}\0" for at, x in files).encode()
         if script == READ_BLOCKS:
             return self.machine.read(arguments[0])
-        if script == data_files.KEEP_COPY:
-            async with self.changing("copying data") as machine:
-                keep_copy(machine.data, arguments[0])
-            return b""
+        if script in disk.WRITING:
+            async with self.changing("changing kept copies") as machine:
+                return disk.WRITING[script](disk.Disk(machine.data), *arguments)
         if script == READ_JOURNAL:
             return b'\0\0{"level":"info","ts":"2026-01-01T00:00:00Z","msg":"ready"}\n-- cursor: 1\n'
         if script == KNOCK:
@@ -309,7 +305,7 @@ class MemoryHost:
                 if machine.data.get(aside):
                     raise self.failed(f"mv: cannot move '{path}' to '{aside}': Directory not empty")
                 self.require_unused(machine.data[path])
-                machine.data[aside] = machine.data.pop(path)
+                disk.rename(machine.data, path, aside)
         return aside if aside in machine.data else ""
 
     async def move_data(self, before, path, stamp, *, user):
@@ -327,16 +323,11 @@ class MemoryHost:
             )
 
     async def copy_data(self, path, into):
-        """The database contains the whole log."""
         data = self.machine.data.get(path)
         if data is None:
             raise self.failed(f"{path}/member is missing")
-        for name in ("snap", "wal"):
-            (into / "member" / name).mkdir(parents=True, mode=0o700)
-        (into / "member/snap/db").write_bytes(self.world.database(data.store, "survivor"))
+        write_directory(self.world, data, into)
         note_copy(data)
-        if data.is_damaged:
-            (into / "member/snap" / DAMAGED).touch()
 
     async def prepare_data(self, restoration):
         async with self.changing("restoring a snapshot") as machine:

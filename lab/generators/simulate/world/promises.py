@@ -13,6 +13,7 @@ class Promises:
         self.is_destroyed = False  # the next cluster may be empty
         self.may_return = False  # the user has chosen the history of an older cluster
         self.may_stop = False  # the running command has announced an outage
+        self.may_prune = False  # it was told to delete kept copies
         self.has_fatal_members = False  # they end so late that no watch can see it
 
     def harm(self, problem):

@@ -1,10 +1,12 @@
 """Takes the place of the readers of a member's database and WAL."""
 
 from dataclasses import replace
+from weakref import WeakValueDictionary
 
 from etcdpilot.hosts.data_files import LIST
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.snapshot.samples import SAMPLES, digested
+from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.libs.wal.summary import LAST_ENTRIES, EntryMark
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.answers import MemberEntry
@@ -12,8 +14,12 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog
 from etcdpilot.model.reports.starts import Damage, DataReport, StartFault
 from etcdpilot.model.steps.steps import KEPT_COPY
+from etcdpilot.observing.starts.kept_copies import DataOwner
+from etcdpilot.observing.starts.last_revision import LastRevision
+from lab.generators.simulate.world.salvage import DAMAGED
 
 LISTED = {}  # what the script LIST has just found, by the number that it printed
+INODES = WeakValueDictionary()  # what a search has found, by the inode of its database
 COPIED = {}  # the data that was copied to each folder; under None until it is read
 
 
@@ -22,9 +28,40 @@ def listing(data):
     return b"%d" % id(data)
 
 
-def wals_set_aside(places, path):
-    aside = (each for each, data in places.items() if data and each.startswith(f"{path}.aside-"))
-    return b"".join(f"wal\0{each}/member/wal\0".encode() for each in aside)
+def inode_of(data):
+    INODES[f"1:{id(data)}"] = data
+    return f"1:{id(data)}"
+
+
+def read_owner(files, _read):
+    if files.database is None:
+        return DataOwner()
+    data = INODES[files.database.inode]
+    members = tuple(StoredMember(**each._asdict()) for each in data.store.members.values())
+    return DataOwner(f"{data.member_id:x}", f"{data.cluster_id:x}", members)
+
+
+def read_revision(files, _read):
+    if files.database is None:
+        raise ValueError("it has no database")
+    data = INODES[files.database.inode]
+    if data.is_damaged:
+        raise ValueError("its database is damaged")
+    return LastRevision(data.store.revision, True)
+
+
+async def fetch_kept(world, _run, _member, files, into):
+    if files.database:
+        write_directory(world, INODES[files.database.inode], into)
+
+
+def write_directory(world, data, into):
+    """The database contains the whole log."""
+    for name in ("snap", "wal"):
+        (into / "member" / name).mkdir(parents=True, mode=0o700)
+    (into / "member/snap/db").write_bytes(world.database(data.store, "survivor"))
+    if data.is_damaged:
+        (into / "member/snap" / DAMAGED).touch()
 
 
 def keep_copy(places, path):

@@ -3,9 +3,9 @@
 import asyncio
 from contextlib import closing, contextmanager
 
-from etcdpilot.hosts import data_files
 from etcdpilot.kube.errors import KubeConflict, KubeRejected, KubeUnreachable
 from etcdpilot.kube.interface import ExecOutcome
+from lab.generators.simulate.world.disk import READING, WRITING
 from lab.generators.simulate.world.host import NotSimulated, restored_data
 from lab.generators.simulate.world.kubernetes.admission import admit_claim, forbidden, why_refused
 from lab.generators.simulate.world.kubernetes.objects import (
@@ -17,7 +17,7 @@ from lab.generators.simulate.world.kubernetes.objects import (
     merged,
     selects,
 )
-from lab.generators.simulate.world.raft_files import keep_copy, listing, note_copy
+from lab.generators.simulate.world.raft_files import note_copy
 from lab.generators.simulate.world.salvage import DAMAGED
 from lab.generators.simulate.world.time import VirtualLoop
 
@@ -106,7 +106,7 @@ class MemoryKube:
     async def delete(self, kind, namespace, name, *, uid="", version="", force=False):
         if self.kubernetes.objects.get(kind.name, name, namespace) is None:
             return False
-        if kind.name == "PersistentVolumeClaim":
+        if kind.name == "PersistentVolumeClaim" and not self.world.promises.may_prune:
             self.world.promises.broken.append("A command has deleted a volume.")
         with self.changing("delete", kind.name, name, stops=True) as objects:
             found = objects.require(
@@ -155,13 +155,11 @@ class MemoryKube:
                     volume.node.data[volume.key] = restored_data(
                         self.world, sandbox.received, flags
                     )
-            case ("sh", "-c", data_files.LIST, *_):
-                return ExecOutcome(0, listing(sandbox.volume.data), b"")
-            case ("sh", "-c", data_files.LIST_ASIDE, *_):
-                pass  # old data stays on its own claim
-            case ("sh", "-c", data_files.KEEP_COPY, *_):
-                with self.changing("copy data in", "Pod", pod):
-                    keep_copy(sandbox.volume.node.data, sandbox.volume.key)
+            case ("sh", "-c", script, _, *arguments) if script in READING:
+                return ExecOutcome(0, READING[script](sandbox.volume.disk, *arguments), b"")
+            case ("sh", "-c", script, _, *arguments) if script in WRITING:
+                with self.changing("change kept copies in", "Pod", pod):
+                    return ExecOutcome(0, WRITING[script](sandbox.volume.disk, *arguments), b"")
             case ("sh", "-c", script, _, _) if "member/wal" in script:
                 if (data := sandbox.volume.data) is None:
                     return ExecOutcome(0, b"", b"")

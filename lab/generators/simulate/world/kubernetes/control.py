@@ -2,6 +2,8 @@
 
 from dataclasses import dataclass
 
+from etcdpilot.model.spec.pods import VOLUME_PATH
+from lab.generators.simulate.world.disk import Disk, is_within, rename
 from lab.generators.simulate.world.kubernetes.admission import note_refusal, why_refused
 from lab.generators.simulate.world.kubernetes.kubelet import Sandbox, claims_in
 from lab.generators.simulate.world.kubernetes.objects import (
@@ -34,9 +36,12 @@ class Volume:
     def data(self):
         return self.node.data.get(self.key)
 
+    @property
+    def disk(self):
+        return Disk(self.node.data, self.key, f"{VOLUME_PATH}/data")
+
     def rename(self, key):
-        if self.key in self.node.data:
-            self.node.data[key] = self.node.data.pop(self.key)
+        rename(self.node.data, self.key, key)
         self.key = key
 
 
@@ -149,7 +154,8 @@ class Kubernetes:
             if is_ending(claim) and name not in mounted:
                 self.objects.remove(claim)
                 if self.volumes.pop(name, None):
-                    volume.node.data.pop(volume.key, None)
+                    for key in [x for x in volume.node.data if is_within(x, volume.key)]:
+                        del volume.node.data[key]
             elif volume:
                 state = labels_of(claim).get("etcdpilot.invalid/data")
                 volume.rename(name if state == "current" else f"{name}.{state}")
