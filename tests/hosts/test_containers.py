@@ -238,8 +238,8 @@ def test_a_backup_in_an_empty_member_of_three_needs_a_choice_and_room(site):
     repair = "repair --data-dir etcd1 --backup saved.db --accept-data-loss --yes"
     try:
         assert "leaves out etcd2 and etcd3" in site.pilot(repair, code=3).stdout
-        assert "add 43 MiB" in site.pilot(f"{repair} --rebuild", code=3).stderr
-        site.run("mount -o remount,size=63m etcd1")
+        assert "add 111 MiB" in site.pilot(f"{repair} --rebuild", code=3).stderr
+        site.run("mount -o remount,size=131m etcd1")
         site.pilot(f"{repair} --rebuild")
         site.run("docker start etcd1")
         site.wait_for_keys("etcd1")

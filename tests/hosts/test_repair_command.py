@@ -76,21 +76,6 @@ def test_a_firewall_is_a_fault_unless_a_client_gets_through(site):
 
 
 @only_long
-def test_only_old_snapshots_of_earlier_repairs_are_deleted(site):
-    site.stop(site.hosts[0])
-    site.repair()
-    (first,) = site.folder.glob("state/**/before-repair-*.db")
-    earlier = [first.with_name(f"before-repair-2000010{day}.db") for day in (1, 2, 3)]
-    for file in earlier:
-        file.touch()
-    for file in earlier[1:]:
-        os.utime(file, (0, 0))
-    site.stop(site.hosts[0])
-    site.repair()
-    assert [each.exists() for each in earlier] == [True, False, True]
-
-
-@only_long
 def test_all_members_have_new_addresses(site):
     site.stop()
     script = f"{WIPE}; cp {SETTINGS} /root/settings"

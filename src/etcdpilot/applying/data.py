@@ -6,7 +6,7 @@ from etcdpilot.applying.context import StepContext
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.data_files import KEEP_COPY
 from etcdpilot.hosts.interface import COPY_SECONDS
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import HostFailed, Refused
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.state.installed import machine_at
@@ -58,7 +58,8 @@ async def keep_copy(step: KeepCopy, context: StepContext) -> None:
     )
     remedy = Remedy(
         None if context.wanted.has_hosts else all_hosts,
-        f"Free or add {size(int(lacking) << 10)} there, and run this again. To start it without a copy:",
+        f"Free or add {size(int(lacking) << 10)} there, and run this again. {mention('backup list')} shows the kept "
+        "copies that take space. To start it without a copy:",
         Command("repair --accept-data-loss"),
     )
     why = "It may have writes that the other members lack, and the leader would overwrite them."

@@ -3,9 +3,9 @@
 from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import shared_places, statuses_of
-from etcdpilot.diagnosing.start_faults import failed_members
+from etcdpilot.diagnosing.start_faults import failed_members, is_full, ways_to_free_disk
 from etcdpilot.diagnosing.thresholds import DISK_RESERVE, MANY_RESTARTS, STABLE
-from etcdpilot.model.advice import Command
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.etcd_options import FORMER_NAMES, env_name, nearest, option
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Finding, Severity
@@ -43,8 +43,14 @@ def full_disk(evidence: ClusterEvidence) -> Iterator[Finding]:
             "etcd stops when the disk is full."
             if nearly
             else f"Defragmenting needs a second copy of the database: {size(needed)} with some reserve.",
-            "Delete what does not belong to etcd from this disk, or enlarge it.",
+            Remedy("Free space on this disk, or enlarge it.", ways_to_free_disk(name, evidence)),
         )
+
+
+def short_of_space(evidence: ClusterEvidence) -> set[str]:
+    """Name the members whose disks are worth a search for what fills them."""
+    names = {each.where for each in full_disk(evidence)}
+    return names | {each.asked.name for each in evidence.starts if is_full(each)}
 
 
 def unfit_filesystem(evidence: ClusterEvidence) -> Iterator[Finding]:

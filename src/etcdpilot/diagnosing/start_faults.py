@@ -19,6 +19,7 @@ from etcdpilot.diagnosing.unit_faults import (
 )
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
@@ -325,6 +326,14 @@ def is_full(seen: StartEvidence) -> bool:
     prepared = sum(each.size for each in seen.files if each.path.endswith(".tmp"))
     is_small = seen.free_bytes is not None and seen.free_bytes + prepared < WAL_FILE
     return is_small or seen.free_inodes == 0 or seen.free_bytes == 0
+
+
+def ways_to_free_disk(name: str, evidence: ClusterEvidence) -> Remedy:
+    """Name the files of etcd that can go from the disk of this member."""
+    fillers = dict(evidence.fillers).get(name)
+    if fillers is None:
+        return Remedy("Kept copies of old data may fill it. To list them:", Command("backup list"))
+    return fillers.ways_to_free()
 
 
 def wrong_owner(member: FailedMember) -> str:

@@ -20,6 +20,7 @@ from etcdpilot.diagnosing.start_faults import (
     is_full,
     is_unfounded,
     member_for,
+    ways_to_free_disk,
 )
 from etcdpilot.diagnosing.unit_edits import (
     suspects,
@@ -210,8 +211,9 @@ def host_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
             return asked.way_to_permit or permitting(crash, member)
         case StartFault.DISK_FULL if is_full(member.seen):
             return Remedy(
-                f"{there}, free space on this disk, or enlarge it. Delete nothing in {asked.data}.",
+                f"{there}, free space on this disk, or enlarge it. Keep {asked.database} and the WAL.",
                 Command.shell("df -h {}", asked.data),
+                ways_to_free_disk(asked.name, evidence),
             )
         case StartFault.DISK_FULL:
             return "There is room again. If the disk has a quota, check that."

@@ -125,6 +125,10 @@ class Driver(ABC):
     async def set_aside(self, place: str, suffix: str) -> str:
         """Keep the data under another name, which is returned. Empty if there is none."""
 
+    async def too_small_volume(self, needed: int, *, joins: bool) -> str:
+        """Return the size of the volume that it would get, if that has less than `needed` bytes."""
+        return ""
+
     @abstractmethod
     async def restore_data(self, source: RestoreSource, flags: tuple[str, ...], mark: str) -> None:
         """Restore a snapshot next to its data, unless the restore `mark` has already done so.

@@ -1,5 +1,5 @@
 """The volumes of a member in a pod. Each new start with other data gets a new claim, with the next
-generation in its name. No claim has an owner, and etcdpilot never deletes one."""
+generation in its name. No claim has an owner, and only `backup prune` deletes one."""
 
 from __future__ import annotations
 

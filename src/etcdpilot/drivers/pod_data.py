@@ -32,7 +32,6 @@ from etcdpilot.files.permissions import make_directory
 from etcdpilot.hosts import v2_store
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.hosts.data_download import KEPT
-from etcdpilot.hosts.data_restore import LOG_BYTES, MARGIN
 from etcdpilot.hosts.failed_start_scripts import RunScript
 from etcdpilot.hosts.stand_in import StandIn
 from etcdpilot.kube.interface import CLAIM, POD, KubeObject
@@ -42,7 +41,6 @@ from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.spec import pods
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.state.restore_record import RestoreSource, identity_in_flags
-from etcdpilot.model.units import size
 from etcdpilot.rendering import helper_pods
 from etcdpilot.rendering.pods import pods_of
 
@@ -96,7 +94,6 @@ class PodData(InNamespace, Driver):
     # Restoring.
 
     async def restore_data(self, source: RestoreSource, flags: tuple[str, ...], mark: str) -> None:
-        self._require_room(source)
         await self._require_lock()
         claim = await self._claim_for(mark)
         if claim.is_ready:
@@ -110,15 +107,16 @@ class PodData(InNamespace, Driver):
         await self._require_lock()
         await self.claims.note_ready(await self.claims.note_owner(claim, *identity_in_flags(flags)))
 
-    def _require_room(self, source: RestoreSource) -> None:
-        needed, has = source.size + 2 * LOG_BYTES + MARGIN, pods_of(self.wanted).storage_size
-        if pods.amount(has) < needed:
-            raise HostFailed(
-                self.member.name,
-                f"{source.name} does not fit on a new volume of {self.member.name}.",
-                why=f"With its WAL it needs {size(needed)}, and a volume has {has}.",
-                remedy="Raise hosts.kubernetes.storage.size, then run the same command again.",
-            )
+    async def too_small_volume(self, needed: int, *, joins: bool) -> str:
+        """Not every StorageClass enforces sizes, so a member may join with one that others have."""
+        wanted = pods_of(self.wanted).storage_size
+        if pods.amount(wanted) >= needed:
+            return ""
+        for member in self.wanted.members if joins else ():
+            claim = await Claims(self.wanted, member).current()
+            if claim and claim.member_id and pods.amount(claim.size) <= pods.amount(wanted):
+                return ""
+        return wanted
 
     async def _claim_for(self, mark: str) -> Claim:
         """One that an interrupted attempt has left is used again, with another directory: etcdutl

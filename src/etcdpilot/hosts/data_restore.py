@@ -18,11 +18,10 @@ from etcdpilot.hosts.interface import Restoration
 from etcdpilot.hosts.labels import LABEL
 from etcdpilot.hosts.write import GO_TO, MAKE_USER, STAYS
 from etcdpilot.libs.durable_files import make_directory, rename_durably, sync
+from etcdpilot.model.reports.disk_room import NEW_WAL
 
 PREPARE_SECONDS = 3600.0  # for 8 GB, after the snapshot was sent
 PROGRAMS = ("etcdutl", "etcdctl")
-LOG_BYTES = 64 << 20  # etcd allocates a log of this size
-MARGIN = 16 << 20
 
 # A data directory that is a mount point belongs to etcd's user, who could replace what root has
 # created there by a link. So root changes to its own directory and uses relative names.
@@ -73,7 +72,7 @@ trap 'rm -rf -- "$work"; rmdir -- "$beside" 2>/dev/null || :' EXIT
 trap 'exit 1' HUP INT TERM PIPE
 free=$(stat -f -c '%a %S' -- "$work")
 free=$((${{free% *}} * ${{free#* }}))
-needed=$((size * 2 + {LOG_BYTES + MARGIN}))
+needed=$((size * 2 + {NEW_WAL})) # the disk may have filled since the plan
 if [ "$free" -lt "$needed" ]; then
     echo "there is not enough space next to $data: $((needed >> 20)) MiB are needed, $((free >> 20)) MiB are free" >&2
     exit 1
@@ -172,7 +171,7 @@ def make_room(folder: Path, size: int) -> Path:
     make_directory(folder)
     for left in (*folder.glob("work.*"), folder / "ready"):
         shutil.rmtree(left, ignore_errors=True)
-    needed = size + LOG_BYTES + MARGIN  # the snapshot is not copied
+    needed = size + NEW_WAL  # the snapshot is not copied
     if (free := shutil.disk_usage(folder).free) < needed:
         raise RuntimeError(
             f"there is not enough space in {folder}: {needed >> 20} MiB are needed, {free >> 20} MiB are free"

@@ -18,7 +18,6 @@ from etcdpilot.hosts.deleted_files import keep_open_files
 from etcdpilot.hosts.failed_start_scripts import RunScript
 from etcdpilot.hosts.script_output import answers
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.errors import Refused
 from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.state.rebuild_record import JOIN_MARK, REBUILD_FILE
 from etcdpilot.model.state.written_cluster import WrittenCluster
@@ -66,16 +65,6 @@ for each in "$snap"/* "$wal"/*.wal; do
 done
 """
 CLEAR = 'rm -rf -- "$blocker" "$new/stamp" && rm -rf -- "$new"'
-# $1 the size of the new database. etcd allocates a WAL file at its start, and old files from other
-# file systems move to this one.
-LACKING_BYTES = r"""
-make_data
-needed=$(($1 + 65000000)) device=$(stat -L -c %d -- "$data")
-for each in "$snap"/* "$wal"/*.wal; do
-    [ ! -f "$each" ] || [ "$(stat -c %d -- "$each")" = "$device" ] || needed=$((needed + $(stat -c %s -- "$each")))
-done
-echo $((needed - $(stat -f -c '%a * %S' -- "$data")))
-"""
 # $1 the name of a file, $2 the size of its next piece.
 APPEND = r"""
 make_data && mkdir -p -- "$new" && enter
@@ -229,14 +218,6 @@ class MemberData:
         run, stamp = partial(self.run_script, seconds=PATIENCE), f"{new_stamp()}-rescued"
         volume = self.bitnami_volume or self.place.data
         return await keep_open_files(run, self.place.name, pid, volume, stamp, inside=True)
-
-    async def require_room(self, database_size: int) -> None:
-        lacking = int(await self.run("measuring", LACKING_BYTES, str(database_size)))
-        if lacking > 0:
-            host = self.place.host or "this machine"
-            what = f"{self.place.data} on {host} has no room for the new data beside the old."
-            remedy = f"Free or add {lacking // 2**20 + 1} MiB there, then run this command again."
-            raise Refused(what, remedy=remedy, code="REF-015")
 
     async def send(self, name: str, content: BinaryIO) -> None:
         while piece := content.read(PIECE):

@@ -9,7 +9,8 @@ from itertools import count
 
 import pytest
 
-from etcdpilot.hosts.member_data import APPEND, BLOCKER, LACKING_BYTES, LOOK, MemberData
+from etcdpilot.hosts.disk_room import MEASURE
+from etcdpilot.hosts.member_data import APPEND, BLOCKER, LOOK, MemberData
 from etcdpilot.libs.identifiers import as_hex, cluster_id
 from etcdpilot.libs.salvage.new_member import raft_files
 from etcdpilot.model.errors import HostFailed, Refused
@@ -31,7 +32,7 @@ class Site:
 
     def __init__(self, root):
         self.root, self.running, self.calls = root, set("abc"), []
-        self.after_call, self.lacking_bytes = lambda: None, 0
+        self.after_call, self.free_kib = lambda: None, 1 << 20
         for name in "abc":
             (root / name / "member/wal").mkdir(parents=True)
             self.database(name).parent.mkdir()
@@ -66,9 +67,9 @@ class Site:
         self.running.add(name)
         self.note(f"start {name}")
 
-    async def run(self, doing, script, *words, stdin, seconds):
-        if script.endswith(LACKING_BYTES):
-            return b"%d" % self.lacking_bytes
+    async def run(self, doing, script, *words, stdin=b"", seconds=0):
+        if script == MEASURE:
+            return b"disk\0%d disk 9 9 %d 50%% /\0" % (1, self.free_kib) * 3
         if script.endswith('sync -f -- "$new"'):
             return b""
         assert not (doing.startswith("replacing") and doing[-1] in self.running)
@@ -194,10 +195,18 @@ async def test_staged_files_alone_are_no_unfinished_rebuild(site):
     assert await site.rebuild().unfinished() == ""
 
 
-async def test_without_room_those_that_ran_start_again_the_best_first(site):
-    site.running, site.lacking_bytes = set("bc"), 1
-    with pytest.raises(Refused):
+async def test_without_room_no_member_stops(site):
+    site.free_kib = 300_000  # enough for two of them
+    with pytest.raises(Refused, match="not enough space"):
         await site.repair()
+    site.assert_serves("old")
+    assert not site.called("stop")
+
+
+async def test_if_the_disk_fills_after_the_plan_those_that_ran_start_again_the_best_first(site):
+    site.running = set("bc")
+    with pytest.raises(Refused):
+        await site.repair(lambda: setattr(site, "free_kib", 0))
     site.assert_serves("old", running="bc")
     assert site.called("start") == "bc"
 

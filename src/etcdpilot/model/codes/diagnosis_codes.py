@@ -297,7 +297,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "The disk is nearly full",
         "The disk of the data directory has less room than etcd needs for its log and for a second copy of the database.",
         "etcd stops when its disk is full. Without room for a copy, a database cannot be defragmented.",
-        "Delete what does not belong to etcd from this disk, or enlarge it.",
+        "Free space on this disk, or enlarge it. If kept copies fill it, run `etcdpilot backup prune --kept-copies`.",
     ),
     "DATA-013": Explanation(
         "What fills the database",

@@ -92,9 +92,9 @@ REFUSALS: dict[str, Explanation] = {
     ),
     "REF-015": Explanation(
         "A disk has too little free space",
-        "A start or a defragmentation needs more space than is free.",
+        "A start, a defragmentation, a restore, a rebuild or a rejoin needs more space than is free.",
         "etcd crashes when it cannot write.",
-        "Free space on that host.",
+        "Free space on that host. If kept copies of old data fill the disk, run `etcdpilot backup prune --kept-copies`.",
     ),
     "REF-016": Explanation(
         "A port is in use",

@@ -124,7 +124,7 @@ START_CODES: dict[str, Explanation] = {
         "etcd crashes when it cannot write its WAL or its database. Without its disk, it may start on the empty "
         "directory below the mount point. If its files are deleted or moved, it serves them until it stops.",
         IS_DOWN,
-        "Free space, or mount or repair the disk, then start the member. Delete nothing in its data directory.",
+        "Free space, or mount or repair the disk, then start the member. Keep its database and its WAL.",
     ),
     "DATA-022": Explanation(
         "The data of a container is not on a persistent volume",

@@ -30,6 +30,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.reports.client_paths import GatewayAnswer, Obstacle
     from etcdpilot.model.reports.contents import Contents
     from etcdpilot.model.reports.copies import DataCopy
+    from etcdpilot.model.reports.disk_fillers import DiskFillers
     from etcdpilot.model.reports.handshakes import Handshake
     from etcdpilot.model.reports.health import Proof
     from etcdpilot.model.reports.log_events import LogEvent, RecentLog
@@ -325,6 +326,7 @@ class ClusterEvidence:
     elections: Elections | None = None  # only if logs were searched for them
     client_names: tuple[tuple[MemberUrl, Obstacle | None], ...] = ()
     tunnels: tuple[NeededTunnel, ...] = ()
+    fillers: tuple[tuple[str, DiskFillers], ...] = ()  # by member, if its disk was searched
 
     @property
     def manager(self) -> Manager:

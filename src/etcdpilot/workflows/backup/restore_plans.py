@@ -62,6 +62,7 @@ from etcdpilot.state.store import LOCK
 from etcdpilot.workflows.backup.restore_nonce import next_nonce
 from etcdpilot.workflows.backup.survivors import OldCluster, SurvivorCollector
 from etcdpilot.workflows.change import operations, planning_input
+from etcdpilot.workflows.change.room import with_room_to_restore
 from etcdpilot.workflows.context import cluster_context, cluster_file, new_local_cluster
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.machines import machines_in
@@ -263,7 +264,7 @@ async def plan(context: ClusterContext, restore: Restore) -> Plan:
     found = restore_plan(await look(context, recorded), restore)
     if any(isinstance(each.step, PrepareData) for each in found.steps):
         await require_unchanged(restore.source)
-    return found
+    return await with_room_to_restore(found, context, restore.source)
 
 
 async def look_at_cluster(context: ClusterContext) -> PlanningInput:

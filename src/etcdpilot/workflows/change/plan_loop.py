@@ -116,8 +116,10 @@ async def plan_if_allowed(
     plan = replace(plan, warnings=(*plan.warnings, *cautions))
     if plan.steps and not is_trial:
         from etcdpilot.workflows.change.gate import through_gate
+        from etcdpilot.workflows.change.room import with_room_to_join
 
         plan = await through_gate(plan, context, change.consent, change.effort)
+        plan = await with_room_to_join(plan, context)
     if context.wanted.has_hosts:
         return plan
     return without_hosts(plan, manager_of(context.installed))

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.diagnosing.cluster_state import quorum_of, standing
 from etcdpilot.diagnosing.data import different_data, different_revisions
 from etcdpilot.diagnosing.gaps import gaps
+from etcdpilot.diagnosing.hosts import short_of_space
 from etcdpilot.diagnosing.peers import APART
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.diagnosing.speed import election_witness
@@ -48,7 +49,7 @@ from etcdpilot.observing.members.silent_members import without_waiting_again
 from etcdpilot.state.records import IMPORTING
 from etcdpilot.state.stopped_members import recorded_stops
 from etcdpilot.workflows.change.failed_starts import with_managed_starts
-from etcdpilot.workflows.change.inventory import is_in_doubt, with_copies
+from etcdpilot.workflows.change.inventory import Inventory, is_in_doubt, with_copies
 from etcdpilot.workflows.change.returned_members import (
     HOST_SECONDS,
     answering_on_left_hosts,
@@ -84,6 +85,19 @@ async def with_names_and_elections(
 
         evidence = replace(evidence, elections=await read_elections(evidence, context))
     return replace(evidence, client_names=tuple((await try_names(evidence, connection)).items()))
+
+
+async def with_full_disks_searched(
+    evidence: ClusterEvidence,
+    known: ClusterEvidence | None,
+    connection: ClusterConnection,
+    context: ClusterContext | None = None,
+) -> ClusterEvidence:
+    if not short_of_space(evidence):
+        return evidence
+    from etcdpilot.workflows.doctor.full_disks import with_fillers
+
+    return await with_fillers(Inventory(evidence, connection, context), known)
 
 
 async def with_logs(
@@ -242,6 +256,7 @@ async def diagnose_cluster(
     evidence = await with_names_and_elections(evidence, known, context.connection, context)
     examining = with_managed_starts(evidence, context, earlier)
     evidence = await with_logs(evidence, examining, context, deep=deep)
+    evidence = await with_full_disks_searched(evidence, known, context.connection, context)
     if is_in_doubt(evidence):
         evidence = await with_copies(
             evidence, context.connection, context, reads_volumes=reads_volumes

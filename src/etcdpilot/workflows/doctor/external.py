@@ -43,6 +43,7 @@ from etcdpilot.workflows.doctor.diagnose import (
     diagnosis_of,
     effort_after,
     look_deeper,
+    with_full_disks_searched,
     with_logs,
     with_names_and_elections,
     with_recent_certificates,
@@ -138,6 +139,7 @@ async def diagnose_external_cluster(
         )
     if hosts:
         evidence = await with_compared_cas(evidence, config)
+    evidence = await with_full_disks_searched(evidence, known_before, connection)
     if is_in_doubt(evidence):
         async with open_endpoints(config) as connection:
             evidence = await with_copies(evidence, connection)

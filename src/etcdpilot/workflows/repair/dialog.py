@@ -1,6 +1,5 @@
 """Shows the plans of a repair, saves the data before its first step, and notes each step."""
 
-import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
@@ -13,9 +12,6 @@ from etcdpilot.workflows.backup.backups import save
 from etcdpilot.workflows.change.interface import Dialog
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.repair.report import RepairReport
-
-KEPT_SNAPSHOTS = 3
-KEPT_SECONDS = 7 * 24 * 3600  # of several attempts, the first has the most valuable one
 
 
 @dataclass
@@ -38,9 +34,6 @@ class RepairDialog:
             file = context.state.root / f"before-repair-{context.clock.now():%Y%m%dT%H%M%SZ}.db"
             try:
                 self.report.backup = (await save(context, file)).where
-                for old in sorted(file.parent.glob("before-repair-*.db"))[:-KEPT_SNAPSHOTS]:
-                    if time.time() - old.stat().st_mtime > KEPT_SECONDS:
-                        old.unlink()
             except EtcdpilotError as error:
                 self.warn(f"Continuing without a backup. {error.what}")
 

@@ -19,9 +19,11 @@ from etcdpilot.model.etcd.space import quota_in
 from etcdpilot.model.next_step import REBUILD, REPAIR, NextStep, Repair
 from etcdpilot.model.repair_picture import Cure, Move, Picture
 from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.disk_room import Filling, RoomDemand
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.embedded_etcd import Embedded, K3s
 from etcdpilot.workflows.change.failed_starts import question_about
+from etcdpilot.workflows.change.room import RoomRequest, room_refusals
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
 from etcdpilot.workflows.repair.rebuild import NewCluster, Rebuild
@@ -105,7 +107,10 @@ class EmbeddedMembers(ForeignMembers):
         # A restore renames the data directory first, so the file lies beside it.
         folder, name = posixpath.dirname(member.data), f"etcdpilot-{run.id}.db"
         beside = MemberData(member.machine.run, replace(question_about(member), data=folder))
-        await beside.require_room(2 * file.stat().st_size)
+        demand = RoomDemand(member.name, Filling.UPLOAD, file.stat().st_size)
+        request = RoomRequest(member.machine.run, question_about(member), demand)
+        if refusals := await room_refusals([request], run.backup or ""):
+            raise refusals[0].error
         with file.open("rb") as content:
             await beside.send(name, content)
         await beside.run("writing to", PUBLISH, name)

@@ -49,8 +49,10 @@ class MachineLocks:
 
 
 @asynccontextmanager
-async def machines_locked(machines: Iterable[MachineAccess]) -> AsyncIterator[MachineLocks]:
-    locks = MachineLocks(owner_line("repair", datetime.now(UTC)))
+async def machines_locked(
+    machines: Iterable[MachineAccess], doing: str = "repair"
+) -> AsyncIterator[MachineLocks]:
+    locks = MachineLocks(owner_line(doing, datetime.now(UTC)))
     keeping = asyncio.create_task(locks.keep())
     try:
         for _, machine in sorted({each.name: each for each in machines}.items()):

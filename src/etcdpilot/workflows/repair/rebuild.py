@@ -17,12 +17,16 @@ from etcdpilot.hosts.member_data import BLOCK_STARTS, CLEAR, SWAP, MemberData, S
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.libs.salvage.new_member import raft_files, write_database
 from etcdpilot.libs.snapshot.table_values import StoredMember
-from etcdpilot.model.errors import EtcdpilotError, HostFailed
+from etcdpilot.model.advice import Command
+from etcdpilot.model.errors import EtcdpilotError, HostFailed, Refused
+from etcdpilot.model.reports.disk_fillers import PRUNE
+from etcdpilot.model.reports.disk_room import Filling, RoomDemand
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.rebuild_record import RebuildRecord
 from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
 from etcdpilot.observing.starts.failed_starts import examine
+from etcdpilot.workflows.change.room import RoomRequest, room_refusals
 
 
 class MemberSupervisor(Protocol):
@@ -54,6 +58,8 @@ class Rebuild:
     stopped: list[str] = field(default_factory=list)
     rescued: list[tuple[str, str]] = field(default_factory=list)  # host, copy of deleted files
     written: dict[str, WrittenCluster] = field(default_factory=dict)  # what each member must show
+    source: str = ""  # the backup that the user has named
+    prune: Command = PRUNE  # for the kept copies beside these members
 
     def other_founders(self) -> tuple[str, ...]:
         """Name the members that only `initial-cluster` shows."""
@@ -79,8 +85,30 @@ class Rebuild:
             if (new := await choose()) is None:
                 return []
             self.choose, self.new, names = choose, new, tuple(self.members)
+            await self.require_room_for(new)
             actions = [VolumeAction.STOP, VolumeAction.STAGE, *actions]
         return [ChangeVolumes(each, names) for each in actions]
+
+    async def require_room_for(self, new: NewCluster) -> None:
+        """The new database has no history, so it may fit where its snapshot would not."""
+        try:
+            await self.require_room(new.snapshot)
+        except Refused:
+            try:
+                with writing(new.database):
+                    write_database(new.snapshot, new.database, (), new.revision)
+                await self.require_room(new.database)
+            finally:
+                new.database.unlink(missing_ok=True)
+
+    async def require_room(self, database: Path) -> None:
+        size = database.stat().st_size
+        requests = [
+            RoomRequest(each.run_script, each.place, RoomDemand(name, Filling.SWAP, size))
+            for name, each in self.members.items()
+        ]
+        if refusals := await room_refusals(requests, self.source, self.prune):
+            raise refusals[0].error
 
     async def take(self, action: VolumeAction) -> None:
         """If it fails before the first member is blocked, they start again with their old data."""
@@ -142,9 +170,9 @@ class Rebuild:
         with writing(database):
             write_database(new.snapshot, database, founders, new.revision)
         await self.run_on([*self.members], "cleaning", CLEAR)
+        await self.require_room(database)  # the data, or the disks, may have changed since the plan
         for founder in founders:
             member = self.members[founder.name]
-            await member.require_room(database.stat().st_size)
             with database.open("rb") as file:
                 await member.send("db", file)
             notes = {"id": b"%x" % founder.id, **shared, "stamp": stamp.encode()}

@@ -69,6 +69,7 @@ class RebuildChange:
         return plan_for_files(context, await self.steps())
 
     async def steps(self) -> list[ChangeVolumes]:
+        self.rebuild.source = self.run.backup or ""
         steps = await self.rebuild.steps(self.choose)
         return [x for x in steps if not (self.is_directory and x.action is VolumeAction.START)]
 

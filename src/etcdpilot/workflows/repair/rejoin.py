@@ -7,7 +7,7 @@ to change, and a start script sees an ordinary restart.
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
 from etcdpilot.etcd.client import CoreClient
@@ -30,6 +30,7 @@ from etcdpilot.planning.commands.corrections import WAS_READ
 from etcdpilot.planning.commands.external_members import with_newcomer
 from etcdpilot.planning.converge.members import hand_over
 from etcdpilot.workflows.change.planning_input import look
+from etcdpilot.workflows.change.room import RoomRequest, demand_to_join, room_refusals
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.repair.rebuild import MemberSupervisor
 
@@ -65,7 +66,12 @@ class VolumeRejoin:
         refusals = learner_support_refusals(inputs, (*steps, AddLearner(name, urls)))
         if cure is Cure.REJOIN:
             steps += (ChangeVolumes(action, (name,)) for action in self.actions)
-        return plan_of(inputs, steps, refusals, without=WAS_READ)
+        plan = plan_of(inputs, steps, refusals, without=WAS_READ)
+        if plan.refusals or cure is not Cure.REJOIN or VolumeAction.SET_ASIDE not in self.actions:
+            return plan
+        demand = await demand_to_join(name, plan, context)
+        request = RoomRequest(self.member.run_script, self.member.place, demand)
+        return replace(plan, refusals=await room_refusals([request]))
 
     async def take(self, step: ChangeVolumes) -> None:
         match step.action:

@@ -185,9 +185,6 @@ class ServiceRebuild(RebuildChange):
 
     async def stop(self) -> None:
         """A survivor serves nothing after a restart, so what can fail is tried while it runs."""
-        for name, member in self.rebuild.members.items():
-            if self.rebuild.before[name].files:  # a new directory could let a member start empty
-                await member.require_room(0)
         await self.keep_v2_keys()
         await self.make_edits()
         try:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.libs.salvage.places import DataPlaces
-from etcdpilot.model.advice import Remedy
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import LeftUnhealthy, Refused
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import REBUILD, Repair
@@ -102,6 +102,9 @@ async def repair_stopped(user: StoppedByUser, run: RepairRun, home: Path | None)
     repair = Repair(Finding.error("DATA-016", name, "Its data needs a repair.", "", ""), Remedy())
     is_embedded = bool(user.installed and isinstance(user.installed.manager, Embedded))
     rebuild = Rebuild({name: user.data}, user, trusts_options=is_embedded)
+    place = user.data.place
+    prune = Command("backup prune --data-dir {}", place.data, selects=False)
+    rebuild.prune = prune.option("--wal-dir", place.options.get("wal-dir"))
     change = RebuildChange(run, repair, rebuild, needs_rebuild, is_directory=True)
     with volumes_locked(rebuild, home) as state:
         await change.carry_out(state)

@@ -1,6 +1,6 @@
 """Locks the volumes of members that somebody else runs, and hands their plans to the engine."""
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import AbstractContextManager
 from datetime import UTC, datetime
 from pathlib import Path
@@ -9,6 +9,7 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.model.next_step import Repair
 from etcdpilot.model.plans.plans import Plan, PlanningInput
+from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
 from etcdpilot.model.spec.external import external_cluster
 from etcdpilot.model.state.membership import Membership
@@ -50,9 +51,15 @@ def plan_for_files(context: ClusterContext, steps: Sequence[ChangeVolumes]) -> P
 def volumes_locked(
     rebuild: Rebuild, home: Path | None, namespace: str = ""
 ) -> AbstractContextManager[LockedState]:
-    host = min(each.place.host or "this machine" for each in rebuild.members.values())
+    return places_locked((x.place for x in rebuild.members.values()), "repair", home, namespace)
+
+
+def places_locked(
+    places: Iterable[StartQuestion], doing: str, home: Path | None, namespace: str
+) -> AbstractContextManager[LockedState]:
+    host = min(each.host or "this machine" for each in places)
     state = StateFolder((home or state_home()) / "hosts" / namespace / host)
-    return locked(state, "repair", datetime.now(UTC))
+    return locked(state, doing, datetime.now(UTC))
 
 
 async def follow(context: LockedContext, planner: Planner, run: RepairRun, repair: Repair) -> None:

@@ -90,17 +90,8 @@ async def test_a_dry_run_changes_no_volume(monkeypatch, dry_run):
     assert volume_change.run_external_stage.called is not dry_run
 
 
-@cases(
-    "days, kept",
-    {
-        "few": ([30, 20, 10], [30, 20, 10]),
-        "many old ones": ([40, 30, 20, 10], [30, 20, 10]),
-        "many recent ones": ([8, 6, 3, 2, 1], [6, 3, 2, 1]),
-    },
-)
-async def test_a_repair_saves_one_snapshot_and_deletes_only_old_ones(
-    monkeypatch, tmp_path, days, kept
-):
+async def test_a_repair_saves_one_snapshot_and_deletes_no_earlier_one(monkeypatch, tmp_path):
+    days = [50, 40, 30, 20, 1]
     monkeypatch.setattr(dialog, "save", AsyncMock())
     files = {age: tmp_path / f"before-repair-{number}.db" for number, age in enumerate(days)}
     files[99] = tmp_path / "a-backup-of-the-user.db"
@@ -112,4 +103,4 @@ async def test_a_repair_saves_one_snapshot_and_deletes_only_old_ones(
     await asking.ask(context, NOTHING_TO_DO)
     await asking.ask(context, NOTHING_TO_DO)
     assert (asking.user.ask.call_count, dialog.save.call_count) == (2, 1)
-    assert [age for age, file in files.items() if file.exists()] == [*kept, 99]
+    assert [age for age, file in files.items() if file.exists()] == [*days, 99]

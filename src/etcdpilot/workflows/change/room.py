@@ -1,0 +1,213 @@
+"""Checks that new data fits beside the old, before a member stops or is removed.
+
+Every restore, rebuild, rejoin and replacement comes here. `model/reports/disk_room.py` has the
+arithmetic. A disk that cannot be measured refuses nothing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING, NamedTuple
+
+from etcdpilot.drivers.registry import driver_of
+from etcdpilot.hosts.disk_room import disk_use, disks_of
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.member_refs import retired
+from etcdpilot.model.plans.plans import Plan, Refusal
+from etcdpilot.model.reports.disk_fillers import PRUNE, DiskFillers
+from etcdpilot.model.reports.disk_room import (
+    MARGIN,
+    NEW_WAL,
+    DiskSpace,
+    DiskUse,
+    Filling,
+    RoomDemand,
+    Shortage,
+    shortages,
+)
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.steps.correction_steps import EmptyMembers
+from etcdpilot.model.steps.member_steps import AddLearner, StartLearner
+from etcdpilot.model.steps.restore_steps import PrepareData, SwitchToRestoredCluster
+from etcdpilot.model.steps.steps import MoveDataAside
+from etcdpilot.model.units import size
+from etcdpilot.observing.members.member_status import ask_only
+
+if TYPE_CHECKING:
+    from etcdpilot.hosts.failed_start_scripts import RunScript
+    from etcdpilot.model.reports.kept_copies import KeptCopy
+    from etcdpilot.model.reports.starts import StartQuestion
+    from etcdpilot.model.state.restore_record import RestoreSource
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
+
+CODE = "REF-015"
+
+
+class RoomRequest(NamedTuple):
+    run: RunScript
+    place: StartQuestion
+    demand: RoomDemand
+
+
+class MeasuredMember(NamedTuple):
+    run: RunScript
+    place: StartQuestion
+    use: DiskUse
+
+
+async def room_refusals(
+    requests: Sequence[RoomRequest], source: str = "", prune: Command = PRUNE
+) -> tuple[Refusal, ...]:
+    """Return one refusal that names all disks that are short, or none.
+
+    `source` names where the new data comes from. If that is a kept copy, it is not offered for
+    deletion.
+    """
+    uses = await asyncio.gather(*(disk_use(each.run, each.place) for each in requests))
+    measured = {
+        each.demand: MeasuredMember(each.run, each.place, use.value)
+        for each, use in zip(requests, uses, strict=True)
+        if isinstance(use, Known)
+    }
+    short = shortages((demand, each.use) for demand, each in measured.items())
+    if not short:
+        return ()
+    ways = []
+    for shortage in short:
+        members = [x for demand, x in measured.items() if demand.member in shortage.members]
+        fillers = await fillers_of(shortage.disk, members)
+        others = tuple(each for each in fillers.copies if source not in (each.name, each.path))
+        ways.append(replace(fillers, copies=others).ways_to_free(prune))
+    names = tuple(sorted({name for each in short for name in each.members}))
+    reason = f"The old data is kept, and etcd allocates {size(NEW_WAL)} for a new WAL."
+    refusal = Refusal(
+        f"There is not enough space for the new data of {listed(names)}.",
+        "\n".join((*map(numbers_of, short), reason)),
+        Remedy(*map(way_to_enlarge, short), *ways, "Then run this command again."),
+        CODE,
+        members=names,
+        facts={"disks": list(map(shortage_document, short))},
+    )
+    return (refusal,)
+
+
+def disk_name(disk: DiskSpace) -> str:
+    return f"{disk.mount} on {disk.host}" if disk.host else disk.mount
+
+
+def numbers_of(shortage: Shortage) -> str:
+    disk = shortage.disk
+    return f"{disk_name(disk)}: {size(shortage.needed)} are needed, {size(disk.free)} are free."
+
+
+def way_to_enlarge(shortage: Shortage) -> str:
+    lacking = ((shortage.needed - shortage.disk.free) >> 20) + 1
+    return f"Free or add {lacking} MiB in {disk_name(shortage.disk)}."
+
+
+def shortage_document(shortage: Shortage) -> dict[str, object]:
+    return {
+        "host": shortage.disk.host,
+        "mount": shortage.disk.mount,
+        "members": list(shortage.members),
+        "needed_bytes": shortage.needed,
+        "free_bytes": shortage.disk.free,
+    }
+
+
+async def fillers_of(disk: DiskSpace, members: Iterable[MeasuredMember]) -> DiskFillers:
+    """Find the kept copies and the temporary files of these members on one disk."""
+    from etcdpilot.observing.starts.kept_copies import kept_beside
+
+    copies: dict[str, KeptCopy] = {}
+    leftovers: list[tuple[str, int]] = []
+    for run, place, use in members:
+        if use.snap == disk:
+            leftovers += use.leftovers
+        with suppress(HostFailed):
+            kept = await kept_beside(run, place)
+            disks = await disks_of(
+                run, place, [x for each in kept for x in (each.path, each.wal) if x]
+            )
+            copies |= {x.path: x for x in kept if disk in (disks.get(x.path), disks.get(x.wal))}
+    return DiskFillers(disk.host, tuple(copies.values()), tuple(leftovers))
+
+
+# The demands of plans.
+
+
+async def with_room_to_restore(plan: Plan, context: ClusterContext, source: RestoreSource) -> Plan:
+    """Once the old members have stopped, data that is unpacked already is not held up."""
+    unpacking = Filling.UPLOAD if context.wanted.abilities.uses_ssh else Filling.UNPACK
+    fillings: dict[str, Filling] = {}
+    for step in (each.step for each in plan.steps):
+        if isinstance(step, PrepareData):
+            fillings |= dict.fromkeys(step.members, unpacking)
+        elif isinstance(step, SwitchToRestoredCluster) and plan.start.quorum.holds:
+            fillings = dict.fromkeys(step.members, Filling.ACTIVATE) | fillings
+    if plan.refusals:
+        return plan
+    demands = [RoomDemand(x, how, source.size, works(x, plan)) for x, how in fillings.items()]
+    return replace(plan, refusals=await own_refusals(demands, context, source.name))
+
+
+async def with_room_to_join(plan: Plan, context: ClusterContext) -> Plan:
+    """Check the members that the plan starts empty, be they ours or corrected in place."""
+    steps = [each.step for each in plan.steps]
+    empty = {x.member for x in steps if isinstance(x, AddLearner | MoveDataAside)}
+    own = [x.member for x in steps if isinstance(x, StartLearner) and x.member in empty]
+    corrections = [each for x in steps if isinstance(x, EmptyMembers) for each in x.corrections]
+    if plan.refusals or not (corrections or (own and context.wanted.has_hosts)):
+        return plan
+    if not corrections:
+        demands = [await demand_to_join(name, plan, context) for name in own]
+        return replace(plan, refusals=await own_refusals(demands, context))
+    from etcdpilot.hosts.foreign_member import ForeignMember
+
+    requests = []
+    for correction in corrections:
+        for member in filter(correction.target.is_for, context.installed):
+            data = ForeignMember(member).data_of(correction)
+            demand = await demand_to_join(correction.name, plan, context)
+            requests.append(RoomRequest(data.run_script, data.place, demand))
+    return replace(plan, refusals=await room_refusals(requests))
+
+
+async def demand_to_join(name: str, plan: Plan, context: ClusterContext) -> RoomDemand:
+    """The leader sends its whole file, and any voter may lead by then."""
+    voting = [x for x in plan.start.voters if plan.start.state_of(x) is MemberState.VOTING]
+    others = [each for each in voting if each not in (name, retired(name))]
+    statuses = (await ask_only(context.connection, tuple(others or voting))).answers
+    largest = max((each.db_size for each in statuses.values()), default=None)
+    return RoomDemand(name, Filling.JOIN, largest, works(name, plan))
+
+
+def works(name: str, plan: Plan) -> bool:
+    return MemberState.VOTING in (plan.start.state_of(name), plan.start.state_of(retired(name)))
+
+
+async def own_refusals(
+    demands: Sequence[RoomDemand], context: ClusterContext, source: str = ""
+) -> tuple[Refusal, ...]:
+    requests = []
+    for demand in demands:
+        driver = driver_of(context.wanted, demand.member, context.hosts)
+        needed = (demand.size or 0) + NEW_WAL + MARGIN
+        if not context.wanted.abilities.provisions_volumes:
+            requests.append(RoomRequest(driver.run_script, driver.start_question(), demand))
+        elif volume := await driver.too_small_volume(needed, joins=demand.filling is Filling.JOIN):
+            refusal = Refusal(
+                f"{source or 'The database'} does not fit on a new volume of {demand.member}.",
+                f"With its WAL it needs {size(needed)}, and a volume has {volume}.",
+                "Raise hosts.kubernetes.storage.size, then run the same command again.",
+                CODE,
+                members=(demand.member,),
+            )
+            return (refusal,)
+    return await room_refusals(requests, source)

@@ -1,0 +1,46 @@
+"""Searches the disks that are short of space for kept copies and temporary files."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from etcdpilot.diagnosing.hosts import short_of_space
+from etcdpilot.hosts.disk_room import disk_use
+from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.knowledge import Known
+from etcdpilot.workflows.change.failed_starts import question_about
+from etcdpilot.workflows.change.room import MeasuredMember, fillers_of
+
+if TYPE_CHECKING:
+    from etcdpilot.model.reports.disk_fillers import DiskFillers
+    from etcdpilot.model.reports.evidence import ClusterEvidence
+    from etcdpilot.model.reports.starts import StartQuestion
+    from etcdpilot.workflows.change.inventory import Inventory
+
+SEARCH_SECONDS = 20.0
+
+
+async def with_fillers(inventory: Inventory, known: ClusterEvidence | None) -> ClusterEvidence:
+    """Add what fills the disks. Repeated looks search as seldom as they read the certificates."""
+    evidence = inventory.evidence
+    names = short_of_space(evidence)
+    if known is not None and names == dict(known.fillers).keys():
+        return replace(evidence, fillers=known.fillers)
+    places = inventory.places_of(sorted(names))
+    places += [question_about(each) for each in evidence.installed if each.name in names]
+    results = await asyncio.gather(*(search(inventory, each) for each in places))
+    pairs = zip(places, results, strict=True)
+    return replace(evidence, fillers=tuple((place.name, each) for place, each in pairs if each))
+
+
+async def search(inventory: Inventory, place: StartQuestion) -> DiskFillers | None:
+    """Search the fuller one of its disks. Return None if that is not possible."""
+    with suppress(HostFailed, TimeoutError):
+        async with asyncio.timeout(SEARCH_SECONDS), inventory.shell(place) as run:
+            if isinstance(use := await disk_use(run, place), Known):
+                disk = min(use.value.data, use.value.wal, key=lambda each: each.free)
+                return await fillers_of(disk, [MeasuredMember(run, place, use.value)])
+    return None
