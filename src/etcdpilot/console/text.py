@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 import click
 
 from etcdpilot.console.advice import selection, shown
-from etcdpilot.model.advice import Advice, Command, Remedy, cleaned, rendered
+from etcdpilot.model.advice import Advice, Command, Instruction, Remedy, cleaned, rendered
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.sentences import clean as clean
 from etcdpilot.model.sentences import listed
@@ -26,7 +26,7 @@ def wrapped(start: str, text: Advice, *, err: bool = False) -> str:
 
     In a pipe it stays whole, and so does an indented line: it is a command to copy.
     """
-    if isinstance(text, Remedy):
+    if isinstance(text, Remedy | Instruction):
         text = rendered(cleaned(text), selection(), space=UNBROKEN)
         return wrapped(start, text, err=err).replace(UNBROKEN, " ")
     if "\n" in text:

@@ -86,12 +86,10 @@ def in_its_words(finding: Finding, engine: Engine, member: InstalledMember) -> F
             text = UNNAMED.sub(engine.unit, text)
         return re.sub(rf"({re.escape(member.where)}):\d+:", r"\1:", text)  # it has no lines
 
-    remedy = Remedy(finding.remedy)
-    parts = tuple(reworded(each) if isinstance(each, str) else each for each in remedy.parts)
     return replace(
         finding,
         what=reworded(finding.what),
         why=reworded(finding.why),
-        remedy=Remedy(parts, edits=remedy.edits),
+        remedy=Remedy(finding.remedy).reworded(reworded),
         container=engine.unit if is_own else finding.container,
     )

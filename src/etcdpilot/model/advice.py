@@ -6,6 +6,9 @@
 
 Whoever gives advice does not know how the user has selected the cluster. Whoever shows it passes a
 `Selection` to `rendered`. An f-string would turn advice into text too early, so use `+`.
+
+A step by hand that disturbs a member carries its `Action`, through `Command.doing` or `instruct`.
+`model/reports/judged_advice.py` judges these. Any that it has not seen is shown with its condition.
 """
 
 from __future__ import annotations
@@ -13,7 +16,8 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import replace
+from dataclasses import field, replace
+from enum import Enum, auto
 from functools import partial
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Protocol
@@ -28,6 +32,82 @@ INTRODUCTION = re.compile(r" *(\d\. )?|.*: +")  # what a command without backtic
 MOMENTS = {"--at", "--revision"}  # `restore` takes one of them, or the name of a backup
 IN_BACKTICKS = re.compile(r"`etcdpilot ([^`]+)`")
 UNSELECTED = Selection()
+
+
+class Act(Enum):
+    """What a step by hand does to members."""
+
+    START = auto()
+    STOP = auto()
+    STOP_ALL = auto()  # on purpose, as for a restore
+    RESTART = auto()  # several members: one at a time
+    UPGRADE = auto()
+    ADD_VOTER = auto()
+    REMOVE = auto()
+    COPY = auto()
+    SET_ASIDE = auto()  # the member no longer has its data
+    FORCE_NEW = auto()  # its data begins a cluster without the others
+    KEEP = auto()  # begins an alternative, in which the reader has chosen the data of these members
+
+
+@dataclass(frozen=True, slots=True)
+class Action:
+    act: Act
+    members: tuple[str, ...] = ()  # empty: those that the advice is about, or any
+    release: tuple[int, int] | None = None  # the minor release at which an upgrade ends
+
+
+CONDITIONS = {
+    (Act.STOP, Act.RESTART, Act.UPGRADE): "Before a working member stops, check that the others "
+    "have a quorum without it. Otherwise clients get no answer until it is back.",
+    (Act.STOP_ALL,): "Clients get no answer until a quorum runs again.",
+    (Act.UPGRADE,): "Keys of the v2 API need `enable-v2: true` from etcd 3.4 on, and 3.6 has none.",
+    (Act.REMOVE, Act.ADD_VOTER): "Change the member list only if the other members have your "
+    "keys, and are a quorum afterwards.",
+    (Act.SET_ASIDE, Act.FORCE_NEW): "A member may have the only copy of some writes. Keep its old "
+    "data until you have checked that the cluster has your keys.",
+}
+
+
+class Instruction(str):
+    """Text that asks for actions, each with the number of its line. `+` keeps them."""
+
+    __slots__ = ("placed",)
+    placed: tuple[tuple[int, Action], ...]
+
+    def __add__(self, other: str) -> str:
+        return continued(self, other) if isinstance(other, str) else NotImplemented
+
+    def __radd__(self, other: str) -> str:
+        return continued(other, self)
+
+
+def instruct(
+    text: str, *acts: Act, on: Iterable[str] = (), release: tuple[int, int] | None = None
+) -> str:
+    """Say what a sentence asks for: `instruct("Restart it.", Act.RESTART, on=[name])`."""
+    members = tuple(on)
+    return with_placed(text, ((0, Action(act, members, release)) for act in acts))
+
+
+def with_placed(text: str, placed: Iterable[tuple[int, Action]]) -> str:
+    instruction = Instruction(text)
+    instruction.placed = tuple(placed)
+    return instruction if instruction.placed else str(text)
+
+
+def placed_in(text: str) -> tuple[tuple[int, Action], ...]:
+    return text.placed if isinstance(text, Instruction) else ()
+
+
+def continued(first: str, second: str) -> str:
+    later = ((line + first.count("\n"), action) for line, action in placed_in(second))
+    return with_placed(f"{first}{second}", (*placed_in(first), *later))
+
+
+def lines_of(text: str) -> Iterator[str]:
+    for number, line in enumerate(text.split("\n")):
+        yield with_placed(line, ((0, action) for at, action in placed_in(text) if at == number))
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,10 +163,11 @@ class Command:
     selects: bool = True  # False: it needs no cluster, such as for a backup in a file
     final: bool = False  # it fits the release of this cluster: see `model/spec/upgrade_first.py`
     resumes: bool = False  # `apply`, or the running command if `apply` would not finish that
+    actions: tuple[Action, ...] = field(default=(), compare=False)
 
     def __init__(self, template: str = "", /, *values: object, **fields: Any) -> None:
-        words = tuple(words_of(template, values))
-        for name, value in (self.__defaults__ | {"words": words} | fields).items():  # type: ignore[attr-defined]
+        own = {"words": tuple(words_of(template, values)), "actions": ()}
+        for name, value in (self.__defaults__ | own | fields).items():  # type: ignore[attr-defined]
             object.__setattr__(self, name, value)
 
     def __reduce__(self) -> tuple[Any, ...]:
@@ -104,6 +185,15 @@ class Command:
 
     def plus(self, template: str, /, *values: object) -> Command:
         return replace(self, words=(*self.words, *words_of(template, values)))
+
+    def then(self, other: Command) -> Command:
+        """Run the other program only if this one succeeds."""
+        return replace(self.plus("&& {}", other.words), actions=self.actions + other.actions)
+
+    def doing(self, *acts: Act, on: Iterable[str] = ()) -> Command:
+        """Say what it does to members. Our own commands need not: they make a plan."""
+        members = tuple(on)
+        return replace(self, actions=tuple(Action(act, members) for act in acts))
 
     def option(self, name: str, /, *values: object) -> Command:
         """With this option once for each value that is not None or empty."""
@@ -277,6 +367,34 @@ class Remedy:
         parts = tuple(each if isinstance(each, str) else instead(each) for each in self.parts)
         return Remedy(parts, edits=self.edits)
 
+    @property
+    def actions(self) -> tuple[Action, ...]:
+        return tuple(action for part in self.parts for action in actions_in(part))
+
+    def with_actions(self, instead: Callable[[Action], Action | None]) -> Remedy:
+        def changed(part: Part) -> Part:
+            if isinstance(part, Command):
+                return replace(part, actions=tuple(filter(None, map(instead, part.actions))))
+            placed = ((line, instead(action)) for line, action in placed_in(part))
+            return with_placed(part, ((line, action) for line, action in placed if action))
+
+        return Remedy(tuple(map(changed, self.parts)), edits=self.edits) if self.actions else self
+
+    def on(self, *members: Word) -> Remedy:
+        """Name the members of the actions that have none."""
+        names = tuple(each for each in members if isinstance(each, str))
+        return self.with_actions(lambda each: replace(each, members=each.members or names))
+
+    def checked(self) -> Remedy:
+        """Mark its actions as judged, so that it is shown without their conditions."""
+        return self.with_actions(lambda _: None)
+
+    def reworded(self, instead: Callable[[str], str]) -> Remedy:
+        def changed(part: Part) -> Part:
+            return with_placed(instead(part), placed_in(part)) if isinstance(part, str) else part
+
+        return Remedy(tuple(map(changed, self.parts)), edits=self.edits)
+
     def expanding(self, steps: Callable[[Command], Remedy | None]) -> Remedy:
         """With the `steps` for a command on lines of their own, if there are any."""
 
@@ -297,7 +415,7 @@ class Remedy:
     def lines(self) -> list[tuple[Part, ...]]:
         lines: list[list[Part]] = [[]]
         for part in self.parts:
-            first, *others = part.split("\n") if isinstance(part, str) else (part,)
+            first, *others = lines_of(part) if isinstance(part, str) else (part,)
             lines[-1].append(first)
             lines += [[each] for each in others]
         return [tuple(filter(None, line)) for line in lines] if self.parts else []
@@ -325,7 +443,7 @@ class Remedy:
             return text in str(self)
 
     def __str__(self) -> str:
-        return rendered(self, UNSELECTED)
+        return rendered(self.checked(), UNSELECTED)
 
     def __repr__(self) -> str:
         return f"Remedy({str(self)!r})"
@@ -338,23 +456,36 @@ Advice = Remedy | str  # a string has no commands in it
 def trimmed(parts: tuple[Part, ...]) -> tuple[Part, ...]:
     """A piece of a line, without the spaces and the full stop that stood next to a command."""
     if parts and isinstance(parts[0], str):
-        parts = (parts[0].lstrip(". "), *parts[1:])
+        parts = (with_placed(parts[0].lstrip(". "), placed_in(parts[0])), *parts[1:])
     if parts and isinstance(parts[-1], str):
-        parts = (*parts[:-1], parts[-1].rstrip())
+        parts = (*parts[:-1], with_placed(parts[-1].rstrip(), placed_in(parts[-1])))
     return tuple(filter(None, parts))
 
 
 def cleaned(advice: Advice) -> Remedy:
     """Without control characters. Commands lose theirs when they are rendered."""
+    return Remedy(advice).reworded(clean)
+
+
+def actions_in(part: Part) -> tuple[Action, ...]:
+    return part.actions if isinstance(part, Command) else tuple(x for _, x in placed_in(part))
+
+
+def conditions_of(*acts: Act) -> list[str]:
+    return [text for kinds, text in CONDITIONS.items() if set(kinds).intersection(acts)]
+
+
+def with_conditions(advice: Advice) -> Remedy:
+    """State what the reader must check, because no cluster was there to judge the actions."""
     remedy = Remedy(advice)
-    parts = tuple(clean(each) if isinstance(each, str) else each for each in remedy.parts)
-    return Remedy(parts, edits=remedy.edits)
+    return Remedy(remedy.checked(), *conditions_of(*(each.act for each in remedy.actions)))
 
 
 def with_commands(text: str, command_of: Callable[[str], Command] = Command) -> Advice:
     """Turn each `etcdpilot …` of a fixed text into a command."""
     parts = IN_BACKTICKS.split(text)
     parts[1::2] = map(command_of, parts[1::2])
+    parts[0] = with_placed(parts[0], placed_in(text))
     return Remedy(tuple(parts)) if len(parts) > 1 else text
 
 
@@ -387,7 +518,7 @@ def rendered(advice: Advice, selection: Selection, *, space: str = " ") -> str:
     def typed(command: Command) -> str:
         return command.line(selection).replace(" ", space)
 
-    return "\n".join("".join(pieces(line)) for line in Remedy(advice).lines())
+    return "\n".join("".join(pieces(line)) for line in with_conditions(advice).lines())
 
 
 def remedy_fields(advice: Advice, selection: Selection) -> dict[str, Any]:

@@ -17,7 +17,7 @@ from importlib import import_module
 from typing import Any, Union, get_args, get_origin, get_type_hints
 
 from etcdpilot.libs.values import field_names
-from etcdpilot.model.advice import UNSELECTED, Part, Remedy, rendered
+from etcdpilot.model.advice import UNSELECTED, Instruction, Part, Remedy, rendered, with_conditions
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.member_refs import MemberRef, read_member
 from etcdpilot.model.selection import Selection
@@ -78,10 +78,10 @@ def encode(value: object, shown_for: Selection | None = None, *, tagged: bool = 
         return {name: encode(each, shown_for, tagged=tagged) for name, each in value.items()}
     if isinstance(value, Version) and not tagged:
         return str(value)
-    if isinstance(value, Remedy) and (shown_for or not value.commands):
+    if isinstance(value, Remedy | Instruction) and (shown_for or not Remedy(value).commands):
         return rendered(value, shown_for or UNSELECTED)
     if isinstance(value, Remedy):
-        return {TAG: Remedy.__name__, "parts": encode(value.parts)}
+        return {TAG: Remedy.__name__, "parts": encode(with_conditions(value).parts)}
     if is_dataclass(value) and not isinstance(value, type):
         # Fields that are not compared only explain the others, and are not stored.
         tag = {TAG: type(value).__name__} if tagged else {}

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.console.status import quorum_text
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
-from etcdpilot.model.advice import Advice, Remedy, rendered, set_apart
+from etcdpilot.model.advice import Advice, Remedy, rendered, set_apart, with_conditions
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.sentences import clean
 from etcdpilot.model.units import time_text
@@ -156,7 +156,7 @@ def quorum_view(quorum: Quorum) -> Html:
 def paragraphs(advice: Advice, cluster: WatchedCluster) -> Iterator[Html]:
     """Sentences, and a box for each command that is not within one, and for each indented line
     that is no sentence."""
-    for line in Remedy(advice).lines():
+    for line in with_conditions(advice).lines():
         command = set_apart(line)
         text = rendered(Remedy(line[:-1] if command else line), cluster.selection)
         if text.startswith("  ") and text.strip() and not text.rstrip().endswith((".", ":")):

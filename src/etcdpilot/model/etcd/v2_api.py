@@ -11,6 +11,13 @@ from etcdpilot.model.etcd.versions import Version
 ENABLE_V2 = "enable-v2"
 OFF_BY_DEFAULT = (3, 4)
 REMOVED = (3, 6)
+COST_OF_DEFAULT = (
+    "It is on by default up to etcd 3.3, and off from 3.4 on. Clients that use it would lose "
+    "access to their keys."
+)
+COST_OF_REMOVAL = (
+    "Data that was stored through it would be lost, and etcd 3.6 does not start with such data."
+)
 
 
 class V2Store(Enum):

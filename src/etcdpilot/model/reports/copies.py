@@ -120,6 +120,13 @@ def may_set_aside(copy: DataCopy, serving: Sequence[DataCopy]) -> bool:
     return copy.fate is Relation.CONTAINS or (copy.fate is Relation.UNKNOWN and is_of_lineage)
 
 
+def not_compared(name: str) -> str:
+    return (
+        f"Any data of {name} could not be compared with that of the other members. Keep it until you have "
+        "checked that they have your keys."
+    )
+
+
 def by_log(kept: DataCopy, other: DataCopy) -> Relation:
     """Compare the logs. Two running members are read at different times: either may seem behind."""
     if kept.runs and other.runs and not kept.leader and kept.log.last < other.log.committed:

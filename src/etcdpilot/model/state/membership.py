@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from dataclasses import field, replace
-from enum import Enum
+from enum import Enum, auto
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.state.member_state import Standing, majority
 
 LAGGING = 1000  # log entries behind the most recent member
+PAUSE = "With fewer than three members, clients get no answer during a restart."
 
 
 class MemberState(Enum):
@@ -188,3 +189,31 @@ class Membership:
 
     def __str__(self) -> str:
         return "  ".join(f"{name}:{self.word_for(name)}" for name, _ in self.states) or "(none)"
+
+
+class QuorumRisk(Enum):
+    """Why a step of a plan, or of printed advice, may not be taken."""
+
+    LAST_VOTER = auto()
+    NO_MARGIN = auto()  # a working voter leaves while another is down
+    LOST = auto()
+
+
+def quorum_risk(
+    start: Membership, meanwhile: Quorum, then: Quorum, *, pauses: bool = False, removes: str = ""
+) -> QuorumRisk | None:
+    """Judge one step. `pauses`: its members come back. `removes`: the member that it removes."""
+    before = start.quorum
+    if removes and before.voters and not then.voters:
+        return QuorumRisk.LAST_VOTER
+    if start.state_of(removes) is MemberState.VOTING and before.answering < before.voters:
+        return QuorumRisk.NO_MARGIN
+    is_unavoidable = pauses and pauses_at_any_restart(before)
+    if before.holds and not (meanwhile.holds and then.holds) and not is_unavoidable:
+        return QuorumRisk.LOST
+    return None
+
+
+def pauses_at_any_restart(quorum: Quorum) -> bool:
+    """A restart in a healthy cluster with one or two members always interrupts it."""
+    return quorum.voters <= 2 and quorum.is_complete

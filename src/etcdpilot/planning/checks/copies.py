@@ -15,7 +15,7 @@ from etcdpilot.model.consent import Consent
 from etcdpilot.model.member_refs import MemberRole, plain_name, role_of
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import Plan, Refusal
-from etcdpilot.model.reports.copies import CopyKind, DataCopy
+from etcdpilot.model.reports.copies import CopyKind, DataCopy, not_compared
 from etcdpilot.model.reports.histories import (
     History,
     contested,
@@ -246,7 +246,4 @@ def uncompared(names: Collection[str], copies: Sequence[DataCopy]) -> Iterator[s
     proven = (each for each in copies if each.fate is not Relation.UNKNOWN)
     settled = {name for each in proven for name in names if is_among(each, (name,))}
     for name in sorted(set(map(plain_name, set(names) - settled))):
-        yield (
-            f"Any data of {name} could not be compared with that of the other members. Keep it until you have "
-            "checked that they have your keys."
-        )
+        yield not_compared(name)

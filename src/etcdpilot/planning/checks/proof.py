@@ -13,7 +13,13 @@ from etcdpilot.model.plans.plans import PlannedStep, PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.state.member_state import described, majority
-from etcdpilot.model.state.membership import Membership, MemberState, Quorum
+from etcdpilot.model.state.membership import (
+    Membership,
+    MemberState,
+    Quorum,
+    QuorumRisk,
+    quorum_risk,
+)
 from etcdpilot.model.state.restore_record import MiB
 from etcdpilot.model.steps.member_steps import PromoteLearner, RemoveMember
 from etcdpilot.model.steps.space_steps import DisarmNoSpace
@@ -201,14 +207,17 @@ def broken_by(each: PlannedStep, known: Membership) -> Refusal | None:
             START_FIRST,
             "I5",
         )
-    if isinstance(each.step, RemoveMember) and before.voters and not then.voters:
+    removed = each.step.member if isinstance(each.step, RemoveMember) else ""
+    pauses = Trait.PAUSES_MEMBER in each.step.traits
+    risk = quorum_risk(each.relies_on, meanwhile, then, pauses=pauses, removes=removed)
+    if risk is QuorumRisk.LAST_VOTER:
         return Refusal(
             f"Cannot {each.step.title}: it is the last voter.",
             "A cluster needs at least one voter.",
             Remedy("Add another member first:", Command("member add NAME HOST")),
             "I2",
         )
-    if leaves_healthy(each) and before.answering < before.voters:
+    if risk is QuorumRisk.NO_MARGIN:
         return Refusal(
             f"Cannot {each.step.title} while {described(known.unusable)}: one more failure "
             f"would stop the cluster.",
@@ -216,7 +225,7 @@ def broken_by(each: PlannedStep, known: Membership) -> Refusal | None:
             USE_REPAIR,
             "I8",
         )
-    if before.holds and not (meanwhile.holds and then.holds) and not reduces_redundancy(each):
+    if risk is QuorumRisk.LOST:
         worst = meanwhile if not meanwhile.holds else then
         return Refusal(
             f"Cannot {each.step.title}: the cluster would lose its quorum.",
@@ -232,23 +241,6 @@ def broken_by(each: PlannedStep, known: Membership) -> Refusal | None:
             "I6",
         )
     return None
-
-
-def leaves_healthy(each: PlannedStep) -> bool:
-    return (
-        isinstance(each.step, RemoveMember)
-        and each.relies_on.state_of(each.step.member) is MemberState.VOTING
-    )
-
-
-def reduces_redundancy(each: PlannedStep) -> bool:
-    """A restart in a healthy cluster with one or two members always interrupts it."""
-    quorum = each.relies_on.quorum
-    return (
-        Trait.PAUSES_MEMBER in each.step.traits
-        and quorum.voters <= 2
-        and quorum.answering == quorum.voters
-    )
 
 
 def short_of(quorum: Quorum) -> str:

@@ -3,7 +3,13 @@
 from collections.abc import Iterator
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.etcd.v2_api import REMOVED, loses_v2, serves_v2
+from etcdpilot.model.etcd.v2_api import (
+    COST_OF_DEFAULT,
+    COST_OF_REMOVAL,
+    REMOVED,
+    loses_v2,
+    serves_v2,
+)
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
@@ -33,7 +39,7 @@ def v2_refusals(inputs: PlanningInput, target: Version) -> Iterator[Refusal]:
         directory = source.path if isinstance(source, Directory) else None
         yield Refusal(
             f"etcd {target} has no v2 API, but it is enabled on {listed(older)}.",
-            "Data that was stored through it would be lost, and etcd 3.6 does not start with such data.",
+            COST_OF_REMOVAL,
             Remedy(
                 f"Set the cluster file back to etcd {now[older[0]]} with `enable-v2: true`, if it differs. Then this "
                 "command says how to move the v2 keys, and turns the API off:",
@@ -50,7 +56,7 @@ def v2_refusals(inputs: PlanningInput, target: Version) -> Iterator[Refusal]:
     if losing:
         yield Refusal(
             f"The upgrade to etcd {target} would turn off the v2 API of {listed(losing)}.",
-            "It is on by default up to etcd 3.3, and off from 3.4 on. Clients that use it would lose access to their keys.",
+            COST_OF_DEFAULT,
             Remedy(
                 "Set `enable-v2: true` under etcd.options in the cluster file. If no client uses the v2 API, set "
                 "`enable-v2: false`. Then run:",

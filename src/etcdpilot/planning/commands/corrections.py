@@ -12,7 +12,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.corrections import CorrectionFacts
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
-from etcdpilot.model.state.membership import MemberState, Quorum
+from etcdpilot.model.state.membership import PAUSE, MemberState, Quorum
 from etcdpilot.model.steps.correction_steps import CorrectMembers, EmptyMembers, RecordCorrections
 from etcdpilot.model.steps.member_steps import AddLearner, PromoteLearner, RemoveMember
 from etcdpilot.model.steps.steps import Step
@@ -23,7 +23,6 @@ from etcdpilot.planning.converge.members import hand_over, leads
 
 TRUE = ("1", "t", "true")
 WAS_READ: OptOuts = {"hosts": "A member has edits only if its host was read."}
-PAUSE = "With fewer than three members, clients get no answer during a restart."
 
 
 def correction_plan(
