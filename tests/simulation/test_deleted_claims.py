@@ -2,7 +2,7 @@
 
 import pytest
 
-from etcdpilot.planning.checks import deleted_volumes
+from etcdpilot.planning.checks import stops
 from lab.generators.simulate import in_pods
 from lab.generators.simulate.actions import fault
 from lab.generators.simulate.health import why_unhealthy
@@ -42,7 +42,7 @@ def test_a_claim_that_the_plan_has_not_seen_deleted_keeps_its_pod(begin, monkeyp
     user = begin(in_pods=True, members=1)
     processes = list(user.world.processes)
     delete_claim(user)
-    monkeypatch.setattr(deleted_volumes, "refusals_to_stop", lambda *_: iter(()))
+    monkeypatch.setattr(stops, "deleted_volumes", lambda *_: iter(()))
     result = user.type(command)
     assert result.code == 5 and "patch pv" in result.text, result.text
     assert list(user.world.processes) == processes

@@ -28,6 +28,8 @@ from lab.support.paths import ROOT
 
 TARGETS = (
     "planning/repair/table.py",
+    "planning/repair/source.py",
+    "model/reports/clearance.py",
     "model/repair_picture.py",
     "workflows/change/gate.py",
     "workflows/repair/*.py",

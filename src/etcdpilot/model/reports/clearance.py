@@ -1,9 +1,11 @@
 """Decides whether a consent covers a loss. The gate, recoveries and rebuilds all ask here."""
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.consent import Consent
+from etcdpilot.model.advice import Command
+from etcdpilot.model.consent import NO_CONSENT, Consent
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.reports.copies import DataCopy, consent_covers
+from etcdpilot.model.steps.step_facts import DataEffect
 
 
 @dataclass(frozen=True, slots=True)
@@ -13,6 +15,22 @@ class PlannedLoss:
     is_chosen: bool = True  # False: the histories are separate, and nobody has named one
     others: tuple[DataCopy, ...] = ()  # of the histories that are not kept
     writes: tuple[str, ...] = ()  # of the one that is kept, a sentence for each gap
+
+
+@dataclass(frozen=True, slots=True)
+class Clearance:
+    """Tells the gate what a command may give up as a whole, and what its planner has found.
+
+    Without one, the gate refuses a plan that ends a cluster, replaces its data, or drops a part of
+    it. With one, it does not read again what the planner has read.
+    """
+
+    effect: DataEffect  # for which the user has called the command, and confirms its plan
+    loss: PlannedLoss = PlannedLoss()  # beyond that, so it needs `consent`
+    consent: Consent = NO_CONSENT
+    members: tuple[str, ...] | None = None  # whose data it covers; None: of all, read or not
+    unread: tuple[str, ...] = ()  # members whose data could not be read
+    again: Command | None = None  # which accepts a further loss with its option
 
 
 def open_topic(loss: PlannedLoss, consent: Consent) -> Topic | None:

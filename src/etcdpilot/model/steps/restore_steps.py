@@ -79,7 +79,7 @@ class SwitchToRestoredCluster(HasReason):
 
     @property
     def effects(self) -> Effects:
-        return {DataEffect.STOPS: self.hosts, DataEffect.ABANDONS: self.hosts}
+        return {DataEffect.STOPS: self.hosts, DataEffect.ABANDONS: self.members}
 
     @property
     def hosts(self) -> tuple[str, ...]:

@@ -2,6 +2,7 @@
 
 Three kinds of steps can cost an acknowledged write. The leader overwrites a member that starts. A
 member that joins copies the leader, right or wrong. And data that is set aside is no longer served.
+A restore, a rebuild or `destroy` gives up all copies at once, which needs a `Clearance`.
 """
 
 from collections.abc import Collection, Iterator, Sequence
@@ -10,16 +11,18 @@ from itertools import chain
 from typing import assert_never
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Remedy
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.consent import Consent
 from etcdpilot.model.member_refs import MemberRole, plain_name, role_of
-from etcdpilot.model.next_step import USE_REPAIR
+from etcdpilot.model.next_step import USE_REPAIR, Topic
 from etcdpilot.model.plans.plans import Plan, Refusal
+from etcdpilot.model.reports.clearance import Clearance, open_topic
 from etcdpilot.model.reports.copies import CopyKind, DataCopy, not_compared
 from etcdpilot.model.reports.histories import (
     History,
     contested,
     histories_of,
+    summary_of,
     with_only_copies_apart,
     with_writes,
 )
@@ -118,6 +121,42 @@ def stakes_of(plan: Plan, done: Sequence[Step]) -> Stakes:
         frozenset(closing),
         frozenset(dropped),
     )
+
+
+def uncovered(stakes: Stakes, clearance: Clearance | None) -> frozenset[str]:
+    """Name the abandoned members of which the user's consent knew nothing."""
+    if clearance is None or clearance.members is None:
+        return frozenset()
+    return stakes.abandoned.difference(clearance.members)
+
+
+def clearance_refusal(
+    stakes: Stakes, clearance: Clearance | None, copies: Sequence[DataCopy] = ()
+) -> Refusal | None:
+    """Refuse to give up more than the command may. `copies` are those of the `uncovered`."""
+    effects = stakes.dropped | ({DataEffect.ABANDONS} if stakes.abandoned else set())
+    if not effects:
+        return None
+    remedy = Remedy("To see how to keep the data:", Command("doctor"))
+    if clearance is None or effects != {clearance.effect}:
+        what = "This plan would give up data, which its command may not do."
+        return Refusal(what, "That is a bug in etcdpilot.", remedy, "REF-001")
+    loss, topic = clearance.loss, open_topic(clearance.loss, clearance.consent)
+    if topic is Topic.HISTORY:
+        what = "This would give up a separate history, or more of it than was shown."
+        why = "\n".join(summary_of((each,)) for each in loss.others)
+        return Refusal(what, why, remedy, "CLU-002", facts={"topic": topic.value})
+    if clearance.again is not None:
+        remedy = Remedy(remedy, "To give it up:", clearance.again.plus("--accept-data-loss"))
+    if topic is not None:
+        what = "This would lose writes that may have been acknowledged."
+        return Refusal(what, "\n".join(loss.writes), remedy, "REF-043")
+    if later := uncovered(stakes, clearance) - {each.name for each in copies if each.is_settled}:
+        what = f"The old data on {listed(tuple(sorted(later)))} may have writes that the restored data lacks."
+        return Refusal(
+            what, "It has returned while the recovery was interrupted.", remedy, "REF-043"
+        )
+    return None
 
 
 def endangered(stakes: Stakes, copies: Sequence[DataCopy]) -> list[DataCopy]:

@@ -11,15 +11,13 @@ from dataclasses import replace
 from typing import Literal
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Advice
+from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.spec.upgrade_first import workable
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import StartMembers, Step
 from etcdpilot.planning.checks.adopted import program_warnings, static_pod_refusals
 from etcdpilot.planning.checks.data import empty_restart_refusals
-from etcdpilot.planning.checks.deleted_data import deleted_data_refusals
-from etcdpilot.planning.checks.deleted_volumes import deleted_volume_refusals
 from etcdpilot.planning.checks.failover import with_failover_paused
 from etcdpilot.planning.checks.learners import learner_support_refusals, upgrade_first
 from etcdpilot.planning.checks.lifetimes import (
@@ -45,6 +43,11 @@ from etcdpilot.planning.checks.proof import (
 )
 from etcdpilot.planning.checks.scattered import separate_cluster_refusals
 from etcdpilot.planning.checks.stopped import stopped_refusals, stopped_warnings
+from etcdpilot.planning.checks.stops import (
+    deleted_data_refusals,
+    deleted_volume_refusals,
+    unkept_data_warnings,
+)
 from etcdpilot.planning.checks.suspects import suspect_refusals
 from etcdpilot.planning.checks.systems import NEEDING, system_refusals
 from etcdpilot.planning.checks.versions import processor_refusals
@@ -147,7 +150,7 @@ def plan_of(
 
     for premise in selected(PREMISES, steps, without or {}):
         if failed := with_workable_advice(premise.refusals(inputs, steps)):
-            return Plan(name, start, (), failed)
+            return with_safe_advice(Plan(name, start, (), failed), inputs)
     found = list(refusals)
     for check in selected(CHECKS, steps, without or {}):
         found += check.refusals(inputs, steps)
@@ -155,10 +158,20 @@ def plan_of(
         steps = with_failover_paused(inputs, with_control_plane(inputs, steps))
         steps = with_services_tried(inputs, steps)
     general = (*reload_warnings(inputs, steps), *program_warnings(inputs, steps))
+    general += tuple(unkept_data_warnings(inputs, steps))
     general += () if found else tuple(stopped_warnings(inputs, steps))
     warnings = tuple(corrected(workable(each, first)) for each in (*warnings, *general))
     planned = tuple(planned_steps(with_running_members(inputs, steps), start))
-    return Plan(name, start, planned, with_workable_advice(found), warnings)
+    plan = Plan(name, start, planned, with_workable_advice(found), warnings)
+    return with_safe_advice(plan, inputs)
+
+
+def with_safe_advice(plan: Plan, inputs: PlanningInput) -> Plan:
+    if not Remedy(*plan.warnings, *(each.remedy for each in plan.refusals)).actions:
+        return plan
+    from etcdpilot.planning.checks.printed_steps import with_judged_advice  # few plans need it
+
+    return with_judged_advice(plan, inputs)
 
 
 def preceded_by(plan: Plan, steps: Sequence[Step]) -> Plan:

@@ -10,8 +10,8 @@ from etcdpilot.model.reports.survivors import RECOVER_DATA
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.member_state import Standing, majority
 from etcdpilot.planning.checks.data import lost_data
-from etcdpilot.planning.checks.deleted_volumes import refusals_to_stop
 from etcdpilot.planning.checks.scattered import moved_members
+from etcdpilot.planning.checks.stops import deleted_volumes
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,7 +117,7 @@ def quorum_refusals(inputs: PlanningInput, verb: str, lost: tuple[str, ...]) -> 
                 ),
                 "I18",
             )
-    yield from refusals_to_stop(inputs, observed.reachable)  # no other pod can read such a volume
+    yield from (each.refusal for each in deleted_volumes(inputs))  # no other pod can read them
     if not find_survivors(inputs, lost).members:
         gone = dict.fromkeys((*lost, *observed.unreachable))
         restore = Remedy(

@@ -21,15 +21,13 @@ from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.plans.plans import Plan, PlanningInput
-from etcdpilot.model.reports.clearance import open_topic
+from etcdpilot.model.reports.clearance import Clearance, open_topic
 from etcdpilot.model.reports.copies import CopyKind
 from etcdpilot.model.reports.histories import History, contested
 from etcdpilot.model.reports.kept_copies import split_name
 from etcdpilot.model.reports.survivors import RECOVERIES, Survivor
-from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.old_logs import UNTIL_STOP, OldLogs
 from etcdpilot.model.state.restore_record import Restore, RestoreSource
-from etcdpilot.model.steps.steps import MoveDataAside
 from etcdpilot.observing.members.users import ask_whether_enabled
 from etcdpilot.observing.restore_source import Terms, judged_source
 from etcdpilot.planning.checks.copies import Stakes
@@ -243,9 +241,24 @@ class QuorumRecovery:
             source = await self.collect(context, None)
         self.restore = await restore_plans.settle_above_all_revisions(context, source, self.options)
         plan = await restore_plans.plan(context, self.restore)
-        if self.restore.source.old_logs is None and not self.options.accept_data_loss:
-            await require_nothing_later(plan, self.restore, context)
+        assert context.clearance is not None
+        context.clearance = self.narrowed(context.clearance, self.restore)
         return plan
+
+    def narrowed(self, of_restore: Clearance, restore: Restore) -> Clearance:
+        """Limit a recovery to the loss that the user has accepted.
+
+        Until its first start, its steps compare the logs of members that return. After that, both
+        clusters may have acknowledged writes, so the gate must read those members.
+        """
+        covers_all = restore.source.old_logs is not None or self.options.accept_data_loss
+        return replace(
+            of_restore,
+            loss=self.decision.loss,
+            consent=self.whole_consent,
+            members=None if covers_all else restore.members,
+            again=Command.recorded(restore.verb).option("--lost", *restore.lost),
+        )
 
     def overtaken(self, state: StateFolder) -> RestoreSource | None:
         """The data of this recovery, if a step has found newer writes. What an earlier command has
@@ -365,31 +378,6 @@ class QuorumRecovery:
         """Deletes the copies of the members' data if the recovery was declined or called off."""
         if self.gathering is not None and not self.needs_copies:
             self.gathering.discard()
-
-
-async def require_nothing_later(plan: Plan, restore: Restore, context: ClusterContext) -> None:
-    """Refuse to give up old members that have returned after a recovery tried its first start.
-
-    Both clusters may have acknowledged writes by then, so it cannot just take their data.
-    """
-    steps = (each.step for each in plan.steps)
-    names = {each.member for each in steps if isinstance(each, MoveDataAside)} - {*restore.members}
-    if not names:
-        return
-    copies = (await evidence_for_plan(context, Stakes(set_aside=frozenset(names)))).copies
-    if later := sorted(names - {each.name for each in copies if each.is_settled}):
-        again = Command.recorded(restore.verb).option("--lost", *restore.lost)
-        raise Refused(
-            f"The old data on {listed(tuple(later))} may have writes that {restore.source.name} lacks.",
-            why="It has returned while the recovery was interrupted.",
-            remedy=Remedy(
-                "To see how to keep them:",
-                Command("doctor"),
-                "To give them up:",
-                again.plus("--accept-data-loss"),
-            ),
-            code="REF-043",
-        )
 
 
 async def sides_among(

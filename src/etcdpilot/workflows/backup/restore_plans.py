@@ -17,6 +17,7 @@ from etcdpilot.model.errors import ClusterFailed, Refused, SpecError, unknown_me
 from etcdpilot.model.etcd.revisions import BUMP, RevisionFloor, revision_by_clock
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.reports.clearance import Clearance
 from etcdpilot.model.reports.copies import as_shown
 from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.sentences import listed
@@ -33,6 +34,7 @@ from etcdpilot.model.state.restore_record import (
     identity_of,
 )
 from etcdpilot.model.steps.restore_steps import PrepareData
+from etcdpilot.model.steps.step_facts import DataEffect
 from etcdpilot.model.units import plural
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.keys.snapshot_comparison import Comparison, compared
@@ -261,7 +263,10 @@ async def plan(context: ClusterContext, restore: Restore) -> Plan:
     if identity is None:
         recorded = replace(recorded, token="", cluster_id="", member_ids=())
     recorded = planning_input.with_provided(context, recorded)
-    found = restore_plan(await look(context, recorded), restore)
+    inputs = await look(context, recorded)
+    unread = () if has_switched(context.state, restore) else tuple(inputs.observed.unreachable)
+    context.clearance = Clearance(DataEffect.ABANDONS, unread=unread)
+    found = restore_plan(inputs, restore)
     if any(isinstance(each.step, PrepareData) for each in found.steps):
         await require_unchanged(restore.source)
     return await with_room_to_restore(found, context, restore.source)

@@ -1,4 +1,4 @@
-"""The gate that every plan passes before it starts, fills or gives up a copy of the data.
+"""The gate that every plan passes before it stops, starts, fills or gives up a copy of the data.
 
 It takes the inventory (`inventory.py`), and lets `planning/checks/copies.py` decide. A plan that
 would lose a write without consent gets a refusal, which names the answers.
@@ -33,9 +33,10 @@ from etcdpilot.model.steps.steps import MoveData
 from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.planning.checks import copies as checks
+from etcdpilot.planning.checks import stops
 from etcdpilot.planning.checks.copies import Stakes
 from etcdpilot.planning.checks.general_checks import preceded_by
-from etcdpilot.workflows.change.failed_starts import question_about
+from etcdpilot.workflows.change.failed_starts import question_about, runs_on_deleted_data
 from etcdpilot.workflows.change.inventory import Inventory, unread
 from etcdpilot.workflows.change.returned_members import answering_on_left_hosts
 
@@ -61,6 +62,10 @@ async def through_gate(
     `effort` limits the comparison of the members before one of them is copied.
     """
     stakes = await stakes_of(plan, context)
+    if stakes.closing:
+        plan = await with_stops_judged(plan, context)
+    if (stakes.abandoned or stakes.dropped) and not plan.refusals:
+        plan = await with_clearance_checked(plan, stakes, context)
     if plan.refusals or not stakes.is_any:
         return plan
     effort = effort if stakes.filled else Effort.NONE
@@ -90,6 +95,42 @@ async def through_gate(
     if context.wanted.has_hosts and len(plan.start.names) < 2:
         return plan  # no leader could overwrite its only member
     return checks.with_copies_kept(plan, stakes, copies, consent)
+
+
+async def with_stops_judged(plan: Plan, context: ClusterContext) -> Plan:
+    """Judge the stops of other people's members. `plan_of` has seen those of a cluster file."""
+    steps, closing = [each.step for each in plan.steps], checks.stakes_of(plan, ()).closing
+    installed = (each for each in context.installed if not each.is_hidden)
+    named = ((place_after_edits(each, steps).name, each) for each in installed)
+    seen = await asyncio.gather(*(perishable_data(name, x) for name, x in named if name in closing))
+    perishable = [each for each in seen if each is not None]
+    return replace(
+        plan,
+        refusals=(*plan.refusals, *stops.stop_refusals(steps, plan.start, perishable)),
+        warnings=(*plan.warnings, *stops.stop_warnings(steps, perishable)),
+    )
+
+
+async def perishable_data(name: str, member: InstalledMember) -> stops.PerishableData | None:
+    if await runs_on_deleted_data(member):
+        return stops.in_deleted_files(name)
+    if member.engine and member.engine.is_up and member.engine.stop_deletes_data:
+        return stops.in_container(name)
+    return None
+
+
+async def with_clearance_checked(plan: Plan, stakes: Stakes, context: ClusterContext) -> Plan:
+    """Judge a plan that gives up data as a whole. Only what its consent does not cover is read."""
+    clearance = context.clearance
+    copies: Sequence[DataCopy] = ()
+    if names := checks.uncovered(stakes, clearance):
+        copies = (await evidence_for_plan(context, Stakes(set_aside=names))).copies
+    if refusal := checks.clearance_refusal(stakes, clearance, copies):
+        return replace(plan, refusals=(refusal,))
+    if clearance and clearance.unread:
+        unread = f"The data of {listed(clearance.unread)} could not be read. Any writes that are only there are given up."
+        return replace(plan, warnings=(*plan.warnings, unread))
+    return plan
 
 
 async def stakes_of(plan: Plan, context: ClusterContext) -> Stakes:

@@ -112,8 +112,13 @@ async def plan_if_allowed(
     """
     await open_operations.require_allowed(context, change.command)
     cautions = await require_lost(context, change.lost) if change.command in RESTORES else ()
+    context.clearance = None
     plan = await change.limit(context, await change.plan(context))
     plan = replace(plan, warnings=(*plan.warnings, *cautions))
+    if plan.steps and is_trial and context.installed:
+        from etcdpilot.workflows.change.gate import with_stops_judged
+
+        plan = await with_stops_judged(plan, context)
     if plan.steps and not is_trial:
         from etcdpilot.workflows.change.gate import through_gate
         from etcdpilot.workflows.change.room import with_room_to_join

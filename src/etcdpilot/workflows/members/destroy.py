@@ -21,9 +21,11 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Busy, HostFailed, Refused
 from etcdpilot.model.etcd.releases import NEWEST
 from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.clearance import Clearance
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.pods import DATA_LABEL, ClaimState
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
+from etcdpilot.model.steps.step_facts import DataEffect
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning.checks.deleted_data import with_deleted_data
@@ -106,6 +108,7 @@ class Destruction:
         )
         self.contained = is_contained(context)
         self.without_data.update(with_deleted_data(inputs))
+        context.clearance = Clearance(DataEffect.ABANDONS)
         found = destroy_plan(
             inputs,
             gone,

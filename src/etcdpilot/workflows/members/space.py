@@ -8,11 +8,12 @@ from etcdpilot.applying.space import explain_size, fuller_than, with_quotas
 from etcdpilot.model.errors import LeftUnhealthy
 from etcdpilot.model.etcd.space import NEARLY_FULL
 from etcdpilot.model.plans.plans import Plan, PlanningInput
+from etcdpilot.model.reports.clearance import Clearance
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.space_steps import DefragmentMember
+from etcdpilot.model.steps.step_facts import DataEffect
 from etcdpilot.observing.members.member_status import ask
 from etcdpilot.observing.recorded_state import remember_identity
-from etcdpilot.planning.checks.deleted_data import closing_refusal
 from etcdpilot.planning.commands.space import Worth, defrag_plan, nospace_plan
 from etcdpilot.state.paused import paused_programs
 from etcdpilot.workflows.change import planning_input
@@ -37,7 +38,7 @@ async def defragment(
     recorded = replace(remember_identity(context.identity), paused=paused_programs(context.state))
     inputs = await look(context, recorded)
     done = frozenset(step.member for step in context.done if isinstance(step, DefragmentMember))
-    return await sparing_deleted_data(defrag_plan(inputs, worth, only, done), context)
+    return defrag_plan(inputs, worth, only, done)
 
 
 async def make_room(
@@ -48,20 +49,8 @@ async def make_room(
         look if prove else planning_input.look
     )  # otherwise only the alarm counts, not the quota
     inputs = await observe(context, remember_identity(context.identity))
-    return await sparing_deleted_data(nospace_plan(inputs, keep, up_to, prove=prove), context)
-
-
-async def sparing_deleted_data(plan: Plan, context: ClusterContext) -> Plan:
-    """Add the refusals for members of `--host`, whose processes the planner does not see."""
-    names = {each.step.member for each in plan.steps if isinstance(each.step, DefragmentMember)}
-    installed = [each for each in context.installed if each.name in names and not each.is_hidden]
-    if not installed:
-        return plan
-    from etcdpilot.workflows.change.failed_starts import runs_on_deleted_data
-
-    holders = [each.name for each in installed if await runs_on_deleted_data(each)]
-    refusals = (closing_refusal(name, is_defragmented=True) for name in holders)
-    return replace(plan, refusals=(*plan.refusals, *refusals))
+    context.clearance = Clearance(DataEffect.DROPS_HISTORY)
+    return nospace_plan(inputs, keep, up_to, prove=prove)
 
 
 async def still_nearly_full(context: ClusterContext) -> LeftUnhealthy | None:

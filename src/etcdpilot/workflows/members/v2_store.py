@@ -16,6 +16,8 @@ from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.v2_api import ENABLE_V2, V2Content
 from etcdpilot.model.inputs import EXPORT_LINE
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.clearance import Clearance
+from etcdpilot.model.steps.step_facts import DataEffect
 from etcdpilot.planning.commands.v2_store import V2Copies, V2Terms, drop_plan, forgetting_plan
 from etcdpilot.workflows.change.interface import Change, CurrentFile, Goal
 from etcdpilot.workflows.change.planning_input import look, record_identity
@@ -48,6 +50,7 @@ def stages_without_v2(command: str, terms: V2Terms) -> tuple[Change, ...]:
         copies = V2Copies()
         if content is not None and terms.drop:
             copies = await copies_of(content, exported, context.connection.client())
+        context.clearance = Clearance(DataEffect.DROPS_V2_STORE) if terms.drop else None
         return drop_plan(inputs, content, copies, terms)
 
     return (

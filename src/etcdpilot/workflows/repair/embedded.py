@@ -22,6 +22,7 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.disk_room import Filling, RoomDemand
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.embedded_etcd import Embedded, K3s
+from etcdpilot.planning.checks.copies import Stakes, clearance_refusal
 from etcdpilot.workflows.change.failed_starts import question_about
 from etcdpilot.workflows.change.room import RoomRequest, room_refusals
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
@@ -90,6 +91,9 @@ class EmbeddedMembers(ForeignMembers):
         async with AsyncExitStack() as change.stack:
             change.work = change.stack.enter_context(scratch_folder())
             if (new := await change.choose()) and not run.dry_run:
+                stakes = Stakes(abandoned=frozenset(data))  # by the steps that the user takes
+                if refusal := clearance_refusal(stakes, change.clearance):
+                    raise refusal.error
                 raise await self.handed_over(new, change.left_out, run)
 
     async def handed_over(

@@ -4,23 +4,30 @@ They may accept writes as long as they run. So they are first only stopped, and 
 aside after the next look has compared it. From then on they cannot start, also not empty.
 """
 
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 
 from etcdpilot.diagnosing.option_edits import target_of
 from etcdpilot.hosts.foreign_member import ForeignMember
-from etcdpilot.hosts.member_data import new_stamp
+from etcdpilot.hosts.member_data import MemberData, new_stamp
+from etcdpilot.model.consent import Consent
 from etcdpilot.model.corrections import MemberCorrection
 from etcdpilot.model.edits import Rejoin
 from etcdpilot.model.errors import StalePlanError
 from etcdpilot.model.next_step import Repair
 from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.clearance import Clearance, PlannedLoss
+from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.histories import with_writes
+from etcdpilot.model.steps.step_facts import DataEffect
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
 from etcdpilot.observing.installed.routes import distinct_url
 from etcdpilot.state.directory import LockedState
 from etcdpilot.workflows.change.failed_starts import question_about
 from etcdpilot.workflows.context.cluster_context import ClusterContext, with_lock
 from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.rebuild import Rebuild
 from etcdpilot.workflows.repair.service_supervisor import ServiceSupervisor
 from etcdpilot.workflows.repair.volume_change import context_for_files, follow, plan_for_files
 
@@ -30,14 +37,25 @@ class OldMembers:
     supervisor: ServiceSupervisor  # of only these members
     run: RepairRun
     may_have_run: bool  # at the look that has compared their data
+    copies: Sequence[DataCopy]  # of that look
     rejoining: Collection[str] = ()
     stamp: str = field(default_factory=new_stamp)
 
     async def carry_out(self, repair: Repair, state: LockedState) -> None:
         context = context_for_files(state, self.take)
-        await follow(with_lock(context, state), self.plan, self.run, repair)
+        await follow(
+            with_lock(context, state), partial(self.plan, repair.consent), self.run, repair
+        )
 
-    async def plan(self, context: ClusterContext) -> Plan:
+    def clearance(self, consent: Consent) -> Clearance:
+        """Writes that the rebuild has not seen are given up only for a history that was named."""
+        old = (each for each in with_writes(self.copies) if each.name in self.supervisor.members)
+        later = tuple(each for each in old if not (each.is_settled or each.has_no_write))
+        is_chosen = all(consent.keeps and each.name not in consent.keeps for each in later)
+        return Clearance(DataEffect.ABANDONS, PlannedLoss(is_chosen, later), consent)
+
+    async def plan(self, consent: Consent, context: ClusterContext) -> Plan:
+        context.clearance = self.clearance(consent)
         stop = VolumeAction.STOP_NODES if self.supervisor.control_planes else VolumeAction.STOP
         actions = [stop] if self.may_have_run else [stop, VolumeAction.RETIRE]
         names = tuple(self.supervisor.members)
@@ -48,11 +66,17 @@ class OldMembers:
             for name in step.members:
                 await self.set_aside(name)
             return
+        await self.keep_deleted_files()
         await self.supervisor.stop_control_planes()
         have_run = [await self.supervisor.stop(name) for name in step.members]
         if any(have_run) and not self.may_have_run:
             self.may_have_run = True
             raise StalePlanError("An old member has run since its data was compared.")
+
+    async def keep_deleted_files(self) -> None:
+        members = self.supervisor.members.items()
+        data = {name: MemberData(x.machine.run, question_about(x)) for name, x in members}
+        await Rebuild(data, self.supervisor, rescued=self.run.report.kept).keep_deleted_files()
 
     async def set_aside(self, name: str) -> None:
         """The record of a correction lets it rejoin, also after an interruption."""

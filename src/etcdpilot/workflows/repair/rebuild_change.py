@@ -15,10 +15,11 @@ from etcdpilot.model.errors import Refused, StalePlanError
 from etcdpilot.model.etcd.revisions import BUMP, revision_by_clock
 from etcdpilot.model.next_step import ACCEPT_LOSS, REBUILD, Option, Question, Repair, Topic
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.reports.clearance import open_topic
+from etcdpilot.model.reports.clearance import Clearance, open_topic
 from etcdpilot.model.reports.copies import as_shown
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.restore_record import RestoreSource
+from etcdpilot.model.steps.step_facts import DataEffect
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
 from etcdpilot.observing.restore_source import Terms, judged_source
 from etcdpilot.planning.repair.source import SourceCandidates, SourceDecision, SourceWish, decide
@@ -44,6 +45,7 @@ class RebuildChange:
     answering: tuple[str, ...] = ()  # members that run, although no lock of theirs can be seen
     left_out: tuple[str, ...] = ()
     shown: list[str] = field(default_factory=list)
+    answered: list[Option] = field(default_factory=list)  # by a person, in place of these options
     has_stopped: bool = False
     topic: Topic = Topic.CONSENT  # of its question, unless writes are known to be lost
     decision: SourceDecision = field(default_factory=SourceDecision)
@@ -66,7 +68,18 @@ class RebuildChange:
                 report.kept.append((member.place.host, member.aside(self.rebuild.stamp)))
 
     async def plan(self, context: ClusterContext) -> Plan:
-        return plan_for_files(context, await self.steps())
+        steps = await self.steps()
+        context.clearance = self.clearance
+        return plan_for_files(context, steps)
+
+    @property
+    def clearance(self) -> Clearance:
+        """Hand the decision to the gate. A rebuild that only has to be finished has no loss."""
+        given = (*self.run.options, *self.repair.options, *self.answered)
+        consent = replace(
+            self.repair.consent, accepts_loss=ACCEPT_LOSS in given or self.run.dry_run
+        )
+        return Clearance(DataEffect.ABANDONS, self.decision.loss, consent, unread=self.left_out)
 
     async def steps(self) -> list[ChangeVolumes]:
         self.rebuild.source = self.run.backup or ""
@@ -245,3 +258,4 @@ class RebuildChange:
             if ACCEPT_LOSS in missing:
                 question = replace(question, topic=Topic.DATA_LOSS, code="REF-043")
             self.run.answer(question)
+            self.answered += missing

@@ -283,7 +283,7 @@ class ServiceMembers(ForeignMembers):
         old, copies = self.old_members(), self.diagnosis.evidence.copies
         taken = {x.name for each in copies if each.kind is CopyKind.MEMBER for x in each.members}
         rejoining = [x for x in old if old[x].name not in taken and not old[x].manager.owns_members]
-        return OldMembers(ServiceSupervisor(old), run, self.do_old_members_run, rejoining)
+        return OldMembers(ServiceSupervisor(old), run, self.do_old_members_run, copies, rejoining)
 
 
 def gives_no_sign(member: SeenMember) -> bool:

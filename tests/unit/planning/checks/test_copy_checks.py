@@ -174,7 +174,7 @@ def through_gate(monkeypatch):
             "etcdpilot.workflows.context.stored_copies.stored_copies", AsyncMock(return_value=store)
         )
         wanted = cluster(kind=HostKind.SSH if managed else HostKind.EXTERNAL)
-        context = SimpleNamespace(wanted=wanted, done=(), identity=RECORDED)
+        context = SimpleNamespace(wanted=wanted, done=(), installed=(), identity=RECORDED)
         return await gate.through_gate(plan, context, consent, Effort.NONE)
 
     return run

@@ -5,7 +5,7 @@ from dataclasses import replace
 from etcdpilot.model.steps.member_steps import PromoteLearner
 from etcdpilot.model.steps.steps import WriteFiles
 from etcdpilot.planning.checks.data import empty_restart_refusals
-from etcdpilot.planning.checks.deleted_data import deleted_data_refusals
+from etcdpilot.planning.checks.stops import deleted_data_refusals
 from tests.unit.planning.checks.inputs import NO_DATA, RESTART, A, codes, inputs, running
 
 STEPS = (PromoteLearner(A), WriteFiles(((A, ()),), because=""), RESTART)

@@ -5,6 +5,8 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from etcdpilot.model.consent import NO_CONSENT
+from etcdpilot.model.reports.clearance import open_topic
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.histories import strangers_among
 from etcdpilot.model.reports.sightings import Sightings
@@ -169,7 +171,13 @@ async def test_old_members_are_stopped_and_lose_no_write_unasked(
 ):
     platform, step = await look(await after_rebuild(monkeypatch, old, is_settled=is_settled))
     assert "CLU-027" in [each.rule for each in platform.faults] and outcome(step) == expected
-    assert platform.end_of_old_members(unattended()).may_have_run == bool(old)
+    ending = platform.end_of_old_members(unattended())
+    assert ending.may_have_run == bool(old)
+    if not old:
+        assert (open_topic(ending.clearance(NO_CONSENT).loss, NO_CONSENT) is None) == is_settled
+    if not is_settled:
+        topics = [open_topic(ending.clearance(x.consent).loss, x.consent) for x in step.answers]
+        assert [each is None for each in topics] == [True, False]
 
 
 @pytest.mark.parametrize(("first", "is_stopped"), [(5, True), (10**9, False)])

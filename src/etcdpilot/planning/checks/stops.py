@@ -1,0 +1,112 @@
+"""Decides whether a plan may stop a member whose data would not survive that.
+
+Such data is in deleted files, on a deleted claim, or in a container that a stop removes. Its member
+can still be replaced or removed, because a quorum then has its writes.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.etcd.deleted_files import DEADLINE
+from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.model.steps.member_steps import PromoteLearner
+from etcdpilot.model.steps.step_facts import DataEffect, affected
+from etcdpilot.model.steps.steps import Step
+from etcdpilot.platforms.registry import platform_of
+
+DELETED = (
+    "Its database or WAL was deleted or moved while it ran, and a new start would not find it."
+)
+WAY_OUT = Remedy(DEADLINE, "See how to save its keys:", Command("doctor"))
+
+
+@dataclass(frozen=True, slots=True)
+class PerishableData:
+    """Exists only as long as its member runs."""
+
+    member: str
+    refusal: Refusal  # of a stop, with the way to save the data
+    is_in_process: bool = False  # no path leads to it, but a step can copy its open files
+
+
+def in_deleted_files(name: str) -> PerishableData:
+    what = f"{name} would lose its data if it stopped."
+    refusal = Refusal(what, DELETED, WAY_OUT, "DATA-021", members=(name,))
+    return PerishableData(name, refusal, is_in_process=True)
+
+
+def in_container(name: str) -> PerishableData:
+    what = f"{name} would lose its data if it stopped."
+    why = "Its data is in a tmpfs, or in a container that is removed when it stops."
+    remedy = Remedy("See how to move it to a volume:", Command("doctor"))
+    return PerishableData(name, Refusal(what, why, remedy, "DATA-022", members=(name,)))
+
+
+def deleted_files(inputs: PlanningInput) -> Iterator[PerishableData]:
+    for name, host in inputs.observed.reachable.items():
+        if host.runs_on_deleted_data:
+            yield in_deleted_files(name)
+
+
+def deleted_volumes(inputs: PlanningInput) -> Iterator[PerishableData]:
+    for name, host in inputs.observed.reachable.items():
+        for refusal in platform_of(inputs.wanted).volume_refusals(name, host):
+            yield PerishableData(name, refusal)
+
+
+def fate_of(data: PerishableData, steps: Sequence[Step]) -> DataEffect | None:
+    """Return the first effect that ends or saves this data. Later ones meet other data."""
+    decisive = {DataEffect.STOPS, DataEffect.DISMISSES}
+    if data.is_in_process:
+        decisive |= {DataEffect.REOPENS, DataEffect.RESCUES}
+    for step in steps:
+        for effect, names in step.effects.items():
+            if effect in decisive and data.member in names:
+                return effect
+    return None
+
+
+def stop_refusals(
+    steps: Sequence[Step], members: Membership, perishable: Iterable[PerishableData]
+) -> Iterator[Refusal]:
+    """Refuse each stop that expects the data to last. A quorum can spare a non-voter's files."""
+    promoted = {step.member for step in steps if isinstance(step, PromoteLearner)}
+    for data in perishable:
+        name, fate = data.member, fate_of(data, steps)
+        votes = members.state_of(name) is MemberState.VOTING or name in promoted
+        if data.is_in_process and members.quorum.holds and not votes:
+            continue
+        if fate is DataEffect.STOPS:
+            yield data.refusal
+        elif fate is DataEffect.REOPENS:
+            what = f"{name} could crash and lose its data if it were defragmented."
+            yield replace(data.refusal, what=what)
+
+
+def stop_warnings(steps: Sequence[Step], perishable: Iterable[PerishableData]) -> Iterator[str]:
+    for data in perishable:
+        if fate_of(data, steps) is DataEffect.DISMISSES:
+            yield no_copy_warning(data.member)
+
+
+def no_copy_warning(name: str) -> str:
+    return f"No copy of the data of {name} can be kept: it ends when that member stops."
+
+
+# For `plan_of`, which sees the hosts of a cluster file.
+
+
+def deleted_data_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Refusal]:
+    return stop_refusals(steps, inputs.observed.membership, deleted_files(inputs))
+
+
+def deleted_volume_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Refusal]:
+    return stop_refusals(steps, inputs.observed.membership, deleted_volumes(inputs))
+
+
+def unkept_data_warnings(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[str]:
+    yield from stop_warnings(steps, (*deleted_files(inputs), *deleted_volumes(inputs)))
+    yield from map(no_copy_warning, sorted(affected(steps, DataEffect.DELETES)))
