@@ -18,7 +18,7 @@ from etcdpilot.model.reports.key_counts import KeyCounts, PrefixCount
 from etcdpilot.observing.keys.snapshot_comparison import OWN
 
 # A snapshot file, or a member. It needs no quorum, and answers with what it has applied.
-Side = Path | CoreClient
+Side = Path | CoreClient | None  # None has no keys
 
 QUESTION_SECONDS = 4.0  # with the work around it, a question waits at most 5 s
 REQUEST_SECONDS = 30.0
@@ -56,6 +56,8 @@ async def count_differences(
 
 
 async def size_of(side: Side) -> int:
+    if side is None:
+        return 0
     if isinstance(side, Path):
         return side.stat().st_size
     return (await side.maintenance.status(timeout=REQUEST_SECONDS)).most_in_use
@@ -74,6 +76,8 @@ async def counted(before: Side, after: Side, prefix: bytes) -> KeyCounts:
 
 async def read_side(side: Side, prefix: bytes, into: HashedKeys) -> int:
     """Return the revision that was read."""
+    if side is None:
+        return 0
     if isinstance(side, Path):
         return await read_snapshot(side, prefix, into)
     return await read_member(side, prefix, into)

@@ -1,0 +1,133 @@
+"""Deletes etcd's files in a kept copy, and nothing else. It needs no GNU tools, and no free space.
+
+The database goes first, and then the WAL from its beginning. So whatever an interruption leaves
+lacks its database, and cannot pass for an older, complete copy.
+"""
+
+from collections.abc import Iterable
+
+from etcdpilot.hosts.failed_start_scripts import RunScript
+from etcdpilot.hosts.script_output import answers
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.reports.kept_copies import KeptCopy
+from etcdpilot.model.reports.pruned_copies import Hold
+from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.state.rebuild_record import JOIN_MARK, REBUILD_FILE
+
+# $1 the copy, $2 its real folders and files, one a line, $3 the fingerprint from before the
+# question. Then the data directory and the WAL directory of each member on this machine.
+#
+# Files are compared by inode, which sees through links, bind mounts and containers. A link that has
+# appeared since the search is not followed: etcd's user may own the copy.
+GUARDS = r"""
+set -u
+copy=$1 parts=$2 expected=$3
+shift 3
+say() { printf '%s\0%s\0' "$1" "$2"; }
+hold() { say hold "$1"; exit 9; }
+hex='[0-9a-f][0-9a-f][0-9a-f][0-9a-f]' && hex=$hex$hex$hex$hex
+
+enter() { cd -P -- "$1/" && [ "$(pwd -P)" = "${1:-/}" ] || { echo "$1 has moved" >&2; exit 1; }; }
+for_parts() { printf '%s\n' "$parts" | while IFS= read -r part; do [ -z "$part" ] || "$@" || exit; done; }
+
+# $1 a kind of files, then a command. Runs it for each such file of $part, in its directory.
+of_kind() {
+    kind=$1 && shift
+    if [ -f "$part" ] && [ ! -L "$part" ]; then
+        case $kind:$part in database:*.wal) ;; log:*.wal | database:*) enter "${part%/*}" && "$@" "./${part##*/}" ;; esac
+    elif [ -d "$part" ]; then
+        enter "$part"
+        case $kind in
+        temporary) names="tmp[0-9]*[0-9] db.tmp db.tmp.*[0-9] [01].tmp $hex-$hex.*.broken" ;;
+        database) names="db $hex.snap.db $hex-$hex.snap" ;;
+        log) names="$hex-$hex.wal" ;;
+        esac
+        for file in $names; do [ ! -f "$file" ] || [ -L "$file" ] || "$@" "./$file" || exit; done
+    fi
+}
+for_files() { for each in temporary database log; do for_parts of_kind "$each" "$@" || return; done; }
+inodes() { stat -L -c %d:%i -- "$@" 2>/dev/null; }
+inodes / >/dev/null || inodes() { stat -L -f %d:%i -- "$@" 2>/dev/null; }
+describe() { stat -c '%i %s %y' -- "$1" 2>/dev/null || stat -f '%i %z %m' -- "$1"; }
+has_own() { while read -r inode; do case $own in *" $inode "*) return 0 ;; esac; done; return 1; }
+require_unlocked() { # bbolt's lock also shows the processes that /proc hides
+    if [ ! -d /proc/self ]; then
+        [ -z "$(lsof -t -- "$1" 2>/dev/null)" ] || hold open
+    elif command -v flock >/dev/null && [ -r "$1" ]; then
+        flock -sn 8 8<"$1" 2>/dev/null || [ $? != 1 ] || hold open
+    fi
+}
+inode_of_part() { inodes "$part" || :; }
+guard() {
+    own=$(for_files inodes && for_parts inode_of_part) || exit
+    own=" $(echo $own $(inodes "$copy" "$copy/member")) "
+    while [ $# -gt 0 ]; do
+        snap=$1/member/snap
+        ! inodes "$1" "$1/member" "$snap" "$snap/db" "$snap"/*.snap "$2" "$2"/*.wal | has_own || hold live
+        shift 2
+    done
+    [ "member.$(cat -- "${copy%/*}/member.repair/stamp" 2>/dev/null)" != "${copy##*/}" ] || hold rebuild
+    for process in /proc/[0-9]*; do
+        set --
+        for open in "$process"/fd/*; do [ ! -f "$open" ] || set -- "$@" "$open"; done
+        [ $# = 0 ] || ! inodes "$@" | has_own || hold open
+    done
+    for_parts of_kind database require_unlocked || exit
+    fingerprint=$(for_files describe | cksum)
+    [ "${expected:-$fingerprint}" = "$fingerprint" ] || hold changed
+    say fingerprint "$fingerprint"
+}
+(guard "$@") || { [ $? = 9 ]; exit; }
+"""
+
+DELETE_KEPT = (
+    GUARDS
+    + r"""
+flush() { sync -f -- "${part%/*}/" 2>/dev/null || sync; }
+remove_folder() { [ ! -d "$part" ] || rmdir -- "$part"/$hex-$hex.wal "$part" 2>/dev/null || :; }
+for_parts of_kind database rm -f -- && for_parts flush && for_files rm -f -- && for_parts remove_folder || exit
+for folder in "$copy/member" "$copy"; do
+    [ ! -L "$copy" ] && [ ! -L "$folder" ] && cd -- "$folder" 2>/dev/null || continue
+    rm -f -- @NOTES@
+    for each in snap wal member; do
+        if [ -L "$each" ] && [ ! -e "$each" ]; then rm -f -- "$each"; else rmdir -- "$each" 2>/dev/null; fi
+    done
+done
+cd /
+if [ -e "$copy" ]; then rmdir -- "$copy" 2>/dev/null || say left "$copy"; else rm -f -- "$copy"; fi
+""".replace("@NOTES@", f"{REBUILD_FILE} {JOIN_MARK}*")
+)
+
+
+@dataclass(frozen=True, slots=True)
+class GuardAnswer:
+    hold: Hold | None = None
+    fingerprint: str = ""  # changes with the files
+    left: tuple[str, ...] = ()  # directories that still have files which are not etcd's
+
+
+async def inspect_files(
+    run: RunScript, copy: KeptCopy, members: Iterable[StartQuestion]
+) -> GuardAnswer:
+    """Tell whether the copy must stay. Raises HostFailed."""
+    return parse_answer(await run(f"reading {copy.path}", GUARDS, *arguments(copy, "", members)))
+
+
+async def delete_files(
+    run: RunScript, copy: KeptCopy, members: Iterable[StartQuestion], fingerprint: str
+) -> GuardAnswer:
+    """Ask all guards again, and delete the copy if none holds it. Raises HostFailed."""
+    words = arguments(copy, fingerprint, members)
+    return parse_answer(await run(f"deleting {copy.path}", DELETE_KEPT, *words))
+
+
+def arguments(copy: KeptCopy, fingerprint: str, members: Iterable[StartQuestion]) -> list[str]:
+    live = (path for each in members for path in (each.data, each.wal))
+    parts = "\n".join(each for each in copy.parts if each.isprintable())
+    return [copy.path, parts, fingerprint, *live]
+
+
+def parse_answer(output: bytes) -> GuardAnswer:
+    said = answers(output)
+    hold = Hold(said.first("hold")) if said["hold"] else None
+    return GuardAnswer(hold, said.first("fingerprint"), tuple(said["left"]))

@@ -1,0 +1,74 @@
+"""Decides which kept copies may be deleted, and describes what only they contain."""
+
+from collections.abc import Mapping
+from dataclasses import field
+from enum import Enum
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.kept_copies import KeptCopy
+from etcdpilot.model.reports.key_counts import KeyCounts
+
+
+class Hold(Enum):
+    """Says why a kept copy stays."""
+
+    LIVE = "live"
+    OPEN = "open"
+    NESTED = "nested"
+    RESTORE = "restore"
+    REBUILD = "rebuild"
+    CHANGED = "changed"
+    UNIDENTIFIED = "unidentified"
+    LAST_DATA = "last-data"
+    FAILED = "failed"
+
+
+@dataclass(frozen=True, slots=True)
+class PresentData:
+    """Describes the data with which the copies are compared."""
+
+    member: str
+    serves: bool  # it has a leader, and keys
+
+
+@dataclass(frozen=True, slots=True)
+class JudgedCopy:
+    copy: KeptCopy
+    counts: Known[KeyCounts] | Unknown  # `lost` are the keys that the present data lacks
+    hold: Hold | None = None
+    notes: tuple[str, ...] = ()
+    fingerprint: str = ""
+    is_deleted: bool = False
+    left: tuple[str, ...] = ()  # directories with files that are not etcd's
+
+
+@dataclass(frozen=True, slots=True)
+class CopyPruning:
+    copies: tuple[JudgedCopy, ...]
+    present: PresentData | None = None  # None if no member has data that can be read
+    unexamined: Mapping[str, str] = field(default_factory=dict)
+
+    @property
+    def going(self) -> tuple[JudgedCopy, ...]:
+        return self.held_by(None)
+
+    def held_by(self, hold: Hold | None) -> tuple[JudgedCopy, ...]:
+        return tuple(each for each in self.copies if each.hold is hold)
+
+
+def may_be_last_data(counts: Known[KeyCounts] | Unknown, present: PresentData | None) -> bool:
+    """Tell whether the cluster may need this copy to get its data back.
+
+    Old data nearly always has keys that were changed since, so that alone does not count. But a
+    quorum proves little: the members may have started empty.
+    """
+    if present is None:
+        return True
+    if isinstance(counts, Unknown):
+        return not present.serves
+    keys = counts.value
+    if not (keys.lost or keys.changed):
+        return False
+    is_newer = keys.revision_before > keys.revision_after
+    return keys.lost == keys.keys_before or is_newer

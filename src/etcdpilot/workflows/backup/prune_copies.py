@@ -1,0 +1,272 @@
+"""Deletes kept copies, after a person has seen what only they contain. No timer may call this.
+
+The caller holds the locks. The guards are asked before the question, and again in the script that
+deletes, because people work on the hosts without a lock.
+"""
+
+import os
+import posixpath
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from etcdpilot.backups.keyring import Keyring
+from etcdpilot.backups.plain_snapshot import BackupInput
+from etcdpilot.backups.save import files_of_backup
+from etcdpilot.backups.verification import snapshot_at
+from etcdpilot.hosts.failed_start_scripts import RunScript
+from etcdpilot.hosts.kept_deletion import GuardAnswer, delete_files, inspect_files
+from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import EtcdpilotError, HostFailed, SpecError, StalePlanError
+from etcdpilot.model.knowledge import Unknown
+from etcdpilot.model.reports.kept_copies import CLAIM_PREFIX, KeptCopies, KeptCopy, split_name
+from etcdpilot.model.reports.pruned_copies import CopyPruning, Hold, JudgedCopy, may_be_last_data
+from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.state.restore_record import Restore
+from etcdpilot.observing.keys.key_counts import count_differences
+from etcdpilot.observing.starts.kept_layout import BY_HAND, is_below
+from etcdpilot.state.directory import LockedState
+from etcdpilot.state.journal import ABOUT_STATE, Journal
+from etcdpilot.state.lock import user
+from etcdpilot.state.restores import unfinished
+from etcdpilot.workflows.backup.present_data import (
+    PresentSide,
+    answering_member,
+    newest_first,
+    present_side,
+)
+from etcdpilot.workflows.context.backup_stores import keyring_of
+from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.context.copy_sites import CopySite
+from etcdpilot.workflows.context.kept_copies import opened_at
+
+if TYPE_CHECKING:
+    from etcdpilot.drivers.kept_claims import KeptClaim
+
+NOT_READ = Unknown("it was not read")
+
+
+@dataclass(frozen=True)
+class CopyPruner:
+    kept: KeptCopies
+    sites: Sequence[CopySite]
+    context: ClusterContext | None  # None without a cluster file, if no member answers
+    names: Sequence[str] = ()  # empty for all
+    accepts_loss: bool = False
+
+    # Judging.
+
+    async def judge(self) -> CopyPruning:
+        """Compare the copies with the present data, one at a time, and say which must stay."""
+        copies = self.selected()
+        if not copies:
+            return CopyPruning((), unexamined=self.kept.unexamined)
+        reachable = [x for x in self.sites if x.place.name not in self.kept.unexamined]
+        async with present_side(self.context, reachable) as present:
+            judged = [await self.judged(each, present) for each in copies]
+        going = [each.copy for each in judged if each.hold is None]
+        judged = [self.unless_it_has_others(each, going) for each in judged]
+        return CopyPruning(tuple(judged), present.data if present else None, self.kept.unexamined)
+
+    def selected(self) -> list[KeptCopy]:
+        """Return them from old to new. Only what the search has found can be named."""
+        copies = self.kept.copies[::-1]
+        for name in self.names:
+            if not any(self.is_called(each, name) for each in copies):
+                gaps = (f"{x} was not searched. {why}" for x, why in self.kept.unexamined.items())
+                raise SpecError(
+                    f"There is no kept copy {name}. Nothing was deleted.",
+                    why="\n".join(gaps),
+                    remedy=Remedy("To see all kept copies:", Command("backup list")),
+                )
+        return [
+            x for x in copies if not self.names or any(map(partial(self.is_called, x), self.names))
+        ]
+
+    def is_called(self, copy: KeptCopy, name: str) -> bool:
+        site, parts = self.site_of(copy), split_name(name)
+        if parts is None:
+            is_here = site is None or not (copy.host or site.needs_pod)
+            path = os.path.realpath(name).removesuffix("/member")
+            return is_here and path == os.path.realpath(copy.path).removesuffix("/member")
+        has_path = copy.path in (parts[1], parts[1].removesuffix("/member"))
+        return has_path and site is not None and site.may_have(*parts)
+
+    async def judged(self, copy: KeptCopy, present: PresentSide | None) -> JudgedCopy:
+        restore = unfinished(self.context.state) if self.context else None
+        if restore and self.is_source(copy, restore):
+            return JudgedCopy(copy, NOT_READ, Hold.RESTORE)
+        try:
+            answer = await self.inspect(copy)
+        except HostFailed as error:
+            return JudgedCopy(copy, NOT_READ, Hold.FAILED, (error.summary,))
+        if answer.hold:
+            return JudgedCopy(copy, NOT_READ, answer.hold)
+        judged = replace(await self.compared(copy, present), fingerprint=answer.fingerprint)
+
+        # The new data of an unfinished restore is not proved yet, so the old may be needed.
+        old_data = restore.kept if restore else ()
+        is_needed = any(self.is_called(copy, f"{member}:{path}") for member, path in old_data)
+        is_needed |= may_be_last_data(judged.counts, present.data if present else None)
+        if is_needed and not (self.names and self.accepts_loss):
+            return replace(judged, hold=Hold.LAST_DATA)
+        if copy.reason == BY_HAND and isinstance(judged.counts, Unknown) and not self.names:
+            return replace(judged, hold=Hold.UNIDENTIFIED)
+        return judged
+
+    def is_source(self, copy: KeptCopy, restore: Restore) -> bool:
+        """A copy inside the data directory has moved with it, and is known by its last name."""
+        source = restore.source
+        if self.is_called(copy, source.name) or self.is_called(copy, source.path):
+            return True
+        parts = split_name(source.name)
+        if parts is None or parts[0] not in (copy.member, copy.host):
+            return False
+        return posixpath.basename(parts[1]) == posixpath.basename(copy.path)
+
+    async def compared(self, copy: KeptCopy, present: PresentSide | None) -> JudgedCopy:
+        try:
+            async with self.opened(copy) as snapshot:
+                other = present.keys if present else None
+                counts = await count_differences(snapshot.path, other, seconds=None)
+        except EtcdpilotError as error:
+            return JudgedCopy(copy, Unknown(copy.problem or error.summary.removesuffix(".")))
+        partly = f"Only what could be salvaged was compared: {copy.problem}."
+        return JudgedCopy(copy, counts, notes=(partly,) if copy.problem else ())
+
+    def opened(self, copy: KeptCopy) -> AbstractAsyncContextManager[BackupInput]:
+        if site := self.site_of(copy):
+            return opened_at([site], copy.name)
+        return snapshot_at(Path(copy.path), copy.name, self.keyring)
+
+    def keyring(self) -> Keyring:
+        context = self.context
+        return keyring_of(context.wanted, context.state.root) if context else Keyring()
+
+    def unless_it_has_others(self, judged: JudgedCopy, going: Sequence[KeptCopy]) -> JudgedCopy:
+        """A claim is deleted as a whole, so it stays if a copy on it does."""
+        inside = (x for x in self.kept.copies if is_below(x.path, judged.copy.path))
+        if judged.hold is None and claim_name(judged.copy) and not set(inside) <= set(going):
+            return replace(judged, hold=Hold.NESTED)
+        return judged
+
+    # Deleting.
+
+    async def delete(
+        self, pruning: CopyPruning, confirm_locks: Callable[[], Awaitable[None]]
+    ) -> CopyPruning:
+        """Delete what was shown, a copy inside another first. A failure stops only its own copy."""
+        await self.require_present_data(pruning)
+        results: dict[KeptCopy, JudgedCopy] = {}
+        for judged in sorted(pruning.going, key=lambda each: -len(each.copy.path)):
+            gone = [copy for copy, each in results.items() if each.is_deleted]
+            judged = self.unless_it_has_others(judged, [*gone, judged.copy])
+            if judged.copy.member:
+                await confirm_locks()
+            results[judged.copy] = judged if judged.hold else await self.deleted(judged)
+        return replace(pruning, copies=tuple(results.get(x.copy, x) for x in pruning.copies))
+
+    async def require_present_data(self, pruning: CopyPruning) -> None:
+        """The question may have waited for long, and its answer relies on the present data."""
+        before = pruning.present
+        if before is None:
+            return
+        now = await answering_member(self.context) if self.context else None
+        if now is not None and now.data.serves:
+            return
+        own = [each for each in self.sites if each.place.name == before.member]
+        if before.serves or not (now or await newest_first(own)):
+            raise StalePlanError(
+                "The data with which the copies were compared is not available any more. Nothing was deleted.",
+                remedy="Run this command again.",
+            )
+
+    async def deleted(self, judged: JudgedCopy) -> JudgedCopy:
+        try:
+            answer = await self.remove(judged.copy, judged.fingerprint)
+        except HostFailed as error:
+            return replace(judged, hold=Hold.FAILED, notes=(error.summary,))
+        if answer.hold:
+            return replace(judged, hold=answer.hold)
+        self.note_in_journal(judged.copy)
+        return replace(judged, is_deleted=True, left=answer.left)
+
+    def note_in_journal(self, copy: KeptCopy) -> None:
+        """It is no step, so an interrupted change is still reported. The disk may be full."""
+        context = self.context
+        if context and isinstance(context.state, LockedState) and context.state.identity():
+            journal = Journal(
+                context.state, run=ABOUT_STATE, by=context.state.places.author(user())
+            )
+            with suppress(EtcdpilotError, OSError):
+                journal.write("done", f"Delete the kept copy {copy.name}", context.clock.now())
+
+    # Where a copy is.
+
+    async def inspect(self, copy: KeptCopy) -> GuardAnswer:
+        if claim_name(copy):
+            return await self.claim(copy).inspect()
+        if not copy.parts:
+            raise HostFailed(copy.member, f"It cannot be read: {copy.problem}.")
+        async with self.shell(copy, changes=False) as run:
+            return await inspect_files(run, self.as_files(copy), self.members_beside(copy))
+
+    async def remove(self, copy: KeptCopy, fingerprint: str) -> GuardAnswer:
+        if claim_name(copy):
+            return await self.claim(copy).delete(fingerprint)
+        async with self.shell(copy, changes=True) as run:
+            files, members = self.as_files(copy), self.members_beside(copy)
+            return await delete_files(run, files, members, fingerprint)
+
+    def claim(self, copy: KeptCopy) -> "KeptClaim":
+        from etcdpilot.drivers.kept_claims import KeptClaim
+
+        assert self.context is not None
+        return KeptClaim(self.context.wanted, claim_name(copy))
+
+    def site_of(self, copy: KeptCopy) -> CopySite | None:
+        """Return None for a file in the state directory."""
+        claim = copy.path.removeprefix(CLAIM_PREFIX).partition("/")[0]
+        where = (copy.member, copy.host, claim)
+        own = [x for x in self.sites if (x.place.name, x.place.host, x.claim) == where]
+        named_after = [
+            x for x in own if copy.path.startswith((f"{x.place.data}/", f"{x.place.data}."))
+        ]
+        return next(iter(named_after or own), None)
+
+    def shell(self, copy: KeptCopy, *, changes: bool) -> AbstractAsyncContextManager[RunScript]:
+        if not copy.member:
+            return nullcontext(LocalMachine().run)
+        if (site := self.site_of(copy)) is None:
+            raise HostFailed(copy.member, "Its place has changed since the search.")
+        return site.shell(changes=changes)
+
+    def as_files(self, copy: KeptCopy) -> KeptCopy:
+        """Return it with the paths of its shell. A snapshot has a manifest, and maybe v2 keys."""
+        site = self.site_of(copy)
+        if site is None:
+            file = Path(copy.path).parent.resolve() / Path(copy.path).name
+            return replace(copy, parts=tuple(map(str, files_of_backup(file))))
+        if site.claim:
+            inner = copy.path.removeprefix(CLAIM_PREFIX + site.claim)
+            return replace(copy, path=posixpath.dirname(site.place.data) + inner)
+        return copy
+
+    def members_beside(self, copy: KeptCopy) -> list[StartQuestion]:
+        """List every etcd of its machine, also those of other clusters."""
+        site = self.site_of(copy)
+        if site is not None and site.needs_pod:
+            return [site.place]
+        sites = [x for x in self.sites if x.place.host == copy.host and not x.needs_pod]
+        others = (replace(x.place, data=data, options={}) for x in sites for data in x.others)
+        return [*(each.place for each in sites), *others]
+
+
+def claim_name(copy: KeptCopy) -> str:
+    """Return the name of the claim if the copy is a whole one."""
+    name = copy.path.removeprefix(CLAIM_PREFIX)
+    return "" if "/" in name else name

@@ -1,0 +1,66 @@
+"""Takes every lock under which a command could set data aside, or restore from a kept copy.
+
+Room is needed most in an outage. So neither a quorum nor most hosts are required: copies are
+deleted only on hosts that can be reached, and each of those is locked.
+"""
+
+import os
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
+from pathlib import Path
+
+from etcdpilot.model.errors import Busy, ClusterFailed, Refused
+from etcdpilot.model.member_refs import plain_name
+from etcdpilot.model.state.installed import MachineAccess
+from etcdpilot.state.lock import locked
+from etcdpilot.workflows.backup.prune_copies import CopyPruner
+from etcdpilot.workflows.change.cluster_lock import hosts_locked
+from etcdpilot.workflows.change.key_lock import KeyLock
+from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.repair.machine_locks import machines_locked
+from etcdpilot.workflows.repair.volume_change import places_locked
+
+COMMAND = "backup prune"
+Confirm = Callable[[], Awaitable[None]]
+
+
+@asynccontextmanager
+async def own_cluster_locked(
+    context: ClusterContext, silent: Collection[str]
+) -> AsyncIterator[Confirm]:
+    machines = (*context.wanted.members, *context.wanted.former)
+    without = [
+        x.name for x in machines if x.name in silent or f"{plain_name(x.name)}@{x.host}" in silent
+    ]
+    with locked(context.state, COMMAND, context.clock.now()) as state:
+        async with hosts_locked(context, state, without=frozenset(without)):
+            assert context.lock is not None
+            yield context.lock.confirm
+
+
+@asynccontextmanager
+async def foreign_members_locked(
+    pruner: CopyPruner, machines: Sequence[MachineAccess], home: Path | None, namespace: str
+) -> AsyncIterator[Confirm]:
+    """A rebuild locks this machine and the hosts, and a rejoin has its lock in etcd."""
+    context = pruner.context
+    async with AsyncExitStack() as held:
+        if places := [each.place for each in pruner.sites]:
+            held.enter_context(places_locked(places, COMMAND, home, namespace))
+        as_root = (each for each in machines if each.is_remote or os.geteuid() == 0)
+        on_hosts = await held.enter_async_context(machines_locked(as_root, COMMAND))
+        if context is not None:
+            state = held.enter_context(locked(context.state, COMMAND, context.clock.now()))
+            try:
+                await held.enter_async_context(hosts_locked(context, state))
+            except Busy:
+                raise
+            except (ClusterFailed, Refused):  # no login, or several clusters answer
+                pass
+
+        async def confirm() -> None:
+            await on_hosts.confirm()
+            if context is not None and isinstance(context.lock, KeyLock):
+                await context.lock.confirm()
+
+        yield confirm
