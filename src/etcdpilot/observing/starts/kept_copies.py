@@ -1,5 +1,6 @@
 """Finds, describes and fetches the kept copies of one member, through a shell beside its data."""
 
+import re
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -30,6 +31,7 @@ from etcdpilot.observing.starts.kept_layout import (
 )
 from etcdpilot.observing.starts.last_revision import LastRevision, last_revision
 
+DATABASE = re.compile(r"\.?db($|[._~-])")
 DEFAULT_PEER_URL = "http://localhost:2380"
 
 
@@ -118,7 +120,9 @@ def with_separate_logs(
 
 def is_own(files: KeptFiles, whose: DataOwner, layout: KeptLayout, live: DataOwner) -> bool:
     """Tell a copy from the data of a stopped neighbour, by the member's peer URL and name."""
-    place = layout.place
+    place, file = layout.place, files.database
+    if file and file.path == files.path and not whose.members and not DATABASE.match(file.name):
+        return False  # some other file
     if layout.is_own_by_place(files.path):
         return True
     urls = {url for each in live.candidates if live.member_id for url in each.peer_urls}
