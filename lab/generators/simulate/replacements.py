@@ -27,6 +27,7 @@ from etcdpilot.applying import outside_signer
 from etcdpilot.console.repair.heartbeat import Heartbeat
 from etcdpilot.etcd import cluster_connection, connections, fast_stream, v2_api
 from etcdpilot.hosts import consumer_host, install, ssh, wal_extent
+from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.kube import api_factory, port_forward
 from etcdpilot.libs.salvage import pipeline
 from etcdpilot.libs.snapshot import continuation
@@ -50,7 +51,7 @@ from etcdpilot.workflows.repair import loop
 from etcdpilot.workflows.timers import systemd_timer
 from lab.generators.simulate import company
 from lab.generators.simulate.documents import record_documents
-from lab.generators.simulate.world import raft_files
+from lab.generators.simulate.world import disk, raft_files
 from lab.generators.simulate.world.connection import MemoryConnection
 from lab.generators.simulate.world.host import MemoryHost, NotSimulated, start_evidence_of
 from lab.generators.simulate.world.kubernetes.api import MemoryKube
@@ -187,6 +188,7 @@ def of_others(stage):
         (time, "monotonic", lambda: stage.world.seconds),
         (time, "clock_gettime", lambda _: stage.world.seconds),
         (systemd_timer, "own_command", lambda: "/usr/bin/etcdpilot"),
+        (LocalMachine, "run", disk.on_controller(LocalMachine.run)),
         (prompts, "threading", threads),
         (Heartbeat, "beating", lambda *_, **__: nullcontext()),  # it follows the real clock
         # No other command waits for the Lease, so it is only renewed when it is confirmed.

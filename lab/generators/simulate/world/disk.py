@@ -2,8 +2,11 @@
 
 import posixpath
 from collections import defaultdict
+from pathlib import Path
 
 from etcdpilot.hosts import data_files, disk_room, kept_deletion, kept_folders
+from etcdpilot.hosts.failed_start_scripts import READ_BLOCKS
+from lab.generators.simulate.world.database import database_of
 from lab.generators.simulate.world.raft_files import inode_of, keep_copy, listing
 from lab.generators.simulate.world.time import EPOCH
 
@@ -49,9 +52,11 @@ class Disk:
     def list_files(self, path, wal):
         return listing(self.data_at(path) or self.data_at(wal.removesuffix("/wal")))
 
-    def list_aside(self, path, _wal):
-        aside = (x for x in self.visible if x.startswith(f"{path}.aside-") and "/member" not in x)
-        return said(*(("wal", f"{each}/member/wal") for each in aside))
+    def read_database(self, path, first_block, _count):
+        """The first piece has it all."""
+        data = self.data_at(path.removesuffix("/snap/db"))
+        is_readable = data and not data.is_damaged and first_block == "0"
+        return database_of(data.store) if is_readable else b""
 
     def search(self, own, _wal, *others):
         folders = defaultdict(list)
@@ -80,7 +85,7 @@ class Disk:
             pairs.append(("log", f"{WAL_BYTES >> 10}\t{path}/member/wal/{FIRST_WAL}"))
         return said(*pairs)
 
-    def guard(self, path, _wal, expected, *live):
+    def guard(self, path, _parts, expected, *live):
         data = self.data_at(path)
         fingerprint = f"{data.member_id} {data.store.index}" if data else "0 0"
         if data and data in map(self.data_at, live):
@@ -99,9 +104,23 @@ class Disk:
         return keep_copy(self.places, self.key_of(path)) or b""
 
 
+def on_controller(real):
+    """Return `LocalMachine.run`, which now deletes a file of the state without a process."""
+
+    async def run(machine, doing, script, *arguments):
+        if script not in (kept_deletion.GUARDS, kept_deletion.DELETE_KEPT):
+            return await real(machine, doing, script, *arguments)
+        if script == kept_deletion.DELETE_KEPT:
+            for part in arguments[1].splitlines():
+                Path(part).unlink(missing_ok=True)
+        return said(("fingerprint", "0 0"))
+
+    return run
+
+
 READING = {
     data_files.LIST: Disk.list_files,
-    getattr(data_files, "LIST_ASIDE", ""): Disk.list_aside,
+    READ_BLOCKS: Disk.read_database,
     kept_folders.SEARCH_KEPT: Disk.search,
     disk_room.MEASURE: Disk.measure,
     kept_deletion.GUARDS: Disk.guard,

@@ -96,13 +96,13 @@ class MemoryHost:
                 x and x.is_damaged for at, x in self.machine.data.items() if "." not in at
             )
             return f"log\0{PANIC}\0written\0\0".encode() if is_damaged else b""
+        if script == READ_BLOCKS and arguments[0] in self.machine.files:
+            return self.machine.read(arguments[0])
         if script in disk.READING:
             return disk.READING[script](disk.Disk(self.machine.data), *arguments)
         if script == data_files.SNAPSHOTS:
             files = (x for x in self.machine.files.items() if x[0].startswith(f"{arguments[0]}/"))
             return "".join(f"size\0{len(x.content)}\0path\0{at}\0" for at, x in files).encode()
-        if script == READ_BLOCKS:
-            return self.machine.read(arguments[0])
         if script in disk.WRITING:
             async with self.changing("changing kept copies") as machine:
                 return disk.WRITING[script](disk.Disk(machine.data), *arguments)
