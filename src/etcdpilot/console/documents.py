@@ -132,7 +132,7 @@ def health_document(health: Health) -> dict[str, Any]:
 
 
 def plan_document(plan: Plan) -> dict[str, Any]:
-    return {
+    document = {
         "cluster": plan.cluster,
         "changes": not plan.changes_nothing,
         "now": membership_document(plan.start),
@@ -144,6 +144,11 @@ def plan_document(plan: Plan) -> dict[str, Any]:
         "warnings": [shown(each) for each in plan.warnings],
         "files": [asdict(change) for change in plan.changes],
     }
+    if plan.loss is not None:
+        from etcdpilot.console.losses import loss_document
+
+        document["loss"] = loss_document(plan.loss, selection())
+    return document
 
 
 def refusal_document(refusal: Refusal) -> dict[str, Any]:

@@ -34,6 +34,10 @@ def show(error: EtcdpilotError, call: dict[str, object] | None = None) -> None:
     if wants_json():
         print(json.dumps({"error": document(error, cluster)}))  # one line, as the events before it
         return
+    if error.loss is not None and cluster.verb != "repair":  # that has shown it
+        from etcdpilot.console.losses import loss_text
+
+        click.echo(loss_text(error.loss, cluster), err=True, nl=False)
     click.secho(
         wrapped("✗ ", error.what, err=True),
         fg="red",
@@ -143,6 +147,10 @@ def document(error: EtcdpilotError, cluster: Selection) -> dict[str, object]:
         from etcdpilot.console.documents import next_step_document
 
         found["next_step"] = next_step_document(error.next_step, cluster)
+    if error.loss is not None:
+        from etcdpilot.console.losses import loss_document
+
+        found["loss"] = loss_document(error.loss, cluster)
     if isinstance(error, Refused):
         found["code"] = error.code
     elif error.promise:

@@ -55,6 +55,10 @@ def plan_text(plan: Plan, *, details: bool = False) -> str:
         lines += [line for change in plan.changes for line in change_lines(change)]
     elif hidden := sum(change.what != "new" for change in plan.changes):
         lines.append(f"  To see what changes in {plural(hidden, 'file')}, add --diff.")
+    if plan.loss is not None:  # last, so that it stands directly above the question
+        from etcdpilot.console.losses import loss_text
+
+        lines += ["", text] if (text := loss_text(plan.loss)) else []
     return "\n".join([*lines, *refusals_lines(plan.refusals)])
 
 

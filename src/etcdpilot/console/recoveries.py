@@ -13,10 +13,12 @@ from etcdpilot.console.backup_stores import Finder, with_keys
 from etcdpilot.console.dialog import Terminal
 from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import together
+from etcdpilot.console.losses import cause_lines
 from etcdpilot.console.options import MEANT
 from etcdpilot.console.restores import CONFIRMED, KEEP_REVISIONS, LOST, after_text, confirm_restore
 from etcdpilot.console.salvage import UNCHECKED
 from etcdpilot.console.text import clean, columns
+from etcdpilot.model.reports.losses import SHOWN_BACKUPS, CopyOrigin, LossReport
 from etcdpilot.model.reports.survivors import Survivor, has_majority, loses_least, losses
 
 if TYPE_CHECKING:
@@ -24,7 +26,6 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.backup.restore_plans import RestoreOptions
     from etcdpilot.workflows.backup.survivors import SurvivorCollector
 
-SHOWN_BACKUPS = 6
 MEMBER = click.option(
     "--member", help="Remaining member whose data is used.  [default: the copy that loses least]"
 )
@@ -109,10 +110,24 @@ def stored_rows(gathering: SurvivorCollector, chosen: Survivor | None) -> list[t
     return rows
 
 
+def with_ages(rows: list[tuple[str, ...]], loss: LossReport) -> list[tuple[str, ...]]:
+    """Add the age of each copy before its verdict, and rows for the kept copies."""
+    ages = {each.name: loss.age_of(each) for each in loss.copies if each.time and not each.runs}
+    listed = {row[0] for row in rows}
+    kept = [
+        (each.name, "kept", "not read", "", str(each.revision or "?"), "", "", each.note)
+        for each in loss.shown_copies
+        if each.origin is CopyOrigin.KEPT and each.name not in listed
+    ]
+    return [(*cells, ages.get(cells[0], ""), verdict) for *cells, verdict in (*rows, *kept)]
+
+
 def survivors_text(gathering: SurvivorCollector, chosen: Survivor | None) -> str:
-    """What each copy would give, what is damaged, and a warning about writes that may be lost."""
+    """What is missing or damaged, what each copy would give, and which writes may be lost."""
     found = sorted(gathering.found, key=lambda each: each.name)
-    head = ("copy", "", "data", "raft index", "revision", "certain keys", "doubtful", "")
+    loss = gathering.loss
+    assert loss is not None
+    head = ("copy", "", "data", "raft index", "revision", "certain keys", "doubtful", "age", "")
     rows: list[tuple[str, ...]] = [
         (
             each.name,
@@ -127,8 +142,8 @@ def survivors_text(gathering: SurvivorCollector, chosen: Survivor | None) -> str
         for each in found
     ]
     rows += stored_rows(gathering, chosen)
-    notes = [f"{name}: {each}." for name, damage in gathering.damage.items() for each in damage]
-    notes += [f"{each.name}: its log was applied to {each.base}." for each in found if each.base]
+    rows = with_ages(rows, loss)
+    notes = [f"{each.name}: its log was applied to {each.base}." for each in found if each.base]
     notes += [f"{name}: {why}" for name, why in gathering.failed.items()]
     notes += [f"Not examined: {name}. {why}" for name, why in gathering.stored.unexamined.items()]
     for path, each in gathering.given_up.items():
@@ -137,7 +152,8 @@ def survivors_text(gathering: SurvivorCollector, chosen: Survivor | None) -> str
         notes.append(f"{chosen.name}: {chosen.note}")
     if chosen is not None and chosen.name in gathering.damage and not chosen.are_values_checked:
         notes.append(UNCHECKED)
-    lines = ["", columns(head, rows), ""] if rows else [""]
+    lines = ["", *cause_lines(loss)] if loss.causes else []
+    lines += ["", columns(head, rows), ""] if rows else [""]
     lines += [clean(f"! {each}") for each in notes]
     logs, voters = gathering.written_logs() | gathering.logs_left_out, gathering.old.voters
     if chosen is not None and has_majority(logs, voters):

@@ -16,6 +16,7 @@ from etcdpilot.model.sentences import clean
 
 if TYPE_CHECKING:
     from etcdpilot.model.next_step import NextStep
+    from etcdpilot.model.reports.losses import LossReport
 
 
 class EtcdpilotError(Exception):
@@ -25,6 +26,7 @@ class EtcdpilotError(Exception):
     exit_code: ClassVar[int] = 1
     promise = ""  # the code of the promise that is at stake, such as I2
     next_step: NextStep | None = None  # if the cluster needs a repair
+    loss: LossReport | None = None  # if it asks for the consent to one
 
     def __init__(self, what: str, *, why: str = "", remedy: Advice = "") -> None:
         self.what, self.why, self.advice = clean(what), clean(why), cleaned(remedy)
@@ -35,6 +37,10 @@ class EtcdpilotError(Exception):
     def with_facts(self, **facts: Any) -> Self:
         """Add values that the message names, so that readers of JSON need not parse it."""
         self.facts |= facts
+        return self
+
+    def with_loss(self, loss: LossReport | None) -> Self:
+        self.loss = loss
         return self
 
     @property

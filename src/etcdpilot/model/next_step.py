@@ -3,7 +3,7 @@
 from collections.abc import Collection
 from dataclasses import field, replace
 from enum import Enum
-from typing import Self
+from typing import TYPE_CHECKING, Self
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import (
@@ -19,6 +19,9 @@ from etcdpilot.model.consent import NO_CONSENT, Consent
 from etcdpilot.model.edits import Rejoin
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.repair_picture import Cure, Move
+
+if TYPE_CHECKING:
+    from etcdpilot.model.reports.losses import LossReport
 
 RESTORES = ("recover quorum", "recover data", "restore")
 DISCARDING = ("member replace", "member remove")
@@ -131,6 +134,7 @@ class Question:
     wording: Advice = ""  # of all answers together, if a finding has it already
     caution: str = ""  # what could not be checked; also shown if an option gives the answer
     code: str = "REF-001"  # of the refusal if nobody answers
+    loss: "LossReport | None" = field(default=None, compare=False)  # is shown before it
 
     def answered_by(self, given: Collection[Option]) -> Repair | None:
         """Return the first answer that has all its options. Any member of a history names it."""
@@ -140,6 +144,18 @@ class Question:
             if answer.options and set(answer.options) <= {*given, *aliases}:
                 return replace(answer, consent=replace(answer.consent, shown=None))
         return None
+
+    @property
+    def covers_later_writes(self) -> bool:
+        """Tell whether a person's answer also gives up the writes that arrive after it."""
+        return all(x.consent.shown is None for x in self.answers if isinstance(x, Repair))
+
+    def covering_later_writes(self) -> Self:
+        answers = (
+            replace(x, consent=replace(x.consent, shown=None)) if isinstance(x, Repair) else x
+            for x in self.answers
+        )
+        return replace(self, answers=tuple(answers))
 
     @property
     def offered(self) -> list[Repair | ManualTask]:

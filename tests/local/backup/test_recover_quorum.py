@@ -172,7 +172,10 @@ def test_recover_suggests_a_backup_if_no_member_has_data(cluster: Restoring) -> 
     cluster.run("backup", "save")
     lose(cluster, "etcd-0", "etcd-1", "etcd-2")
     refused = cluster.run("recover", "quorum", "--yes", code=3).err
-    assert "No member of dev has data left" in refused and "etcdpilot restore latest" in refused
+    assert (
+        "No member of dev has data in its data directory" in refused
+        and "etcdpilot restore latest" in refused
+    )
     cluster.run("restore", "latest", "--yes")
     require_healthy(cluster)
 

@@ -27,7 +27,7 @@ def unanswered(question: Question, given: Collection[Option], again: Command) ->
         is_yes = answer.remedy.edits and not answer.consent.keeps
         ways.append(Remedy(answer.label, "If so:" if is_yes else "", command))
     refusal = Refused(question.text, remedy=Remedy(*ways), code=question.code)
-    return refusal.with_facts(topic=question.topic.value)
+    return refusal.with_facts(topic=question.topic.value).with_loss(question.loss)
 
 
 def ask_on_terminal(question: Question) -> Repair:

@@ -7,6 +7,7 @@ from typing import Any
 from etcdpilot.console import errors
 from etcdpilot.console.advice import selection
 from etcdpilot.console.documents import finding_document, plan_document
+from etcdpilot.console.losses import loss_document
 from etcdpilot.console.text import clean, marked, wrapped
 from etcdpilot.console.way_back import way_back_document, way_back_text
 from etcdpilot.model.advice import Command, Remedy, remedy_fields
@@ -49,10 +50,12 @@ def report_text(report: RepairReport) -> str:
 
 
 def report_document(report: RepairReport) -> dict[str, Any]:
+    loss = next((each.loss for each in reversed(report.plans) if each.loss), report.loss)
     return {
         "healthy": report.error is None,
         "causes": [finding_document(each) for each in report.causes.values()],
         "plans": [plan_document(each) for each in report.plans],
+        "loss": loss and loss_document(loss, selection()),
         "moves": [move_document(each) for each in report.moves],
         "changes": report.changes,
         "kept": [{"place": place or None, "path": path} for place, path in report.kept],

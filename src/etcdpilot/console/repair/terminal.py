@@ -15,6 +15,7 @@ from etcdpilot.console.changes import format_for
 from etcdpilot.console.diagnosis import finding_text
 from etcdpilot.console.dialog import Terminal, confirm_steps, ignoring_closed_output, prompting
 from etcdpilot.console.invocation import Format, Invocation
+from etcdpilot.console.losses import loss_text
 from etcdpilot.console.recoveries import survivors_text
 from etcdpilot.console.repair.heartbeat import CHECKING, Heartbeat
 from etcdpilot.console.repair.questions import ask_on_terminal, unanswered
@@ -26,6 +27,7 @@ from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import REPAIR, Option, Question, Repair
 from etcdpilot.model.plans.events import Done, Event, Started, Waiting
 from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.losses import LossReport
 from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.selection import Selection
 from etcdpilot.workflows.backup.restore import completed_restore
@@ -63,6 +65,7 @@ class RepairTerminal:
     call: Invocation
     dry_run: bool
     typed: Selection | None = None  # before an adoption
+    shown_loss: LossReport | None = None
     heartbeat: Heartbeat = field(default_factory=Heartbeat)
     data_dir: str | None = None
     wal_dir: str | None = None
@@ -111,13 +114,31 @@ class RepairTerminal:
     def show_copies(self, copies: SurvivorCollector, best: Survivor | None) -> None:
         say(survivors_text(copies, best))
 
+    def show_loss(self, loss: LossReport) -> None:
+        if loss != self.shown_loss:
+            self.shown_loss = loss
+            self.print_loss(loss)
+
+    def print_loss(self, loss: LossReport) -> None:
+        if text := loss_text(loss):
+            say(text)
+            self.heartbeat.note_output()
+
+    def introduce(self, question: Question) -> None:
+        """Show the loss to a person who answers now, and not with an option."""
+        if question.loss is not None:
+            self.show_loss(replace(question.loss, asks_again=not question.covers_later_writes))
+
     def show_restored(self, cluster: SelectedCluster) -> None:
         say(after_text(cluster.wanted, completed_restore(cluster.state)))
 
     def ask(self, question: Question, given: Collection[Option]) -> Repair:
         if sys.stdin.isatty() and not self.dry_run:
+            self.introduce(question)
             with prompting():
                 return ask_on_terminal(question)
+        if question.loss is not None:
+            self.show_loss(question.loss)
         _, *words = replace(REPAIR, again=True).selected(self.typed or selection())
         again = Command(words=tuple(words), selects=False)
         raise unanswered(question, given, again.plus("--yes") if self.call.yes else again)

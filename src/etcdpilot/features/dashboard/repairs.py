@@ -26,10 +26,12 @@ from etcdpilot.console.repair.report import report_text
 from etcdpilot.console.repair.terminal import RepairTerminal
 from etcdpilot.console.restores import after_text
 from etcdpilot.features.dashboard.html import Html, joined, tag
+from etcdpilot.features.dashboard.losses import loss_view
 from etcdpilot.features.dashboard.pieces import label, notice, paragraphs, with_code
 from etcdpilot.model.errors import ClusterFailed, Refused
 from etcdpilot.model.next_step import Option, Question, Repair
 from etcdpilot.model.plans.events import Done, Event, Failed, Started, Waiting
+from etcdpilot.model.reports.losses import LossReport
 from etcdpilot.workflows.backup.restore import completed_restore
 from etcdpilot.workflows.context.prompts import ask_in_own_thread
 from etcdpilot.workflows.members.adopt import AdoptionOptions
@@ -126,10 +128,14 @@ class PageRepair(RepairTerminal):
     def show_copies(self, copies: SurvivorCollector, best: Survivor | None) -> None:
         self.publish(tag("pre", survivors_text(copies, best).strip()))
 
+    def print_loss(self, loss: LossReport) -> None:
+        self.publish(loss_view(loss, self.cluster))
+
     def show_restored(self, cluster: SelectedCluster) -> None:
         self.tell(after_text(cluster.wanted, completed_restore(cluster.state)), "")
 
     def ask(self, question: Question, given: Collection[Option]) -> Repair:
+        self.introduce(question)
         answer = self.answer_to(question)
         assert answer is not None
         return answer

@@ -105,6 +105,8 @@ class ApprovalGate(StatusDialog):
         losses = (*restore.source.accepted_loss, *self.wish.warnings) if restore else ()
         if before and before.state is ApprovalState.EXPIRED and before.asked == self.wish.asked:
             losses += before.warnings
+        # Ages and counts change all the time, so they are in no digest.
+        facts = tuple(plan.loss.paragraphs()) if plan.loss else ()
         proposed = Approval(
             self.wish.request,
             self.wish.asked,
@@ -115,7 +117,7 @@ class ApprovalGate(StatusDialog):
             revision=revision_of(self.report.resource),
             cluster=context.identity.cluster_id,
             steps=tuple(each.step.title for each in plan.steps),
-            warnings=tuple(for_reader(each, name) for each in (*losses, *plan.warnings)),
+            warnings=tuple(for_reader(each, name) for each in (*facts, *losses, *plan.warnings)),
             without_data=self.wish.without_data,
         )
         record(self.report, proposed, version)

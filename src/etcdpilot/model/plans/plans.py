@@ -2,7 +2,7 @@
 
 from dataclasses import field
 from datetime import datetime
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
@@ -15,6 +15,9 @@ from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.state.observation import Observation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.steps import Step
+
+if TYPE_CHECKING:
+    from etcdpilot.model.reports.losses import LossReport
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,6 +114,7 @@ class Plan:
     changes: tuple[FileChange, ...] = ()
     new_client_urls: bool = False  # programs that have a list of them need another one
     continues: bool = False  # the rest can be planned only after these steps
+    loss: "LossReport | None" = field(default=None, compare=False)  # neither saved nor digested
 
     @property
     def changes_nothing(self) -> bool:

@@ -37,6 +37,12 @@ class KeyCounts:
     def added(self) -> int:
         return sum(each.added for each in self.prefixes)
 
+    def reversed(self) -> "KeyCounts":
+        rows = (PrefixCount(x.prefix, x.added, x.changed, x.lost) for x in self.prefixes)
+        ranked = tuple(sorted(rows, key=lambda each: -each.lost - each.changed))
+        revisions = self.revision_after, self.revision_before
+        return KeyCounts(ranked, self.keys_after, self.keys_before, *revisions)
+
     def label_of(self, row: PrefixCount) -> str:
         is_rest = any(x is not row and x.prefix.startswith(row.prefix) for x in self.prefixes)
         if not row.prefix:

@@ -9,6 +9,7 @@ from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.reports.survivors import RECOVER_DATA
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.member_state import Standing, majority
+from etcdpilot.model.state.returned import BEFORE
 from etcdpilot.planning.checks.data import lost_data
 from etcdpilot.planning.checks.scattered import moved_members
 from etcdpilot.planning.checks.stops import deleted_volumes
@@ -73,6 +74,11 @@ def with_data(inputs: PlanningInput, cluster_id: str) -> Iterator[str]:
             yield name
 
 
+def with_former_id(inputs: PlanningInput) -> list[str]:
+    """Name the hosts with data from before a restore, also those that the cluster file lacks."""
+    return [name for each in inputs.recorded.former_ids for name in with_data(inputs, each)]
+
+
 def nothing_to_recover(inputs: PlanningInput) -> Refusal:
     now = inputs.observed.membership.quorum
     return Refusal(
@@ -123,9 +129,14 @@ def quorum_refusals(inputs: PlanningInput, verb: str, lost: tuple[str, ...]) -> 
         restore = Remedy(
             "Restore the newest backup:", Command("restore latest").option("--lost", *gone)
         )
+        what = f"No member of {inputs.wanted.name} has data in its data directory."
+        if earlier := [name for name in with_former_id(inputs) if name not in lost]:
+            what = f"The members of {inputs.wanted.name} have only data {BEFORE}."
+            ways = (again(inputs, verb, lost).option("--member", name) for name in earlier)
+            restore = Remedy(restore, "Or keep that data, as after a wrong restore:", *ways)
         yield Refusal(
-            f"No member of {inputs.wanted.name} has data left.",
-            f"No {inputs.wanted.abilities.machine} that can be reached has data of this cluster.",
+            what,
+            "A recovery needs the present data of at least one member that can be reached.",
             Remedy(ON_NEW_MEMBERS) if inputs.wanted.names <= gone.keys() else restore,
             "REF-042",
         )

@@ -25,6 +25,7 @@ from etcdpilot.model.reports.clearance import Clearance, open_topic
 from etcdpilot.model.reports.copies import CopyKind
 from etcdpilot.model.reports.histories import History, contested
 from etcdpilot.model.reports.kept_copies import split_name
+from etcdpilot.model.reports.losses import LossReport
 from etcdpilot.model.reports.survivors import RECOVERIES, Survivor
 from etcdpilot.model.state.old_logs import UNTIL_STOP, OldLogs
 from etcdpilot.model.state.restore_record import Restore, RestoreSource
@@ -32,9 +33,15 @@ from etcdpilot.observing.members.users import ask_whether_enabled
 from etcdpilot.observing.restore_source import Terms, judged_source
 from etcdpilot.planning.checks.copies import Stakes
 from etcdpilot.planning.checks.scattered import separate_cluster_refusals
-from etcdpilot.planning.commands.recover_quorum import majority_refusal, raft_group, with_data
+from etcdpilot.planning.commands.recover_quorum import (
+    majority_refusal,
+    raft_group,
+    with_data,
+    with_former_id,
+)
 from etcdpilot.planning.repair.source import SourceDecision, SourceWish, decide, rivals_among
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.given_up import note_given_up
 from etcdpilot.state.restores import (
     begun,
     has_switched,
@@ -44,6 +51,8 @@ from etcdpilot.state.restores import (
     unfinished,
 )
 from etcdpilot.workflows.backup import restore_plans
+from etcdpilot.workflows.backup.given_up import given_up_by
+from etcdpilot.workflows.backup.losses import loss_by_recovery, loss_by_restore, with_offers
 from etcdpilot.workflows.backup.restore_checks import RESTORE, refusal_of_cas, require_newest
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions, present_floor
 from etcdpilot.workflows.backup.survivors import SurvivorCollector
@@ -83,6 +92,7 @@ class SnapshotRestore:
     options: RestoreOptions
     source: RestoreSource | None = None
     restore: Restore | None = None
+    loss: LossReport | None = None
 
     @property
     def change(self) -> Change:
@@ -101,7 +111,16 @@ class SnapshotRestore:
             context, self.source, self.options
         )
         plan = await restore_plans.plan(context, self.restore)
-        if plan.refusals or has_switched(context.state, self.restore) or self.snapshot is None:
+        if plan.refusals or has_switched(context.state, self.restore):
+            return plan
+        if self.loss is None:  # its answer covers later writes, so it is asked only once
+            inputs = await restore_plans.look_at_cluster(context)
+            manifest = self.snapshot.terms.manifest if self.snapshot else None
+            self.loss = await loss_by_restore(
+                context, inputs, self.restore.source, manifest, self.restore.lost
+            )
+        plan = replace(plan, loss=self.loss)
+        if self.snapshot is None:
             return plan
         return await self.compared_with_store(plan, context, self.snapshot)
 
@@ -199,7 +218,7 @@ class BestBackupRestore(SnapshotRestore):
                     f"{copy.name} has revision {copy.revision}, and {used.name} only {used.revision}.",
                     remedy=Remedy("To keep its data:", recover, "To give it up:", restore),
                     code="REF-043",
-                )
+                ).with_loss(self.loss)
 
 
 @dataclass
@@ -243,7 +262,7 @@ class QuorumRecovery:
         plan = await restore_plans.plan(context, self.restore)
         assert context.clearance is not None
         context.clearance = self.narrowed(context.clearance, self.restore)
-        return plan
+        return replace(plan, loss=self.gathering.loss) if source and self.gathering else plan
 
     def narrowed(self, of_restore: Clearance, restore: Restore) -> Clearance:
         """Limit a recovery to the loss that the user has accepted.
@@ -288,7 +307,15 @@ class QuorumRecovery:
             separate = (*logs.history, *dict(logs.given_up))
         else:
             separate = separate_members(context, inputs, sides, self.member)
-        gathering = restore_plans.look_for_survivors(context, inputs, self.options, logs, separate)
+        describe = partial(loss_by_recovery, context, inputs, lost=self.options.lost)
+        try:
+            gathering = restore_plans.look_for_survivors(
+                context, inputs, self.options, logs, separate
+            )
+        except Refused as refusal:
+            if refusal.code != "REF-042":
+                raise
+            raise with_offers(refusal, await describe(None, SourceDecision())) from None
         self.gathering = gathering
         is_decided = logs is not None and logs.history and not logs.given_up
         named = self.member or (logs.history[0] if logs and is_decided else None)
@@ -309,7 +336,11 @@ class QuorumRecovery:
             exports_v2=exports_v2,
         )
         all_logs = gathering.logs
-        chosen = self.agreed_source(gathering, wish, inputs, logs)
+        decision = decide(gathering.candidates(), wish)
+        gathering.loss = await describe(gathering, decision)
+        if self.consent.shown is not None:
+            gathering.loss = replace(gathering.loss, asks_again=True)
+        chosen = self.agreed_source(gathering, decision, wish, inputs, logs)
         if chosen is None:
             return None
         history, lost = self.decision.history if separate else (), self.decision.loss.writes
@@ -324,12 +355,12 @@ class QuorumRecovery:
     def agreed_source(
         self,
         gathering: SurvivorCollector,
+        decision: SourceDecision,
         wish: SourceWish,
         inputs: PlanningInput,
         earlier: OldLogs | None,
     ) -> Survivor | None:
         """Show the decision, and refuse it without consent. None: the members only must start."""
-        decision = decide(gathering.candidates(), wish)
         topic = open_topic(decision.loss, self.whole_consent)
         try:
             must_choose = decision.rivals and wish.member is None
@@ -337,15 +368,19 @@ class QuorumRecovery:
                 return None
             restore_plans.require_data(gathering, decision, self.options.lost)
             if topic is Topic.HISTORY:
-                raise restore_plans.choice_refusal(decision.rivals or gathering.found, self.options)
-        except EtcdpilotError:
+                choices = decision.rivals or gathering.found
+                raise restore_plans.choice_refusal(choices, self.options).with_loss(gathering.loss)
+        except EtcdpilotError as error:
             self.show(gathering, None)
+            if "no_data" in error.facts and gathering.loss:
+                raise with_offers(error, gathering.loss) from None
             raise
         self.decision = decision
         gathering.keep_only(decision)
         self.show(gathering, decision.chosen)
         if topic is not None:
-            raise restore_plans.loss_refusal(gathering, decision, wish, self.options)
+            refusal = restore_plans.loss_refusal(gathering, decision, wish, self.options)
+            raise refusal.with_loss(gathering.loss)
         return decision.chosen
 
     def only_has_to_start(
@@ -370,6 +405,9 @@ class QuorumRecovery:
         assert self.restore is not None
         self.needs_copies = True
         if self.gathering is not None:
+            given_up = given_up_by(self.decision, self.gathering)
+            read = [each.name for each in self.gathering.found]
+            note_given_up(context.state, given_up, context.clock.now(), judged=read)
             keyring = Keyring.of(context.wanted, context.state)
             self.gathering.save_given_up(keyring, context.wanted.name)
         note_restore(context.state, self.restore)
@@ -394,11 +432,6 @@ async def sides_among(
     stakes = Stakes(starting=in_volumes, set_aside=reachable)
     evidence = await evidence_for_plan(context, stakes, effort)
     return sides_of(replace(evidence, copies=contested(evidence.copies)))
-
-
-def with_former_id(inputs: PlanningInput) -> list[str]:
-    """Name the hosts with data from before a restore, also those that the cluster file lacks."""
-    return [name for each in inputs.recorded.former_ids for name in with_data(inputs, each)]
 
 
 def separate_members(

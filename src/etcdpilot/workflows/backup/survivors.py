@@ -45,6 +45,7 @@ from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, Vo
 from etcdpilot.model.etcd.revisions import RevisionFloor
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
+from etcdpilot.model.reports.losses import LossReport
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.sources import best_source
 from etcdpilot.model.reports.starts import DataReport
@@ -120,6 +121,7 @@ class SurvivorCollector:
     reports: dict[str, tuple[Path, DataReport]] = field(default_factory=dict)  # of the copies
     v2_keys: dict[str, int] = field(default_factory=dict)
     given_up: dict[Path, Survivor] = field(default_factory=dict)  # by where each will be saved
+    loss: LossReport | None = None  # of the decision that is shown
     copies: AsyncExitStack = field(default_factory=AsyncExitStack)
 
     async def gather(self) -> AsyncIterator[str]:

@@ -53,6 +53,7 @@ class StoredCopies:
     unexamined: dict[str, str] = field(default_factory=dict)  # stores and files, and why
     remedies: list[Remedy] = field(default_factory=list)  # what may make them readable
     places: list[str] = field(default_factory=list)  # where copies were looked for
+    manifests: dict[str, Manifest] = field(default_factory=dict)
     in_stores: set[str] = field(default_factory=set)
     known: set[tuple[int, int]] = field(default_factory=set)  # size and revision, by manifests
 
@@ -69,6 +70,7 @@ class StoredCopies:
     def add_described(self, name: str, manifest: Manifest, opener: Opener) -> None:
         cluster_id = as_hex(manifest.cluster_id) if manifest.cluster_id else ""
         self.add(name, cluster_id, manifest.revision, opener)
+        self.manifests[name] = manifest
 
     def add_read(self, name: str, head: SnapshotHead, opener: Opener) -> None:
         fits = {each: is_of_cluster(head.tables, int(each, 16)) for each in self.cluster_ids}

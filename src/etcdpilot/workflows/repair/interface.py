@@ -14,9 +14,10 @@ from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.next_step import ACCEPT_LOSS, REPAIR, NextStep, Option, Question, Repair
+from etcdpilot.model.next_step import ACCEPT_LOSS, REPAIR, NextStep, Option, Question, Repair, Topic
 from etcdpilot.model.repair_picture import Cure, Move, Picture
 from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.losses import LossReport
 from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.workflows.backup.survivors import SurvivorCollector
 from etcdpilot.workflows.change.interface import Change, Dialog
@@ -76,6 +77,9 @@ class RepairUser(Protocol):
 
     def show_copies(self, copies: SurvivorCollector, best: Survivor | None) -> None: ...
 
+    def show_loss(self, loss: LossReport) -> None:
+        """Show it, unless it was the last one shown."""
+
     def show_restored(self, cluster: SelectedCluster) -> None: ...
 
     def ask(self, question: Question, given: Collection[Option]) -> Repair:
@@ -133,6 +137,7 @@ class RepairRun:
     attempts: Attempts = field(default_factory=Attempts)
     report: RepairReport = field(default_factory=RepairReport)
     has_allowed_lossy_start: bool = False  # by an answer, which covers no other question
+    has_chosen_history: bool = False  # by an answer
     has_tried_other_hosts: bool = False  # than those that the user has named
 
     @property
@@ -146,7 +151,25 @@ class RepairRun:
         return self.has_allowed_lossy_start or ACCEPT_LOSS in self.options
 
     def answer(self, question: Question) -> Repair:
-        return question.answered_by(self.options) or self.user.ask(question, self.options)
+        return question.answered_by(self.options) or self.ask(question)
+
+    def ask(self, question: Question) -> Repair:
+        """Ask a person. Their first choice of a history covers only the writes that were shown.
+
+        If clients keep writing, no such answer ever holds. So the second question says that it
+        covers later writes too.
+        """
+        if question.topic is Topic.HISTORY:
+            if self.has_chosen_history and question.loss and question.loss.open_ended:
+                question = question.covering_later_writes()
+            self.has_chosen_history = True
+        self.report.loss = question.loss or self.report.loss
+        return self.user.ask(question, self.options)
+
+    def show_loss(self, loss: LossReport | None) -> None:
+        if loss is not None:
+            self.report.loss = loss
+            self.user.show_loss(loss)
 
     def dialog(self, *, saves: bool) -> RepairDialog:
         return RepairDialog(self.user.dialog(), self.user.tell, self.report, saves)

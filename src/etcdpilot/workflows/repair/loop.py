@@ -38,9 +38,11 @@ from etcdpilot.model.next_step import (
 )
 from etcdpilot.model.repair_picture import Cure, HostState, MemberPicture, Seat
 from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.losses import LossReport
 from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.model.reports.way_back import by_restore
 from etcdpilot.planning.checks.suspects import FAILED_BEFORE
+from etcdpilot.workflows.backup.losses import with_offers
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
 from etcdpilot.workflows.doctor.external import diagnose_external_cluster
@@ -54,6 +56,7 @@ from etcdpilot.workflows.repair.external import foreign_step
 from etcdpilot.workflows.repair.foreign_members import is_ours
 from etcdpilot.workflows.repair.guesses import is_guess, question_about_guess, wording_of
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairPlatform, RepairRun
+from etcdpilot.workflows.repair.losses import REBUILDS, explained, kept_for
 from etcdpilot.workflows.repair.next_step import ABOUT_HISTORIES, require_choice_honoured
 from etcdpilot.workflows.repair.own_step import own_platform, own_step, without_ca_key
 from etcdpilot.workflows.repair.report import MadeMove
@@ -68,7 +71,6 @@ ALARMS = ("DATA-004", "DATA-005")
 NO_QUORUM = "CLU-003"
 NEARLY_FULL = "DATA-006"
 UNREACHABLE_FROM_HERE = "CLU-018"
-REBUILDS = (Cure.REBUILD, Cure.FINISH_REBUILD)
 DECLINED = ("REF-001", "REF-002")
 LATE_TOPICS = {"REF-043": Topic.DATA_LOSS} | dict.fromkeys(ABOUT_HISTORIES, Topic.HISTORY)
 
@@ -80,6 +82,7 @@ class RepairLoop:
     settled_at: float = 0.0
     pause: float = 0.2
     answered: Repair | None = None  # by a person, at the last look
+    accepted: LossReport | None = None  # what they were shown
     made: MadeMove | None = None  # the last attempt, if it has succeeded
     failure: EtcdpilotError | None = None  # of the last attempt
     effort: Effort | None = None  # for its looks, once the gate has seen more than they did
@@ -184,21 +187,48 @@ class RepairLoop:
         answered, self.answered = self.answered, None
         if isinstance(step, ManualTask):
             self.describe_if_rebuilt(platform.diagnosis)
-            raise self.leaving_to_person(step, platform.diagnosis)
+            error = self.leaving_to_person(step, platform.diagnosis)
+            if not self.run.backup and (loss := asyncio.run(kept_for(platform, self.run))):
+                self.run.show_loss(with_offers(error, loss).loss)
+            raise error
         self.show_causes(step, platform.diagnosis)
         if isinstance(step, Repair):
             self.attempt(step, platform)
-        elif answered and any(answered.is_same(each) for each in step.answers):
+        elif answered and self.still_holds(answered, step, platform):
             self.attempt(answered, platform)
         else:
-            if step.caution:
-                self.run.user.tell(step.caution)
-            if repair := step.answered_by(self.run.options):
-                self.attempt(repair, platform)
-                return
-            self.answered = self.run.user.ask(step, self.run.options)
-            if any(each[0] == NEW_HOST[0] for each in self.answered.options):
-                self.run.options += self.answered.options
+            self.ask(step, platform)
+
+    def ask(self, question: Question, platform: RepairPlatform) -> None:
+        """Show the loss also if an option gives the answer. A rebuild shows it with its plan."""
+        run = self.run
+        if question.caution:
+            run.user.tell(question.caution)
+        repair = question.answered_by(run.options)
+        if repair is None or repair.move.cure is not Cure.REBUILD or run.dry_run:
+            question = asyncio.run(explained(question, platform, run))
+        if repair is not None:
+            run.show_loss(question.loss)
+            self.attempt(repair, platform)
+            return
+        self.answered, self.accepted = run.ask(question), question.loss
+        for option in self.answered.options:
+            if option[0] == NEW_HOST[0]:
+                run.options += self.answered.options
+            elif option[0] == "--backup":
+                run.backup = str(option[1])
+
+    def still_holds(self, answer: Repair, question: Question, platform: RepairPlatform) -> bool:
+        """Tell whether the same is asked again, and no further copy has gone meanwhile."""
+        if not any(answer.is_same(each) for each in question.answers):
+            return False
+        if self.accepted is None or question.topic is Topic.HISTORY:  # the gate checks that
+            return True
+        now = asyncio.run(explained(question, platform, self.run, seconds=0.0)).loss
+        if now is None or self.accepted.covers(now):
+            return True
+        self.run.user.tell("More data was lost since the question, so your answer does not count.")
+        return False
 
     def leaving_to_person(self, task: ManualTask, diagnosis: Diagnosis) -> EtcdpilotError:
         cause, manager = task.cause, diagnosis.evidence.manager
@@ -299,16 +329,18 @@ class RepairLoop:
         topic, text = LATE_TOPICS[refusal.code], f"{refusal.what}\n{refusal.why}"
         if repair.move.cure in REBUILDS:
             answers = tuple(late_answers(refusal, repair, topic))
-            question = Question(repair.cause, topic, text, answers)
+            question = Question(repair.cause, topic, text, answers, loss=refusal.loss)
             chosen = self.run.answer(question) if answers else repair
             if chosen == repair:
+                self.run.show_loss(refusal.loss)
                 raise refusal
             self.attempt(chosen, platform)
         elif topic is Topic.DATA_LOSS and not self.run.may_start_with_loss:
             answer = Repair(
                 repair.cause, Remedy(*refusal.advice.lines()[:-1]), options=(ACCEPT_LOSS,)
             )
-            self.run.answer(Question(repair.cause, topic, text, (answer,)))
+            question = Question(repair.cause, topic, text, (answer,))
+            self.run.answer(asyncio.run(explained(question, platform, self.run)))
             self.run.has_allowed_lossy_start = True
         elif self.effort is not None and repair.consent.shown is None:
             raise refusal

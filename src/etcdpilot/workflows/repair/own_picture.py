@@ -23,6 +23,7 @@ from etcdpilot.model.state.rollout import ChangedMember
 from etcdpilot.observing.starts.log_endings import log_report
 from etcdpilot.planning.checks import data
 from etcdpilot.planning.checks.scattered import moved_members, new_address_refusals
+from etcdpilot.planning.commands.recover_quorum import with_former_id
 from etcdpilot.planning.converge.members import voting
 from etcdpilot.planning.converge.membership import is_added_by_others
 from etcdpilot.planning.converge.returned import returned_names
@@ -73,6 +74,20 @@ def own_picture(
         is_rebuilding=restore is not None,
         is_expired=picture.is_expired or is_rescuing,
     )
+
+
+def keeping_put_back(picture: Picture, inputs: PlanningInput, named: Sequence[object]) -> Picture:
+    """Keep the data from before a restore that `--member` names, instead of setting it aside.
+
+    People undo a restore by renaming the old data back. That is no choice between histories: the
+    restore has had the consent to give this data up, and the other side may be gone.
+    """
+    contested = {name for history in picture.histories for name in history}
+    for name in with_former_id(inputs):
+        if name in named and name not in contested and not picture.is_rebuilding:
+            everyone = [each.name for each in picture.members]
+            return replace(picture.giving_up(everyone), histories=(), kept=name)
+    return picture
 
 
 def own_member(

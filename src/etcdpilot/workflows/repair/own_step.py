@@ -46,7 +46,7 @@ from etcdpilot.workflows.repair.interface import Attempts, RepairRun
 from etcdpilot.workflows.repair.lost_hosts import probed
 from etcdpilot.workflows.repair.next_step import next_step
 from etcdpilot.workflows.repair.own_members import OwnMembers
-from etcdpilot.workflows.repair.own_picture import own_picture
+from etcdpilot.workflows.repair.own_picture import keeping_put_back, own_picture
 from etcdpilot.workflows.repair.own_ways import NEW_CA, OwnWays
 from etcdpilot.workflows.repair.symptoms import (
     INTERRUPTED,
@@ -84,6 +84,9 @@ async def own_platform(
         if not diagnosis.is_bad and (rest := unfinished(context.state)) and rest.started:
             operations += (OpenOperation.of_restore(rest),)  # interrupted in its last checks
         picture = own_picture(diagnosis, inputs, operations, run.attempts if run else Attempts())
+        if run is not None:
+            named = [each[1] for each in run.options if each[0] == "--member"]
+            picture = keeping_put_back(picture, inputs, named)
         hosts = [str(each[1]) for each in (run.options if run else ()) if each[0] == NEW_HOST[0]]
         ways = OwnWays(
             diagnosis, inputs, operations, hosts, {x.name: x.host for x in cluster.wanted.members}
@@ -123,7 +126,7 @@ async def own_step(platform: OwnMembers, run: RepairRun | None = None) -> NextSt
         return await without_any_host(step, platform)
     step = await probed(step, sightings, context)
     if run is None or not run.backup:
-        step = await with_best_backup(step, context, inputs)
+        step = await with_best_backup(step, context, inputs, names_kept=run is None)
     if not (stops := stops_of_returned(inputs)):
         return step
     if isinstance(step, Question):  # they must not run on while a person decides

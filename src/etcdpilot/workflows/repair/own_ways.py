@@ -6,6 +6,7 @@ from itertools import chain
 
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.consent import Consent
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.next_step import (
@@ -37,11 +38,12 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
+from etcdpilot.model.state.returned import BEFORE
 from etcdpilot.model.steps.steps import StopMembers
 from etcdpilot.planning.checks.data import host_name, lost_data
 from etcdpilot.planning.checks.scattered import moved_members
 from etcdpilot.planning.commands.open_operations import way_to_cancel
-from etcdpilot.planning.commands.recover_quorum import only_writer
+from etcdpilot.planning.commands.recover_quorum import only_writer, with_former_id
 from etcdpilot.planning.commands.rescue import no_authority_to_sign, rescue_steps
 from etcdpilot.planning.commands.space import disarm_steps
 from etcdpilot.planning.converge.encryption import needs_tls_migration
@@ -218,6 +220,11 @@ class OwnWays:
         if self.inputs.wanted.names <= set(lost):
             yield ManualTask(cause, Remedy(ON_NEW_MEMBERS))
         lost = tuple(x for x in lost if x in dict(self.inputs.observed.hosts))  # else added by hand
+        put_back = {x: self.keeping_put_back(cause, x, lost) for x in with_former_id(self.inputs)}
+        if picture.kept in put_back and not picture.is_rebuilding:
+            text = f"Shall the cluster go back to the data of {picture.kept}?"
+            yield Question(cause, Topic.DATA_LOSS, text, (put_back[picture.kept],))
+            return
         recover = Command("recover quorum").option("--member", picture.kept)
         if not picture.kept and damaged_members(picture, self.inputs):
             recover = Command("recover data")
@@ -233,7 +240,16 @@ class OwnWays:
                     "",
                 )
             repair = Repair.by(cause, command.option("--lost", *lost), loses=loses)
-            yield Question(cause, Topic.DATA_LOSS, text, (replace(repair, options=(option,)),))
+            answers = [replace(repair, options=(option,))]
+            if option == ACCEPT_LOSS and not picture.is_rebuilding:
+                answers[:0] = put_back.values()
+            yield Question(cause, Topic.DATA_LOSS, text, tuple(answers))
+
+    def keeping_put_back(self, cause: Finding, name: str, lost: tuple[str, ...]) -> Repair:
+        command = Command("recover quorum --member {}", name).option("--lost", *lost)
+        purpose = f"Rebuild the cluster from the data of {name}, which is {BEFORE}"
+        repair = Repair.by(cause, command, purpose, "Writes since then are lost.")
+        return replace(repair, options=(("--member", name),), consent=Consent((name,)))
 
     def has_unmounted_disk(self) -> bool:
         return any(each.unmounted for each in self.diagnosis.evidence.starts)

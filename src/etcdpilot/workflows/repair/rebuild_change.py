@@ -1,22 +1,25 @@
 """Makes a rebuild in place a change: chooses the data, gets the consent, and has it carried out."""
 
 from collections.abc import Awaitable, Callable
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from pathlib import Path
 
+from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.files.scratch import scratch_folder
 from etcdpilot.libs.snapshot.bbolt import BoltFile
+from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.consent import Consent
-from etcdpilot.model.errors import Refused, StalePlanError
+from etcdpilot.model.errors import HostFailed, Refused, StalePlanError
 from etcdpilot.model.etcd.revisions import BUMP, revision_by_clock
 from etcdpilot.model.next_step import ACCEPT_LOSS, REBUILD, Option, Question, Repair, Topic
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.clearance import Clearance, open_topic
 from etcdpilot.model.reports.copies import as_shown
+from etcdpilot.model.reports.losses import LossReport
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.model.steps.step_facts import DataEffect
@@ -24,7 +27,14 @@ from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
 from etcdpilot.observing.restore_source import Terms, judged_source
 from etcdpilot.planning.repair.source import SourceCandidates, SourceDecision, SourceWish, decide
 from etcdpilot.state.directory import LockedState
+from etcdpilot.state.given_up import note_given_up, note_place
+from etcdpilot.state.records import GIVEN_UP
+from etcdpilot.workflows.backup.given_up import given_up_by
+from etcdpilot.workflows.backup.losses import add_survivors, loss_by_decision, with_offers
 from etcdpilot.workflows.context.cluster_context import ClusterContext, with_lock
+from etcdpilot.workflows.context.copy_sites import CopySite
+from etcdpilot.workflows.context.loss_survey import LossSurvey
+from etcdpilot.workflows.repair.going_back import must_go_back
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.lost_hosts import ALL_HOSTS, REJOIN_INSTEAD, require_left_out_lost
 from etcdpilot.workflows.repair.rebuild import NewCluster, Rebuild
@@ -33,6 +43,10 @@ from etcdpilot.workflows.repair.volume_change import context_for_files, follow, 
 
 AGAIN = Command("repair", again=True)
 DELETE_HISTORY = ("--delete-history",)
+
+
+def way_to_rebuild(kept_copy: str) -> Command:
+    return AGAIN.plus("--rebuild --backup {}", kept_copy)
 
 
 @dataclass
@@ -44,15 +58,17 @@ class RebuildChange:
     is_directory: bool = False  # the user has named the data, and stops and starts its member
     answering: tuple[str, ...] = ()  # members that run, although no lock of theirs can be seen
     left_out: tuple[str, ...] = ()
+    stored: tuple[StoredMember, ...] = ()  # the member list of the best data
     shown: list[str] = field(default_factory=list)
     answered: list[Option] = field(default_factory=list)  # by a person, in place of these options
     has_stopped: bool = False
+    backup: BackupInput | None = None
     topic: Topic = Topic.CONSENT  # of its question, unless writes are known to be lost
     decision: SourceDecision = field(default_factory=SourceDecision)
 
     async def carry_out(self, state: LockedState) -> None:
         context = self.context = context_for_files(state, self.take)
-        report = self.run.report
+        self.state, report = state, self.run.report
         async with AsyncExitStack() as self.stack:
             self.work = self.stack.enter_context(scratch_folder())
             try:
@@ -91,7 +107,30 @@ class RebuildChange:
         if is_first and not await self.is_needed(self.remains):
             raise StalePlanError("The cluster has a quorum again.")
         self.has_stopped = True
-        await self.make(step.action)
+        if step.action is VolumeAction.STAGE:
+            given_up = given_up_by(self.decision, self.remains)
+            note_given_up(self.state, given_up, datetime.now(UTC), judged=self.rebuild.members)
+        try:
+            await self.make(step.action)
+        finally:
+            if step.action is VolumeAction.SWAP:
+                await self.note_places()
+
+    def old_data_of(self, name: str) -> str:
+        """Return where the swap keeps the data of a member, or the copy of its deleted files."""
+        member = self.rebuild.members[name]
+        on_host = (path for host, path in self.rebuild.rescued if host == member.place.host)
+        rescued = [each for each in on_host if each.startswith(member.aside(""))]
+        return rescued[-1] if rescued else member.aside(self.rebuild.stamp)
+
+    async def note_places(self) -> None:
+        """Record where the given-up data is now, also if only some members have moved it."""
+        rebuild = self.rebuild
+        waiting = {each.member for each in self.state.read(GIVEN_UP) if not each.name}
+        for name in waiting & rebuild.members.keys():
+            with suppress(HostFailed):  # the run that finishes this one records it
+                if (await rebuild.members[name].look()).has_moved_files:
+                    note_place(self.state, name, self.old_data_of(name))
 
     async def make(self, action: VolumeAction) -> None:
         await self.rebuild.take(action)
@@ -124,8 +163,9 @@ class RebuildChange:
         run, remains = self.run, self.new_remains()
         options = (*run.options, *self.repair.options)
         remains.named = next((str(x[1]) for x in options if x[0] == "--member"), None)
-        if run.backup:
-            remains.base = await self.stack.enter_async_context(run.user.open_backup(run.backup))
+        if run.backup and self.backup is None:  # only once: its pod may be stopped later
+            self.backup = await self.stack.enter_async_context(run.user.open_backup(run.backup))
+        remains.base = self.backup
         async for doing in remains.gather():
             run.user.tell(Remedy(doing), "… ")
         for error in remains.uncopied.values():
@@ -158,7 +198,7 @@ class RebuildChange:
     @property
     def insists_on_backup(self) -> bool:
         """Tell whether `--backup` is the source, whatever the members have."""
-        return False
+        return must_go_back(self.run)
 
     def candidates(self, remains: Remains) -> SourceCandidates:
         return remains.candidates()
@@ -178,6 +218,22 @@ class RebuildChange:
             insists=self.insists_on_backup,
         )
 
+    async def described(self, remains: Remains, decision: SourceDecision) -> LossReport:
+        sites = [
+            CopySite.at(member.run_script, replace(member.place, name=name))
+            for name, member in self.rebuild.members.items()
+        ]
+        survey = LossSurvey(datetime.now(UTC), sites)
+        await add_survivors(survey, remains)
+        for name in () if self.has_stopped else survey.copies.keys() & self.answering:
+            # Members that answer may have a quorum only if they are apart, or if all is well.
+            may_serve = bool(decision.rivals or decision.given_up) or self.insists_on_backup
+            survey.add(replace(survey.copies[name], accepts_writes=may_serve))
+        await survey.add_kept(None)
+        if self.is_directory:
+            survey.refer_by_paths()
+        return await loss_by_decision(survey, remains, decision, way_to_rebuild)
+
     def ask_history(self, remains: Remains) -> None:
         """Let a person name the member to keep, who then knows of all writes of the others."""
         self.run.user.show_copies(remains, None)
@@ -191,7 +247,7 @@ class RebuildChange:
             answers.append(replace(answer, consent=Consent((name,), shown)))
         text = "The members have separate histories. Whose data is kept?"
         self.repair = self.run.answer(
-            Question(cause, Topic.HISTORY, text, tuple(answers), code="CLU-002")
+            Question(cause, Topic.HISTORY, text, tuple(answers), code="CLU-002", loss=remains.loss)
         )
         remains.named = self.repair.consent.keeps[0]
 
@@ -200,20 +256,27 @@ class RebuildChange:
         candidates = self.candidates(remains)
         decision = decide(candidates, self.wish(remains))
         if open_topic(decision.loss, self.repair.consent) is Topic.HISTORY:
+            choice = SourceDecision(rivals=decision.rivals or tuple(remains.found))
+            remains.loss = await self.described(remains, choice)
             self.ask_history(remains)
             decision = decide(candidates, self.wish(remains))
         remains.keep_only(decision)
         remains.given_up = {}  # their data is set aside where it is
-        if not self.shown:
-            self.run.user.show_copies(remains, None if decision.takes_file else decision.chosen)
         if decision.takes_file and (file := remains.base):
             terms = Terms(manifest=file.manifest, without_checksum=True)
             source = await judged_source(file.path, file.name, terms, remains.floor)
             decision = decision.with_file(source)
+        is_new_loss = decision.loss.writes != self.decision.loss.writes
         self.decision = decision
+        if is_new_loss or not self.shown or decision.source is None:
+            remains.loss = await self.described(remains, decision)
+            self.run.user.show_copies(remains, None if decision.takes_file else decision.chosen)
         if decision.source is None:
             remedy = Remedy("If its disk is mounted, name a snapshot:", AGAIN.plus("--backup FILE"))
-            raise Refused("No data of etcd can be salvaged.", remedy=remedy, code="REF-042")
+            refusal = Refused("No data of etcd can be salvaged.", remedy=remedy, code="REF-042")
+            assert remains.loss is not None
+            raise with_offers(refusal, remains.loss)
+        self.run.show_loss(remains.loss)
         return decision.source
 
     def peer_urls(
@@ -257,5 +320,5 @@ class RebuildChange:
             question = Question(answer.cause, self.topic, "This needs your consent.", (answer,))
             if ACCEPT_LOSS in missing:
                 question = replace(question, topic=Topic.DATA_LOSS, code="REF-043")
-            self.run.answer(question)
+            self.run.answer(replace(question, loss=self.remains.loss))
             self.answered += missing

@@ -12,6 +12,7 @@ from etcdpilot.model.findings import Finding
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Move, Picture
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.losses import LossReport
 from etcdpilot.model.reports.way_back import WayBack, best_of_each_side, by_repair
 from etcdpilot.model.state.generations import SettingChange
 from etcdpilot.model.state.restore_record import GivenUpCopy
@@ -43,6 +44,7 @@ class RepairReport:
     cluster_file: str | None = None  # of an adoption, or of a cluster that was rebuilt in place
     is_rebuilt_in_place: bool = False
     afterwards: list[Remedy] = field(default_factory=list)  # what the user must do now
+    loss: LossReport | None = None  # of its last question or rebuild
     error: EtcdpilotError | None = None  # why it has ended before the cluster was healthy
     given_up: list[GivenUpCopy] = field(default_factory=list)
     way_to: Callable[[GivenUpCopy], WayBack] = by_repair  # for the cluster as it was seen last

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, cast
 
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.layout import Page, Visit, address
+from etcdpilot.features.dashboard.losses import loss_view
 from etcdpilot.features.dashboard.pages.plans import ShownStep, plan_view
 from etcdpilot.features.dashboard.pieces import (
     actions,
@@ -80,7 +81,8 @@ def prompt_view(cluster: WatchedCluster, prompt: RepairPrompt) -> Html:
         text = f"Approve and carry out {plural(len(plan.steps), 'step')}"
         approval = form("yes", tag("button", text, class_="main"))
         steps = plan_view(cluster, [plan], [ShownStep(each) for each in plan.steps])
-        body = card("Plan", steps, actions(approval, cancel))
+        loss = loss_view(subject.loss, cluster) if subject.loss else None
+        body = card("Plan", steps, loss, actions(approval, cancel))
     return tag("div", body, id=f"prompt-{prompt.id}")  # an update never reuses its buttons
 
 

@@ -1,0 +1,201 @@
+"""Gives each question of `repair` about a loss its facts, from the look that has led to it."""
+
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from datetime import UTC, datetime
+from itertools import permutations
+from pathlib import Path
+
+from etcdpilot.diagnosing.histories import answering_copies, sides_of
+from etcdpilot.diagnosing.start_faults import failed_members
+from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.next_step import Question, Repair, Topic
+from etcdpilot.model.repair_picture import Cure, HostState
+from etcdpilot.model.reports.histories import worth_offering
+from etcdpilot.model.reports.losses import CopyOrigin, DataTrouble, ListedCopy, LossReport
+from etcdpilot.model.reports.starts import DAMAGES
+from etcdpilot.observing.keys.key_counts import QUESTION_SECONDS
+from etcdpilot.state.restores import unfinished
+from etcdpilot.workflows.backup.losses import file_row, survey_of, way_to_restore
+from etcdpilot.workflows.change.gate import STORE_SECONDS
+from etcdpilot.workflows.change.inventory import Inventory
+from etcdpilot.workflows.context.copy_sites import chart_sites, installed_sites
+from etcdpilot.workflows.context.external import open_endpoints
+from etcdpilot.workflows.context.loss_survey import LossSurvey
+from etcdpilot.workflows.context.stored_copies import stored_copies
+from etcdpilot.workflows.repair.backups import LATEST
+from etcdpilot.workflows.repair.foreign_members import ForeignMembers
+from etcdpilot.workflows.repair.interface import RepairPlatform, RepairRun
+from etcdpilot.workflows.repair.own_members import OwnMembers
+
+REBUILDS = (Cure.REBUILD, Cure.FINISH_REBUILD)
+
+
+def repairs_in(question: Question) -> list[Repair]:
+    return [each for each in question.answers if isinstance(each, Repair)]
+
+
+def is_about_loss(question: Question) -> bool:
+    """To call a host lost also allows a rebuild without its writes."""
+    rebuilds = any(each.move.cure in REBUILDS for each in repairs_in(question))
+    return rebuilds or question.topic in (Topic.DATA_LOSS, Topic.HISTORY)
+
+
+async def explained(
+    question: Question, platform: RepairPlatform, run: RepairRun, seconds: float = QUESTION_SECONDS
+) -> Question:
+    """Add the loss to a question about one. `seconds`: for comparing keys."""
+    if question.loss is not None or not is_about_loss(question):
+        return question
+    async with surveyed(platform, run) as survey:
+        survey.seconds = seconds
+        if question.topic is Topic.HISTORY:
+            return replace(question, loss=await about_histories(survey, platform))
+        if platform.picture.has_quorum and not platform.picture.is_rebuilding:
+            return replace(question, loss=await about_leaving(survey, question))
+        used = likely_source(survey, question, platform, run)
+        ahead = survey.ranked(CopyOrigin.MEMBER, CopyOrigin.BACKUP)[:1] if used else []
+        pairs = [(x.name, used) for x in ahead if x.revision != survey.copies[used].revision]
+        loss = await survey.report(used, pairs, way_to_use(platform))
+    serving = tuple(x.name for x in loss.copies if x.accepts_writes and x.name != used)
+    is_rebuilding = platform.picture.is_rebuilding
+    return offering_kept(question, replace(loss, open_ended=serving if is_rebuilding else ()))
+
+
+async def kept_for(platform: RepairPlatform, run: RepairRun) -> LossReport | None:
+    """Describe a cluster that has no data to start with, if kept copies have some."""
+    picture = platform.picture
+    if picture.has_quorum or picture.histories or picture.is_rebuilding:
+        return None
+    failed = failed_members(platform.diagnosis.evidence)
+    if picture.can_have_quorum and not any(each.is_empty for each in failed):
+        return None
+    async with surveyed(platform, run) as survey:
+        loss = await survey.report("", (), way_to_use(platform))
+    return replace(loss, advises=False) if loss.offers else None
+
+
+def way_to_use(platform: RepairPlatform) -> Callable[[str], Command]:
+    gone = platform.picture.names(lambda each: each.host is not HostState.UP)
+    if isinstance(platform, OwnMembers):
+        return way_to_restore(gone)
+    return lambda name: Command("repair --rebuild --backup {}", name)
+
+
+@asynccontextmanager
+async def surveyed(platform: RepairPlatform, run: RepairRun) -> AsyncIterator[LossSurvey]:
+    """List the copies. Their connections stay open for the comparison."""
+    picture = platform.picture
+    needs_source = not (picture.has_quorum or picture.histories)
+    reads_volumes = not (run.dry_run or picture.names(lambda each: each.may_have_data))
+    if isinstance(platform, OwnMembers):
+        async with platform.goal.cluster.open() as context:
+            run.user.log_in(context.connection)
+            survey = await survey_of(context, platform.inputs)
+            await add_diagnosed(survey, platform, context.connection)
+            if needs_source:
+                hosts = platform.inputs.observed.reachable.keys() & context.wanted.names
+                stored = await stored_copies(context, sorted(hosts), STORE_SECONDS)
+                survey.add_stored(stored, platform.inputs.recorded.cluster_id)
+                survey.reads_volumes = reads_volumes
+                await survey.add_kept(context.state)
+            yield survey
+        return
+    assert isinstance(platform, ForeignMembers)
+    pods, config = platform.cluster.pods, platform.cluster.config
+    sites = chart_sites(pods, run.tools_image) if pods else installed_sites(config.installed)
+    survey = LossSurvey(datetime.now(UTC), sites)
+    async with open_endpoints(config) as connection:
+        await add_diagnosed(survey, platform, connection)
+        if needs_source:
+            survey.reads_volumes = reads_volumes
+            await survey.add_kept(None)
+        yield survey
+
+
+async def add_diagnosed(
+    survey: LossSurvey, platform: RepairPlatform, connection: ClusterConnection
+) -> None:
+    evidence = platform.diagnosis.evidence
+    for name in platform.picture.names(lambda each: each.host is not HostState.UP):
+        survey.add_cause(name, DataTrouble.UNREACHABLE)
+    failed = [each for each in failed_members(evidence) if not each.works]
+    for member in failed:
+        survey.aliases[member.name] = member.asked.name
+        if member.is_empty and not member.asked.is_data_guessed:
+            survey.add_cause(member.name, DataTrouble.MISSING)
+        for crash in (each for each in member.faults if each.fault.spoils_data):
+            trouble = DataTrouble.DAMAGED if crash.fault in DAMAGES else DataTrouble.UNUSABLE
+            survey.add_cause(member.name, trouble, crash.sentence)
+    inventory = Inventory(evidence, connection, None)
+    for copy in (*answering_copies(evidence), *evidence.copies):
+        if copy.url:
+            client, serves = inventory.client_at(copy.url), bool(copy.leader)
+            survey.add_running(copy.name, client, copy.revision, copy.cluster_id, serves=serves)
+        elif copy.name not in survey.copies:
+            survey.add(ListedCopy(copy.name, CopyOrigin.MEMBER, copy.revision))
+    names = {each.name for each in platform.picture.members} | survey.copies.keys()
+    await survey.add_stopped(sorted(names - survey.openers.keys()))
+
+
+async def about_histories(survey: LossSurvey, platform: RepairPlatform) -> LossReport:
+    histories = sides_of(platform.diagnosis.evidence)
+    pairs = [
+        (other[0].name, kept[0].name)
+        for kept, other in permutations(histories, 2)
+        if kept in worth_offering(histories)
+    ]
+    loss = await survey.report("", pairs, None)
+    return replace(loss, open_ended=tuple(x.name for x in loss.copies if x.accepts_writes))
+
+
+async def about_leaving(survey: LossSurvey, question: Question) -> LossReport:
+    """Compare the members that would give up their data with the quorum."""
+    leaving = {name for each in repairs_in(question) for name in each.move.members}
+    leaving = (leaving or {question.cause.where}) & survey.copies.keys()
+    staying = (x for x in survey.ranked(CopyOrigin.MEMBER) if x.name not in leaving)
+    used = next((each.name for each in staying if each.accepts_writes), "")
+    loss = await survey.report(used, [(name, used) for name in sorted(leaving) if used], None)
+    writable = (x.name for x in loss.copies if x.accepts_writes and x.name in leaving)
+    return replace(loss, open_ended=tuple(writable))
+
+
+def likely_source(
+    survey: LossSurvey, question: Question, platform: RepairPlatform, run: RepairRun
+) -> str:
+    """Name the copy that the answer would go on with, or none if only its plan can tell."""
+    repairs = repairs_in(question)
+    restore = unfinished(platform.context.state) if isinstance(platform, OwnMembers) else None
+    if restore and any(each.move.cure is Cure.FINISH_REBUILD for each in repairs):
+        path = restore.source.path
+        survey.add(replace(file_row(restore.source, None), reference=path), Path(path))
+        return restore.source.name
+    if run.backup:
+        return run.backup if run.backup in survey.copies else ""
+    origins = [CopyOrigin.MEMBER]
+    if any(map(restores_backup, repairs)):
+        origins = [CopyOrigin.BACKUP]
+    elif any(each.move.cure is Cure.REBUILD for each in repairs):
+        if not all(each.revision for each in survey.ranked(CopyOrigin.MEMBER)):
+            return ""
+        origins.append(CopyOrigin.BACKUP)
+    return next((each.name for each in survey.ranked(*origins)), "")
+
+
+def restores_backup(repair: Repair) -> bool:
+    return repair.command is not None and repair.command.words[:2] == LATEST
+
+
+def offering_kept(question: Question, loss: LossReport) -> Question:
+    """Let a person choose a newer kept copy in place of the backup. No option alone chooses one."""
+    *others, last = question.answers
+    if not (isinstance(last, Repair) and restores_backup(last) and loss.offers):
+        return replace(question, loss=loss)
+    kept = []
+    for name in loss.offers:
+        revision = loss.copy(name).revision or "unknown"
+        label = Remedy(f"Restore the kept copy {name}, at revision {revision}:")
+        kept.append(replace(last, remedy=label, options=(*last.options, ("--backup", name))))
+    return replace(question, answers=(*others, *kept, last), loss=replace(loss, advises=False))
