@@ -89,6 +89,20 @@ def test_a_damaged_database_without_a_published_port_is_repaired_over_ssh(site):
     site.run("test -d state/clusters")
 
 
+@only_long
+def test_data_that_was_renamed_on_a_volume_is_listed_and_brought_back(site):
+    site.compose(CLOSED, "etcd")
+    site.run("docker kill etcd; mv etcd/member etcd/member.bak")
+    (copy,) = json.loads(site.pilot("backup list -o json").stdout)["kept_copies"]
+    assert copy["name"] in site.pilot("backup list", over_ssh=True).stdout
+    assert copy["name"] in site.pilot("backup list --data-dir etcd").stdout
+
+    site.pilot(f"repair --data-dir etcd --backup {copy['name']} --yes --accept-data-loss --rebuild")
+
+    site.run("docker start etcd")
+    site.wait_for_keys("etcd")
+
+
 @pytest.fixture
 def without_forwarding(site):
     setting = "/etc/ssh/sshd_config.d/forwarding.conf"
