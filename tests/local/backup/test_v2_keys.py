@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+import signal
 from pathlib import Path
 
 import pytest
@@ -14,6 +16,7 @@ from lab.support.etcd_versions import all_versions
 from lab.support.extent import only_long
 from lab.support.local.changing import KILLED, Cluster
 from tests.local.advice import in_shell, suggested
+from tests.local.backup.lost_members import lose
 from tests.local.v2_api import ask_v2, put_v2, v2_node, v2_value
 
 THERE = {each.version: each.directory for each in all_versions()}
@@ -198,3 +201,21 @@ def test_users_of_the_v2_api_are_exported_and_deleted_with_the_password_of_root(
     assert "root" in cluster.run("kv", "import", "-", stdin=export).err
     assert "and 1 user from the v2 store" in upgrade(cluster, "--drop-v2")
     assert cluster.rows()["etcd-0"]["version"] == "3.6.16"
+
+
+@only_long
+def test_a_recovery_drops_no_v2_key_unasked_unless_it_exports_them(cluster: Cluster):
+    cluster.run("member", "add", "etcd-1", "--yes")
+    lose(cluster, "etcd-1")
+    assert "no terminal" in cluster.run("recover", "quorum", code=3).err
+    survivor = cluster.members()["etcd-0"]
+    os.kill(survivor, signal.SIGSTOP)
+    try:
+        assert "v2 keys" in cluster.run("recover", "quorum", "--yes", code=3).err
+    finally:
+        os.kill(survivor, signal.SIGCONT)
+    repair = ("repair", "--yes", "--rebuild")
+    assert "v2 keys" in cluster.run(*repair, code=3).err
+    report = json.loads(cluster.run(*repair, "--accept-data-loss", "-o", "json").out)
+    in_shell(cluster, report["afterwards"][0]["commands"][0]["line"])
+    assert keys_in(exported(cluster)) == KEYS

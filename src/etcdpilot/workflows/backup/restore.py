@@ -11,6 +11,7 @@ from etcdpilot.backups.directory import looks_unmounted
 from etcdpilot.backups.interface import StorePair
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.backups.plain_snapshot import BackupInput
+from etcdpilot.backups.v2_keys import export_v2
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.diagnosing.histories import sides_of
 from etcdpilot.libs.snapshot.values import Manifest
@@ -325,15 +326,13 @@ class QuorumRecovery:
             self.report(doing)
         if earlier is not None:
             gathering.include(earlier)
-        # `recover` promises an export of the v2 keys. `repair` promises to ask before they go.
-        exports_v2 = context.wanted.serves_v2 and bool(gathering.running) and not context.repair_id
         wish = SourceWish(
             named,
             history_of(named, inputs, sides, logs) if named and separate else (),
             is_split=bool(separate),
             covers_logs=True,
             newer=dict(logs.ahead) if logs else (),
-            exports_v2=exports_v2,
+            exports_v2=await counts_on_v2_export(context, gathering),
         )
         all_logs = gathering.logs
         decision = decide(gathering.candidates(), wish)
@@ -416,6 +415,18 @@ class QuorumRecovery:
         """Deletes the copies of the members' data if the recovery was declined or called off."""
         if self.gathering is not None and not self.needs_copies:
             self.gathering.discard()
+
+
+async def counts_on_v2_export(context: ClusterContext, gathering: SurvivorCollector) -> bool:
+    """Tell whether an export takes the place of the consent to drop the v2 keys.
+
+    It does for `recover`; `repair` always asks. The export is tried, because a member that has
+    restarted without a quorum runs, but serves no client.
+    """
+    has_keys = context.wanted.serves_v2 and any(gathering.v2_keys.values())
+    if context.repair_id or not (has_keys and gathering.running):
+        return False
+    return (await export_v2(context.connection, context.wanted, context.hosts)).copy is not None
 
 
 async def sides_among(

@@ -218,6 +218,9 @@ class OwnMembers:
             raise dialog.unhealthy
         if command.verb in RESTORES:
             run.user.show_restored(cluster)
+            if (done := restore.completed_restore(cluster.state)) and done.v2_before:
+                importing = Command("kv import {} --api v2", done.v2_before)
+                run.report.afterwards.append(Remedy("To write back the v2 keys:", importing))
         return None
 
     async def change_for(self, repair: Repair, run: RepairRun, files: AsyncExitStack) -> Change:
