@@ -341,11 +341,14 @@ class SurvivorCollector:
     async def snapshot_of(self, name: str) -> Path:
         context = self.context
         assert context is not None
-        store = DirectoryStore(self.state.backups)
+        # It is plain. So where backups are encrypted, it must not outlast the recovery.
+        encrypts = Keyring.of(context.wanted, self.state).settings.encrypt_to
+        folder = recovery_folder(self.state) / ".snapshots" if encrypts else self.state.backups
+        store = DirectoryStore(folder)
         saved = await save_to_store(
             context.connection, name, context.wanted.name, store, context.clock
         )
-        return self.state.backups / saved.manifest.snapshot_name
+        return folder / saved.manifest.snapshot_name
 
     async def from_snapshot(self, name: str) -> Survivor:
         path = await self.snapshot_of(name)
