@@ -51,7 +51,9 @@ def put_and_wait_for_recorder(demo: Operated, key: str, value: str) -> int:
 
 
 def periods(demo: Operated, *options: str) -> list[dict[str, object]]:
-    return demo.namespace.laptop.json_output("-f", demo.file, "backup", "list", *options)["periods"]
+    return demo.namespace.laptop.json_output(
+        "-f", demo.file, "backup", "list", "--no-kept-copies", *options
+    )["periods"]
 
 
 def test_the_recording_has_no_gap_after_an_upgrade_and_a_new_operator(demo: Operated):

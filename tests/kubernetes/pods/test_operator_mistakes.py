@@ -37,7 +37,9 @@ def used_up(demo: Operated, resource: str) -> Iterator[None]:
 
 def test_a_new_operator_backs_up_and_repairs_although_the_spec_is_invalid(demo: Operated):
     def backups() -> set[str]:
-        listing = demo.namespace.laptop.json_output("-f", demo.file, "backup", "list")
+        listing = demo.namespace.laptop.json_output(
+            "-f", demo.file, "backup", "list", "--no-kept-copies"
+        )
         return {each["name"] for each in listing["backups"]}
 
     demo.change(backup={"schedule": "1m", "keep": {"last": 1}})
