@@ -164,12 +164,12 @@ def test_a_disk_that_is_full_on_one_host_is_told_before_anything_stops(site: Sit
     built(site)
     site.lab.hosts[1].run("head -c 180000000 /dev/zero >/var/lib/etcd/member.filler", check=False)
     before = [pid(host) for host in site.lab.hosts]
-    failed = site.run("restore", "s.db", *MEANT, code=5)
+    failed = site.run("restore", "s.db", *MEANT, code=3)
     assert "not enough space" in failed.stderr and "etcd-1" in failed.stderr
     assert [pid(host) for host in site.lab.hosts] == before and site.healthy()
     assert site.ctl("get", "kept", "--print-value-only") == "after the backup\n"
     site.lab.hosts[1].run("rm /var/lib/etcd/member.filler")
-    site.run("restore", *MEANT)
+    site.run("restore", "s.db", *MEANT)
     is_restored(site)
     assert "member.aside-" in site.lab.hosts[1].output_of("ls /var/lib/etcd")
 

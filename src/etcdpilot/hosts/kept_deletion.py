@@ -50,6 +50,13 @@ inodes() { stat -L -c %d:%i -- "$@" 2>/dev/null; }
 inodes / >/dev/null || inodes() { stat -L -f %d:%i -- "$@" 2>/dev/null; }
 describe() { stat -c '%i %s %y' -- "$1" 2>/dev/null || stat -f '%i %z %m' -- "$1"; }
 has_own() { while read -r inode; do case $own in *" $inode "*) return 0 ;; esac; done; return 1; }
+open_inodes() {
+    for open in /proc/[0-9]*/fd/*; do
+        [ ! -f "$open" ] || set -- "$@" "$open"
+        [ $# -lt 200 ] || { inodes "$@"; set --; }
+    done
+    [ $# = 0 ] || inodes "$@"
+}
 require_unlocked() { # bbolt's lock also shows the processes that /proc hides
     if [ ! -d /proc/self ]; then
         [ -z "$(lsof -t -- "$1" 2>/dev/null)" ] || hold open
@@ -67,11 +74,7 @@ guard() {
         shift 2
     done
     [ "member.$(cat -- "${copy%/*}/member.repair/stamp" 2>/dev/null)" != "${copy##*/}" ] || hold rebuild
-    for process in /proc/[0-9]*; do
-        set --
-        for open in "$process"/fd/*; do [ ! -f "$open" ] || set -- "$@" "$open"; done
-        [ $# = 0 ] || ! inodes "$@" | has_own || hold open
-    done
+    ! open_inodes | has_own || hold open
     for_parts of_kind database require_unlocked || exit
     fingerprint=$(for_files describe | cksum)
     [ "${expected:-$fingerprint}" = "$fingerprint" ] || hold changed
@@ -83,7 +86,7 @@ guard() {
 DELETE_KEPT = (
     GUARDS
     + r"""
-flush() { sync -f -- "${part%/*}/" 2>/dev/null || sync; }
+flush() { sync -- "$part" 2>/dev/null || sync -- "${part%/*}/" 2>/dev/null || sync; }
 remove_folder() { [ ! -d "$part" ] || rmdir -- "$part"/$hex-$hex.wal "$part" 2>/dev/null || :; }
 for_parts of_kind database rm -f -- && for_parts flush && for_files rm -f -- && for_parts remove_folder || exit
 for folder in "$copy/member" "$copy"; do

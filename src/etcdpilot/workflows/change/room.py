@@ -7,7 +7,7 @@ arithmetic. A disk that cannot be measured refuses nothing.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
@@ -41,6 +41,7 @@ from etcdpilot.observing.members.member_status import ask_only
 
 if TYPE_CHECKING:
     from etcdpilot.hosts.failed_start_scripts import RunScript
+    from etcdpilot.model.etcd.answers import MemberStatus
     from etcdpilot.model.reports.kept_copies import KeptCopy
     from etcdpilot.model.reports.starts import StartQuestion
     from etcdpilot.model.state.restore_record import RestoreSource
@@ -165,8 +166,10 @@ async def with_room_to_join(plan: Plan, context: ClusterContext) -> Plan:
     corrections = [each for x in steps if isinstance(x, EmptyMembers) for each in x.corrections]
     if plan.refusals or not (corrections or (own and context.wanted.has_hosts)):
         return plan
+    voting = tuple(name for name, state in plan.start.states if state is MemberState.VOTING)
+    statuses = (await ask_only(context.connection, voting)).answers
     if not corrections:
-        demands = [await demand_to_join(name, plan, context) for name in own]
+        demands = [demand_to_join(name, plan, statuses) for name in own]
         return replace(plan, refusals=await own_refusals(demands, context))
     from etcdpilot.hosts.foreign_member import ForeignMember
 
@@ -174,17 +177,15 @@ async def with_room_to_join(plan: Plan, context: ClusterContext) -> Plan:
     for correction in corrections:
         for member in filter(correction.target.is_for, context.installed):
             data = ForeignMember(member).data_of(correction)
-            demand = await demand_to_join(correction.name, plan, context)
+            demand = demand_to_join(correction.name, plan, statuses)
             requests.append(RoomRequest(data.run_script, data.place, demand))
     return replace(plan, refusals=await room_refusals(requests))
 
 
-async def demand_to_join(name: str, plan: Plan, context: ClusterContext) -> RoomDemand:
-    """The leader sends its whole file, and any voter may lead by then."""
-    voting = [x for x in plan.start.voters if plan.start.state_of(x) is MemberState.VOTING]
-    others = [each for each in voting if each not in (name, retired(name))]
-    statuses = (await ask_only(context.connection, tuple(others or voting))).answers
-    largest = max((each.db_size for each in statuses.values()), default=None)
+def demand_to_join(name: str, plan: Plan, statuses: Mapping[str, MemberStatus]) -> RoomDemand:
+    """The leader sends its whole file, and any other voter may lead by then."""
+    others = (status for each, status in statuses.items() if each not in (name, retired(name)))
+    largest = max((each.db_size for each in others), default=None)
     return RoomDemand(name, Filling.JOIN, largest, works(name, plan))
 
 

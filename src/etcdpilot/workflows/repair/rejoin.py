@@ -69,7 +69,7 @@ class VolumeRejoin:
         plan = plan_of(inputs, steps, refusals, without=WAS_READ)
         if plan.refusals or cure is not Cure.REJOIN or VolumeAction.SET_ASIDE not in self.actions:
             return plan
-        demand = await demand_to_join(name, plan, context)
+        demand = demand_to_join(name, plan, inputs.observed.etcd.answers)
         request = RoomRequest(self.member.run_script, self.member.place, demand)
         return replace(plan, refusals=await room_refusals([request]))
 
