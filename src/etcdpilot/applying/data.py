@@ -3,11 +3,13 @@
 from contextlib import suppress
 
 from etcdpilot.applying.context import StepContext
+from etcdpilot.applying.given_up import judge_if_returned
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.data_files import KEEP_COPY
 from etcdpilot.hosts.interface import COPY_SECONDS
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import HostFailed, Refused
+from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.state.installed import machine_at
 from etcdpilot.model.steps.steps import FreeHosts, KeepCopy, MoveData, MoveDataAside, RenameData
@@ -33,10 +35,19 @@ async def renamed(name: str, path: str, suffix: str, context: StepContext) -> st
 
 
 async def move_aside(step: MoveDataAside, context: StepContext) -> None:
+    await judge_if_returned(step.member, context)
     kept = await renamed(step.member, step.path, time_suffix(context), context)
     if kept:
         note_kept(context.state, step.member, kept)
-        note_place(context.state, step.member, kept)
+        note_place(context.state, step.member, kept, holder_of(step.member, context))
+
+
+def holder_of(member: str, context: StepContext) -> str:
+    """Name a member as the list of kept copies will, once a successor has its name."""
+    name, wanted = plain_name(member), context.wanted
+    host = wanted.machine(member).host
+    is_elsewhere = name in wanted.names and wanted.member(name).host != host
+    return f"{name}@{host}" if is_elsewhere and wanted.abilities.has_shell else name
 
 
 async def keep_copy(step: KeepCopy, context: StepContext) -> None:

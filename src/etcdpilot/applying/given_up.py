@@ -29,6 +29,7 @@ from etcdpilot.observing.keys.kubernetes_keys import serves_kubernetes
 from etcdpilot.observing.starts.data_files import data_at
 from etcdpilot.state.given_up import note_given_up, note_place
 from etcdpilot.state.records import GIVEN_UP
+from etcdpilot.state.restores import has_switched, unfinished
 
 COMPARING_SECONDS = 1.0
 READING_SECONDS = 60.0
@@ -97,6 +98,21 @@ async def note_stopped(
     note_given_up(context.state, ranked, context.clock.now())
     for name, path in rescued.items():
         note_place(context.state, name, path)
+
+
+async def judge_if_returned(name: str, context: StepContext) -> None:
+    """Judge a lost member that may have come back after the stop of an unfinished restore."""
+    restore = unfinished(context.state)
+    if restore is None or name in restore.members or not has_switched(context.state, restore):
+        return
+    if any(each.member == name and not each.name for each in context.state.read(GIVEN_UP)):
+        return
+    data, source = await files_of(name, context), restore.source
+    if data and data.cluster_id != restore.cluster_id and goes_beyond(data, source):
+        copy = DataCopy(name, "").with_files(data)
+        (own,) = as_sides([copy], is_of_kubernetes=source.programs.kubernetes)
+        side = restore.lost if name in restore.lost else own.side
+        note_given_up(context.state, [replace(own, side=side)], context.clock.now())
 
 
 async def judge_old_members(

@@ -112,6 +112,7 @@ class Planner:
         self.cluster = cluster
         self.proposals: dict[DashboardAction, PlanForAction] = {}
         self.afterwards: dict[str, EtcdpilotError] = {}  # by run: what is left to do after it
+        self.ways_back: dict[str, list[WayBack]] = {}  # by run
         self._tasks: set[asyncio.Task[None]] = set()
 
     def propose(self, action: DashboardAction, *, fresh: bool = False) -> PlanForAction:
@@ -192,6 +193,8 @@ class Planner:
         elif dialog.begun.is_set():
             if proposal.error is not None and (name := self._newest()):
                 self.afterwards[name] = proposal.error
+            if dialog.ways_back and (name := self._newest()):
+                self.ways_back[name] = dialog.ways_back
             self.proposals.clear()  # they were made for the cluster as it was
         proposal.approving, proposal.made = None, time.monotonic()
         self.cluster.look_again()

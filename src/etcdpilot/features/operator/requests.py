@@ -22,6 +22,7 @@ TAKE_VALUES = dict.fromkeys(("--lost", "--member"), "a member") | {
     REVISION: "a revision",
 }
 BACKUP = re.compile(r"([A-Za-z0-9][\w.-]*/)?[A-Za-z0-9][\w.-]*", re.ASCII)  # never a path
+KEPT_CLAIM = re.compile(r"[a-z0-9][\w.-]*:pvc/[a-z0-9][a-z0-9.-]*", re.ASCII)
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,9 +79,8 @@ def read_request(text: str) -> OperatorRequest:
             words[:2] = [" ".join(words[:2])]  # a printed time has spaces
         options.append((name, checked(text, name, words.pop(0)) if name in TAKE_VALUES else ""))
     moments = [name for name, _ in options if name in (AT, REVISION)]
-    if verb == RESTORE and (
-        len(moments) + bool(backup) != 1 or not BACKUP.fullmatch(backup or "x")
-    ):
+    is_name = BACKUP.fullmatch(backup or "x") or KEPT_CLAIM.fullmatch(backup)
+    if verb == RESTORE and (len(moments) + bool(backup) != 1 or not is_name):
         raise wrong(text, f"Name one of these: a backup in the store, latest, {AT} or {REVISION}.")
     return OperatorRequest(verb, backup, tuple(options))
 

@@ -10,12 +10,13 @@ from etcdpilot.backups.stream.newest import NewestData
 from etcdpilot.backups.stream.point_in_time import rebuilt
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.features.operator.conditions import timestamp
-from etcdpilot.features.operator.requests import RESTORE, OperatorRequest
+from etcdpilot.features.operator.requests import KEPT_CLAIM, RESTORE, OperatorRequest
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.workflows.backup.restore import SnapshotFile, terms_for
 from etcdpilot.workflows.backup.restore_checks import require_newest
 from etcdpilot.workflows.context.backup_stores import store_of
+from etcdpilot.workflows.context.kept_copies import opened_copy
 from etcdpilot.workflows.context.recorded_changes import chains_in
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.repair.backups import LATEST
@@ -57,6 +58,12 @@ async def with_newest_data(advice: Remedy, cluster: SelectedCluster) -> Remedy:
 async def source_of(
     request: OperatorRequest, cluster: SelectedCluster
 ) -> AsyncIterator[RequestedSnapshot]:
+    if KEPT_CLAIM.fullmatch(request.backup):
+        async with cluster.open() as context, opened_copy(context, request.backup) as kept:
+            terms = terms_for(cluster.state, None, of_another=request.has("--of-another-cluster"))
+            snapshot = SnapshotFile(kept.path, kept.name, terms, kept.is_temporary)
+            yield RequestedSnapshot(snapshot, request, tuple(kept.notes))
+        return
     store, name = store_of(cluster.wanted, cluster.state), cluster.wanted.name
     moment, of_another = request.moment, request.has("--of-another-cluster")
     chains = chains_in(store, name, cluster.state)

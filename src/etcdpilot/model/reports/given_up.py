@@ -18,11 +18,11 @@ def given_up_beside(
     staying = [x for x in copies if x not in leaving and (x.name in keeps or not keeps)]
 
     def has_own_writes(copy: DataCopy) -> bool:
-        if copy.has_no_write or copy.is_settled or copy.name in keeps or not copy.revision:
+        if copy.has_no_write or copy.is_settled or copy.name in keeps:
             return False
-        if keeps:
+        if keeps and (copy.revision or copy.log.committed):
             return bool(copy.leader) or copy.found_in.isdisjoint(keeps)
-        return not may_set_aside(copy, staying)
+        return bool(copy.revision) and not may_set_aside(copy, staying)
 
     own = as_sides([x for x in copies if x not in staying and has_own_writes(x)])
     names = set(map(owner_of, leaving))

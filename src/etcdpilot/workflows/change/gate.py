@@ -25,6 +25,7 @@ from etcdpilot.model.next_step import Topic
 from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.reports.clearance import PlannedLoss, open_topic
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
+from etcdpilot.model.reports.given_up import given_up_beside
 from etcdpilot.model.reports.histories import History
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.correction_steps import RecordCorrections
@@ -75,6 +76,8 @@ async def through_gate(
     # 1. Between histories, only the user chooses.
     if held_back := until_history_is_chosen(plan, stakes, evidence, consent):
         return held_back
+    gone = [each for each in copies if stakes.gives_up(each)]
+    context.given_up = tuple(given_up_beside(copies, gone, consent.keeps))
 
     # 2. A cluster that is down must not start beside its predecessor, or behind its backups.
     has_quorum = any(each.leader for each in copies)

@@ -34,6 +34,7 @@ async def record_given_up(context: LockedContext) -> None:
             for each in context.given_up
         )
         note_given_up(context.state, copies, context.clock.now())
+        context.given_up = ()
 
 
 @asynccontextmanager

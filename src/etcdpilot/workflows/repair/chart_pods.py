@@ -43,6 +43,7 @@ from etcdpilot.observing.pods.pod_groups import workload_of
 from etcdpilot.observing.pods.rollouts import awaiting_update, is_rolling
 from etcdpilot.state.directory import LockedState
 from etcdpilot.workflows.context.over_pods import FoundPods
+from etcdpilot.workflows.repair.going_back import must_go_back
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
 from etcdpilot.workflows.repair.pod_rejoin import ChartRejoin, EmptyDirRejoin
 from etcdpilot.workflows.repair.pods import ChartRepair
@@ -59,6 +60,7 @@ async def chart_of(
     if not diagnosis.evidence.pods:
         return None
     chart = ChartMembers(cluster, diagnosis, attempts)
+    chart.goes_back = must_go_back(run)
     lacks_pod = bool(chart.faults and failing_pods(diagnosis.evidence))
     if cluster.pods and (attempts.made or (lacks_pod and run and not run.dry_run)):
         chart.note_rollout(cluster.pods)
@@ -78,11 +80,12 @@ class ChartMembers(VolumeMembers):
     reports: Mapping[str, DataReport] = {}  # of the volumes that were read
     unusable: Collection[str] = ()
     rollout: Finding | None = None  # that goes on after a repair
+    goes_back = False
 
     @property
     def needs_reading(self) -> bool:
         return self.volumes is None and (
-            is_under_repair(self.diagnosis.evidence) or self.can_read()
+            is_under_repair(self.diagnosis.evidence) or self.can_read() or self.goes_back
         )
 
     def note_rollout(self, found: FoundPods) -> None:
@@ -105,7 +108,7 @@ class ChartMembers(VolumeMembers):
     def can_rebuild(self) -> bool:
         """A rebuild stops all pods, which only data on claims survives."""
         has_claims = self.volumes is not None and self.volumes.has_claims
-        return has_claims and bool(self.unusable or self.picture.histories)
+        return has_claims and bool(self.unusable or self.picture.histories or self.goes_back)
 
     async def complete_picture(self, found: FoundPods, run: RepairRun, requested: str = "") -> None:
         """`requested`: a member that the user wants to rejoin, whatever ails it."""
@@ -113,7 +116,8 @@ class ChartMembers(VolumeMembers):
         self.namespace = found.kubectl.namespace
         self.rebuild, note = volumes.rebuild, found.group.repair_note
         self.faults += [INTERRUPTED] if note else []
-        if note.isdecimal() or self.picture.histories:  # a rebuild reads all volumes by itself
+        # A rebuild reads all volumes by itself.
+        if note.isdecimal() or self.picture.histories or self.goes_back:
             self.picture = replace(self.picture, is_rebuilding=note.isdecimal())
             return
         advisers = advisers_of(self.diagnosis.evidence)

@@ -8,30 +8,42 @@ import posixpath
 from collections.abc import Iterator
 from contextlib import AsyncExitStack
 from dataclasses import replace
+from pathlib import Path
+from urllib.parse import quote
 
 from etcdpilot.files.atomic_writes import writing
+from etcdpilot.files.permissions import make_directory
 from etcdpilot.files.scratch import scratch_folder
-from etcdpilot.hosts.member_data import MemberData
+from etcdpilot.hosts.member_data import MemberData, new_stamp
 from etcdpilot.libs.salvage.new_member import write_raised_snapshot
-from etcdpilot.model.advice import Remedy
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import LeftUnhealthy, Refused
 from etcdpilot.model.etcd.space import quota_in
 from etcdpilot.model.next_step import REBUILD, REPAIR, NextStep, Repair
 from etcdpilot.model.repair_picture import Cure, Move, Picture
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.disk_room import Filling, RoomDemand
+from etcdpilot.model.reports.way_back import best_of_each_side, by_repair
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.embedded_etcd import Embedded, K3s
 from etcdpilot.planning.checks.copies import Stakes, clearance_refusal
+from etcdpilot.state.restores import keep_fetched
+from etcdpilot.workflows.backup.given_up import given_up_by
 from etcdpilot.workflows.change.failed_starts import question_about
 from etcdpilot.workflows.change.room import RoomRequest, room_refusals
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
+from etcdpilot.workflows.repair.going_back import (
+    SET_ASIDE_FOLDER,
+    must_go_back,
+    without_present_data,
+)
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
 from etcdpilot.workflows.repair.rebuild import NewCluster, Rebuild
 from etcdpilot.workflows.repair.rebuild_change import RebuildChange
 from etcdpilot.workflows.repair.remains import Remains
 from etcdpilot.workflows.repair.stopped_data import has_active_unit
 from etcdpilot.workflows.repair.symptoms import cause_of
+from etcdpilot.workflows.repair.volume_change import volumes_locked
 
 # $1 the name of a file that was sent.
 PUBLISH = 'mv -T -- "$new/$1" "$data/$1" && rm -rf -- "$new" && sync -f -- "$data"'
@@ -52,9 +64,12 @@ class EmbeddedMembers(ForeignMembers):
         super().__init__(cluster, diagnosis, attempts)
         self.hosts = {each.name: each for each in cluster.config.installed}
         self.is_given_up = bool(run and REBUILD in run.options and not self.picture.has_quorum)
-        if self.is_given_up:
-            everyone = [each.name for each in self.picture.members]
-            self.picture = replace(self.picture.giving_up(everyone), histories=())
+        self.way_back = run.backup if run and must_go_back(run) else None
+        if self.way_back:
+            self.is_given_up = True
+            self.go_back()
+        elif self.is_given_up:
+            self.picture = without_present_data(self.picture)
 
     def ways(self, move: Move, picture: Picture) -> Iterator[NextStep]:
         if move.cure is Cure.REBUILD and self.is_given_up:
@@ -65,8 +80,12 @@ class EmbeddedMembers(ForeignMembers):
         member = self.hosts[name]
         if runs or await has_active_unit(member):
             what = f"{name} is not stopped, so a snapshot could lack its last writes."
-            raise Refused(what, remedy=member.manager.recovery, code="REF-044")
+            remedy = Remedy(member.manager.recovery).replacing(self.with_kept_copy)
+            raise Refused(what, remedy=remedy, code="REF-044")
         return False
+
+    def with_kept_copy(self, command: Command) -> Command:
+        return command.option("--backup", self.way_back) if command.verb == "repair" else command
 
     async def start(self, name: str) -> None:
         """The user does that."""
@@ -94,7 +113,29 @@ class EmbeddedMembers(ForeignMembers):
                 stakes = Stakes(abandoned=frozenset(data))  # by the steps that the user takes
                 if refusal := clearance_refusal(stakes, change.clearance):
                     raise refusal.error
+                self.keep_given_up(change)
                 raise await self.handed_over(new, change.left_out, run)
+
+    def keep_given_up(self, change: RebuildChange) -> None:
+        """Save the best copy of each side on this machine.
+
+        The user's steps rename or delete the data and the members, so no name on a host would last.
+        """
+        snapshots = {each.name: Path(each.source.path) for each in change.remains.found}
+        report, stamp = change.run.report, new_stamp()
+        with volumes_locked(change.rebuild, None) as state:
+            folder = state.root.absolute() / SET_ASIDE_FOLDER
+            named = (
+                replace(each, name=str(folder / f"{quote(each.member, safe='')}.{stamp}.db"))
+                for each in given_up_by(change.decision, change.remains)
+            )
+            for copy in best_of_each_side(named):
+                make_directory(folder)
+                keep_fetched(state, snapshots[copy.member], copy.name)
+                report.given_up.append(copy)
+        manager = self.diagnosis.evidence.manager
+        stop = Remedy("On each host, after the restore:", manager.stop, "Then from here:")
+        report.way_to = lambda copy: replace(by_repair(copy), before=stop)
 
     async def handed_over(
         self, new: NewCluster, left_out: tuple[str, ...], run: RepairRun

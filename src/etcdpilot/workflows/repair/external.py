@@ -24,6 +24,7 @@ from etcdpilot.workflows.repair.chart_pods import chart_of
 from etcdpilot.workflows.repair.containers import ContainerMembers, larger_quota, rebuild_of
 from etcdpilot.workflows.repair.embedded import EmbeddedMembers
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
+from etcdpilot.workflows.repair.going_back import GOING_BACK, must_go_back
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.lost_hosts import probed_external
 from etcdpilot.workflows.repair.next_step import answers_in, next_step
@@ -45,9 +46,10 @@ async def foreign_step(
 ) -> tuple[RepairPlatform, NextStep | None]:
     """`is_settled`: no member is still starting after a repair."""
     platform: VolumeMembers
+    goes_back = must_go_back(run)
     if chart := await chart_of(cluster, diagnosis, attempts, run if is_settled else None):
         if chart.needs_reading:
-            cause = next(iter(chart.faults), INTERRUPTED)
+            cause = GOING_BACK if goes_back else next(iter(chart.faults), INTERRUPTED)
             return chart, Repair.by(cause, REPAIR, "Compare the volumes, and repair them")
         platform = chart
     elif rebuild := rebuild_of(cluster.config.installed):
@@ -59,8 +61,12 @@ async def foreign_step(
     else:
         services = ServiceMembers(cluster, diagnosis, attempts)
         await services.complete_picture(run)
+        if goes_back:
+            services.go_back()
         return services, services.with_new_hosts(services.with_other_hosts(await step_on(services)))
-    if run is not None:
+    if goes_back:
+        platform.go_back()
+    elif run is not None:
         platform.honour_choice(run)
     step = await step_on(platform)
     if run is not None and isinstance(step, Question) and step.topic is Topic.HISTORY:
@@ -134,4 +140,4 @@ async def step_on(platform: ForeignMembers) -> NextStep | None:
 
 def needs_no_login(repair: Repair) -> bool:
     is_start = repair.move.cure in (Cure.CORRECT, Cure.START) and repair.command is None
-    return is_start or repair.move.cure is Cure.FINISH_REBUILD
+    return is_start or repair.move.cure is Cure.FINISH_REBUILD or repair.cause == GOING_BACK

@@ -66,6 +66,7 @@ from etcdpilot.workflows.repair.adoption import (
 )
 from etcdpilot.workflows.repair.foreign_certificates import MemberLeaf, unusable_leaves
 from etcdpilot.workflows.repair.foreign_picture import edits_for, foreign_picture
+from etcdpilot.workflows.repair.going_back import GOING_BACK, must_go_back, without_present_data
 from etcdpilot.workflows.repair.guesses import is_guess, question_about_guess
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
 from etcdpilot.workflows.repair.next_step import ABOUT_HISTORIES
@@ -110,6 +111,13 @@ class ForeignMembers:
             is_expired=picture.is_expired or bool(self.leaves and cluster.ca_key),
             has_mistakes=bool(self.unfinished or self.mistakes() or self.by_api("member update")),
         )
+
+    def go_back(self) -> None:
+        """Count all present data as given up, so that the next move is a rebuild."""
+        findings = (GOING_BACK, *self.diagnosis.findings)
+        self.diagnosis = replace(self.diagnosis, findings=findings)
+        self.faults = [GOING_BACK, *self.faults]
+        self.picture = without_present_data(self.picture)
 
     def leaves_at_fault(self) -> list[MemberLeaf]:
         evidence = self.diagnosis.evidence
@@ -240,6 +248,8 @@ class ForeignMembers:
         lacks_hosts = len(config.installed) < max(diagnosis.quorum.voters, 1)
         access = MORE_ACCESS if lacks_hosts and diagnosis.evidence.manager.allows_repair else None
         follow = f"Follow the finding {fault.rule} of {fault.subject}."
+        if fault == GOING_BACK:
+            follow = "Going back must stop and start all members, and their data must survive that."
         files = ", ".join(f"{x.path('cert-file')} of {x.member.name}" for x in self.leaves)
         unusable = Remedy(f"These certificates cannot be used: {files}.", WITH_CA_KEY)
         signing = unusable if self.leaves and not self.cluster.ca_key else None
@@ -273,7 +283,7 @@ class ForeignMembers:
 
     async def needs_rebuild(self, run: RepairRun, _remains: object) -> bool:
         """Return False if a cluster that had no quorum serves now."""
-        if not self.diagnosis.quorum.holds:
+        if not (self.diagnosis.quorum.holds or must_go_back(run)):
             with suppress(EtcdpilotError):
                 async with open_members(self.cluster.config) as (_, connection):
                     members = (await look_at_members(connection, effort=Effort.NONE)).members

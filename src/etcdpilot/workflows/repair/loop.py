@@ -54,6 +54,7 @@ from etcdpilot.workflows.repair.adoption import (
 )
 from etcdpilot.workflows.repair.external import foreign_step
 from etcdpilot.workflows.repair.foreign_members import is_ours
+from etcdpilot.workflows.repair.going_back import must_go_back, use_restore
 from etcdpilot.workflows.repair.guesses import is_guess, question_about_guess, wording_of
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.losses import REBUILDS, explained, kept_for
@@ -124,6 +125,8 @@ class RepairLoop:
             run.user.tell(f"An earlier repair has adopted this cluster. Using {file}")
             run.report.cluster_file = str(file)
         elif step is None:
+            if run.backup and must_go_back(run) and not run.report.changes:
+                raise use_restore(run.backup)
             self.show_doubts(diagnosis)
             self.describe_if_rebuilt(diagnosis)
             return True

@@ -19,11 +19,13 @@ from etcdpilot.model.next_step import Repair
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.clearance import Clearance, PlannedLoss
 from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.given_up import as_sides
 from etcdpilot.model.reports.histories import with_writes
 from etcdpilot.model.steps.step_facts import DataEffect
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
 from etcdpilot.observing.installed.routes import distinct_url
 from etcdpilot.state.directory import LockedState
+from etcdpilot.state.given_up import note_place
 from etcdpilot.workflows.change.failed_starts import question_about
 from etcdpilot.workflows.context.cluster_context import ClusterContext, with_lock
 from etcdpilot.workflows.repair.interface import RepairRun
@@ -42,6 +44,7 @@ class OldMembers:
     stamp: str = field(default_factory=new_stamp)
 
     async def carry_out(self, repair: Repair, state: LockedState) -> None:
+        self.state = state
         context = context_for_files(state, self.take)
         await follow(
             with_lock(context, state), partial(self.plan, repair.consent), self.run, repair
@@ -56,6 +59,8 @@ class OldMembers:
 
     async def plan(self, consent: Consent, context: ClusterContext) -> Plan:
         context.clearance = self.clearance(consent)
+        later, has_nodes = context.clearance.loss.others, bool(self.supervisor.control_planes)
+        context.given_up = tuple(as_sides(later, is_of_kubernetes=has_nodes))
         stop = VolumeAction.STOP_NODES if self.supervisor.control_planes else VolumeAction.STOP
         actions = [stop] if self.may_have_run else [stop, VolumeAction.RETIRE]
         names = tuple(self.supervisor.members)
@@ -90,7 +95,11 @@ class OldMembers:
         edits = (Rejoin(target),)
         correction = MemberCorrection(target, edits, self.stamp, place.data, place.wal, name, url)
         await member.set_data_aside(correction)
-        report.kept.append((place.host, f"{place.data}/member.{self.stamp}"))
+        kept = f"{place.data}/member.{self.stamp}"
+        report.kept.append((place.host, kept))
+        # A member of the new cluster may have its name.
+        holder = f"{place.name}@{place.host}" if place.host else place.name
+        note_place(self.state, place.name, kept, place.name if name in self.rejoining else holder)
         if name in self.rejoining:
             await member.begin(correction)
         elif installed.manager.owns_members:

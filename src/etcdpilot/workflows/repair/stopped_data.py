@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 
 from etcdpilot.hosts.member_data import MemberData
@@ -22,8 +23,10 @@ from etcdpilot.model.repair_picture import (
     Seat,
     ServiceState,
 )
+from etcdpilot.model.reports.way_back import WayBack
 from etcdpilot.model.spec.embedded_etcd import Embedded
 from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.planning.repair.table import moves
 from etcdpilot.workflows.backup.salvage import not_in_use
 from etcdpilot.workflows.repair.interface import RepairRun
@@ -106,8 +109,23 @@ async def repair_stopped(user: StoppedByUser, run: RepairRun, home: Path | None)
     prune = Command("backup prune --data-dir {}", place.data, selects=False)
     rebuild.prune = prune.option("--wal-dir", place.options.get("wal-dir"))
     change = RebuildChange(run, repair, rebuild, needs_rebuild, is_directory=True)
+    run.report.way_to = partial(way_in_directory, user, change)
     with volumes_locked(rebuild, home) as state:
         await change.carry_out(state)
     if run.dry_run and run.report.plans:
         raise LeftUnhealthy("A repair is needed. This dry run has changed nothing.")
     return change.left_out
+
+
+def way_in_directory(user: StoppedByUser, change: RebuildChange, copy: GivenUpCopy) -> WayBack:
+    """Name the copy by its path: no cluster is selected that would know its member."""
+    place, installed = user.data.place, user.installed
+    copy = replace(copy, name=copy.name.removeprefix(f"{copy.member}:"))
+    repair = Command("repair --data-dir {}", place.data, selects=False)
+    repair = repair.option("--wal-dir", None if installed else place.options.get("wal-dir"))
+    stop = Remedy("Stop the member first.", installed.manager.stop if installed else None)
+    staying = (each for each in change.stored if each.name not in change.left_out)
+    urls = [url for each in staying for url in each.client_urls if url.startswith("http://")]
+    # Without endpoints, a command finds the etcd of this machine, and its certificates.
+    endpoints = "" if installed else ",".join(urls)
+    return WayBack(copy, repair.plus("--rebuild --backup {}", copy.name), stop, endpoints)

@@ -23,8 +23,9 @@ from etcdpilot.model.repair_picture import (
 )
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
-from etcdpilot.model.steps.volume_steps import VolumeAction
+from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
 from etcdpilot.state.directory import LockedState
+from etcdpilot.state.given_up import note_place
 from etcdpilot.state.lock import locked
 from etcdpilot.workflows.change.cluster_lock import hosts_locked
 from etcdpilot.workflows.context.cluster_context import ClusterContext, open_external, with_lock
@@ -129,8 +130,9 @@ class VolumeMembers(ForeignMembers, ABC):
             had_data = (
                 VolumeAction.SET_ASIDE in rejoin.actions and (await rejoin.member.look()).files
             )
-            opened.change_volumes, opened.volume_copies = rejoin.take, self.volume_copies
             state = held.enter_context(locked(opened.state, "repair", opened.clock.now()))
+            opened.change_volumes = partial(take_and_note, rejoin, name, state)
+            opened.volume_copies = self.volume_copies
             if not run.dry_run:
                 await held.enter_async_context(hosts_locked(opened, state))
             try:
@@ -142,3 +144,12 @@ class VolumeMembers(ForeignMembers, ABC):
                     run.attempts.beside_quorum.append(repair.move)
                 if had_data and rejoin.old_data:
                     run.report.kept.append((rejoin.member.place.name, rejoin.old_data[0]))
+
+
+async def take_and_note(
+    rejoin: VolumeRejoin, name: str, state: LockedState, step: ChangeVolumes
+) -> None:
+    """Take a step of a rejoin, and record where it has put the member's own data."""
+    await rejoin.take(step)
+    if step.action is VolumeAction.SET_ASIDE and rejoin.old_data:
+        note_place(state, name, rejoin.old_data[0], rejoin.member.place.name)

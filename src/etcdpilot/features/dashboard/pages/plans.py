@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from etcdpilot.console.certificates import question_about_clients
+from etcdpilot.console.way_back import way_back_document
 from etcdpilot.features.dashboard.actions import DashboardAction, continuation
 from etcdpilot.features.dashboard.happenings import run_state
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
@@ -89,6 +90,8 @@ def run_page(cluster: WatchedCluster, planner: Planner, name: str, *, changes: b
         head.append(error_view(EtcdpilotError(what, why=why, remedy=remedy), cluster))
     elif left is not None:
         head.append(error_view(left, cluster))
+    ways_back = planner.ways_back.get(run.id, [])
+    head += (notice("warn", paragraphs(each.remedy, cluster)) for each in ways_back)
     if run.interrupted:
         text = "Its process died before it finished. Steps that are done stay done."
         head.append(tag("p", text))
@@ -98,6 +101,7 @@ def run_page(cluster: WatchedCluster, planner: Planner, name: str, *, changes: b
         head.append(run_buttons(cluster, run))
     parts = [("state", joined(head)), ("steps", run_view(cluster, run))]
     document = run_document(run, cluster)
+    document["way_back"] = [way_back_document(each, cluster.selection) for each in ways_back]
     if left is not None:
         document["error"] = [left.what, left.why, rendered(left.advice, cluster.selection)]
     return Page(run.command, parts, document, Command.recorded(run.command), layout="plan")

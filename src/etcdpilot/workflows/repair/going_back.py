@@ -1,0 +1,53 @@
+"""Returns a cluster without a cluster file to a kept copy: `repair --rebuild --backup NAME`.
+
+That is the only repair of a healthy cluster. All its data counts as given up, so the table asks for
+a rebuild, which asks the user. An ordinary backup never has this effect: it is a last resort.
+"""
+
+from dataclasses import replace
+from pathlib import PurePath
+
+from etcdpilot.diagnosing.cluster_state import CLUSTER
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.next_step import REBUILD
+from etcdpilot.model.repair_picture import Cure, Picture
+from etcdpilot.model.reports.kept_copies import split_name
+from etcdpilot.workflows.repair.interface import RepairRun
+
+SET_ASIDE_FOLDER = "set-aside"  # in a state directory
+GOING_BACK = Finding.error(
+    "REF-043", CLUSTER, "You have asked to replace its data with a kept copy.", "", ""
+)
+
+
+def must_go_back(run: RepairRun | None) -> bool:
+    """Tell whether the cluster has yet to return to the kept copy that the user has named.
+
+    An interrupted rebuild is finished first. It was this return, unless it has set that copy aside.
+    """
+    if not (run and run.backup and REBUILD in run.options and names_kept_copy(run.backup)):
+        return False
+    report = run.report
+    cures = {each.move.cure for each in report.moves}
+    if Cure.FINISH_REBUILD in cures and Cure.REBUILD not in cures and report.kept:
+        return any(run.backup.endswith(path) for _, path in report.kept)
+    return Cure.REBUILD not in cures and not report.unverified
+
+
+def names_kept_copy(backup: str) -> bool:
+    path = PurePath(backup)
+    is_own_file = path.parent.name == SET_ASIDE_FOLDER or ".aside-" in path.name
+    return is_own_file or split_name(backup) is not None
+
+
+def without_present_data(picture: Picture) -> Picture:
+    """Nothing is left to choose between histories, if all are given up."""
+    everyone = [each.name for each in picture.members]
+    return replace(picture.giving_up(everyone), histories=())
+
+
+def use_restore(name: str) -> SpecError:
+    remedy = Remedy("To return to that copy anyway:", Command("restore {}", name))
+    return SpecError(f"Nothing needs a repair, so {name} was not used.", remedy=remedy)
