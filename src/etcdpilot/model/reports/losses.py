@@ -23,6 +23,7 @@ class DataTrouble(Enum):
 
     MISSING = "missing"
     DAMAGED = "damaged"
+    OUTDATED = "outdated"
     UNUSABLE = "unusable"  # intact, but its member cannot run with it
     UNREACHABLE = "unreachable"
 
@@ -47,7 +48,9 @@ class LossCause:
     def sentence(self) -> str:
         where = f" in {self.path}" * bool(self.path) + f" on {self.host}" * bool(self.host)
         detail = f": {self.detail.rstrip('.')}" if self.detail else ""
-        return f"The data of {self.member}{where} is {self.trouble.value}{detail}."
+        is_named = self.member != self.path.rpartition("/")[2]  # not just after its directory
+        whose = f" of {self.member}" if is_named or self.host else ""
+        return f"The data{whose}{where} is {self.trouble.value}{detail}."
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,6 +166,8 @@ class LossReport:
             places = tuple(place for place, own in self.unexamined.items() if own == why)
             yield f"Not searched for copies: {listed(places)}. {why}"
         yield from (each.wording(is_choice=not self.used) for each in self.keys)
+        if self.used and not self.keys and self.is_furthest(self.copy(self.used)):
+            yield f"No other copy that was read goes further than {self.used}."
         results = [self.used] if self.used else [each.used.name for each in self.keys]
         for name in dict.fromkeys(results):
             if self.copy(name).is_empty:
@@ -172,20 +177,24 @@ class LossReport:
         if self.advises:
             yield from map(self.offer_of, self.offers)
 
+    def is_furthest(self, copy: ListedCopy) -> bool:
+        others = [each.revision for each in self.copies if each != copy and each.revision]
+        return bool(others) and max(others) <= (copy.revision or 0)
+
     def about_later_writes(self) -> str:
         start = f"Clients can still write to {listed(self.open_ended)}."
-        until = "until it stops" if len(self.open_ended) == 1 else "until they stop"
-        if not self.used:
-            until = "to the side that you give up, until it stops"
         if self.asks_again:
             return f"{start} If the side that you give up gets more writes, you are asked again."
-        return f"{start} Your answer also gives up what they write after this question, {until}."
+        where = "there" if self.used else "on the side that you give up"
+        return (
+            f"{start} Your answer also covers the loss of all writes {where} after this question."
+        )
 
     def offer_of(self, name: str) -> Remedy:
         revision, used = self.copy(name).revision, self.copy(self.used) if self.used else None
         what = f"has revision {revision}" if revision else "may have the data"
         if used is not None and revision:
-            what = f"is newer, with revision {revision} instead of {used.revision}"
+            what = f"goes further, to revision {revision} instead of {used.revision}"
         return Remedy(f"The kept copy {name} {what}. To use it:", self.offers[name])
 
     def paragraphs(self) -> Iterator[Advice]:

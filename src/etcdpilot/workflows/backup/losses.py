@@ -24,7 +24,7 @@ from etcdpilot.model.reports.losses import (
 )
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.survivors import Survivor
-from etcdpilot.model.state.restore_record import RestoreSource
+from etcdpilot.model.state.restore_record import Restore, RestoreSource
 from etcdpilot.planning.checks.data import lost_data
 from etcdpilot.planning.repair.source import SourceDecision
 from etcdpilot.state.places import RECOVERY
@@ -52,7 +52,7 @@ async def survey_of(context: ClusterContext, inputs: PlanningInput) -> LossSurve
     for name, fault in lost_data(inputs).items():
         data = observed.reachable[name].data
         if data.has_member:
-            survey.add_cause(name, DataTrouble.UNUSABLE, f"it is {fault}")
+            survey.add_cause(name, DataTrouble.OUTDATED, f"it is {fault}")
         elif data.lacks_wal:
             survey.add_cause(name, DataTrouble.DAMAGED, "its WAL is missing")
         else:
@@ -85,20 +85,17 @@ def file_row(source: RestoreSource, manifest: Manifest | None) -> ListedCopy:
 
 
 async def loss_by_restore(
-    context: ClusterContext,
-    inputs: PlanningInput,
-    source: RestoreSource,
-    manifest: Manifest | None,
-    lost: Collection[str],
+    context: ClusterContext, inputs: PlanningInput, restore: Restore, manifest: Manifest | None
 ) -> LossReport:
     """Compare the snapshot with the members. Kept copies are offered if none of these serves."""
     survey = await survey_of(context, inputs)
+    source, lost, hosts = restore.source, restore.lost, inputs.observed.reachable
+    restored = {x for x, host in hosts.items() if host.data.cluster_id == restore.cluster_id}
+    survey.copies = {x: copy for x, copy in survey.copies.items() if x not in restored}
     serving = tuple(sorted(x.name for x in survey.copies.values() if x.accepts_writes))
     survey.add(file_row(source, manifest), Path(source.path))
-    hosts = inputs.observed.reachable
-    await survey.add_stopped(
-        [x for x in hosts if x not in survey.copies and hosts[x].data.has_files]
-    )
+    silent = hosts.keys() - survey.copies.keys() - restored
+    await survey.add_stopped(sorted(name for name in silent if hosts[name].data.has_files))
     present = survey.best_of_each_cluster(CopyOrigin.MEMBER)
     is_in_doubt = not serving or (present[0].revision or 0) < source.revision
     if is_in_doubt or split_name(source.name):

@@ -93,7 +93,7 @@ class SnapshotRestore:
     options: RestoreOptions
     source: RestoreSource | None = None
     restore: Restore | None = None
-    loss: LossReport | None = None
+    loss: LossReport | None = None  # the answer covers later writes, so it is described once
 
     @property
     def change(self) -> Change:
@@ -111,17 +111,16 @@ class SnapshotRestore:
         self.restore = await restore_plans.settle_above_all_revisions(
             context, self.source, self.options
         )
-        plan = await restore_plans.plan(context, self.restore)
-        if plan.refusals or has_switched(context.state, self.restore):
+        inputs = await restore_plans.look_before(context, self.restore)
+        plan = await restore_plans.plan(context, self.restore, inputs)
+        if plan.refusals or self.restore.started:
             return plan
-        if self.loss is None:  # its answer covers later writes, so it is asked only once
-            inputs = await restore_plans.look_at_cluster(context)
+        is_switched = has_switched(context.state, self.restore)
+        if self.loss is None and (with_former_id(inputs) or not is_switched):
             manifest = self.snapshot.terms.manifest if self.snapshot else None
-            self.loss = await loss_by_restore(
-                context, inputs, self.restore.source, manifest, self.restore.lost
-            )
+            self.loss = await loss_by_restore(context, inputs, self.restore, manifest)
         plan = replace(plan, loss=self.loss)
-        if self.snapshot is None:
+        if is_switched or self.snapshot is None:
             return plan
         return await self.compared_with_store(plan, context, self.snapshot)
 
@@ -260,10 +259,15 @@ class QuorumRecovery:
         elif not await self.continues(context):
             source = await self.collect(context, None)
         self.restore = await restore_plans.settle_above_all_revisions(context, source, self.options)
-        plan = await restore_plans.plan(context, self.restore)
+        inputs = await restore_plans.look_before(context, self.restore)
+        plan = await restore_plans.plan(context, self.restore, inputs)
         assert context.clearance is not None
         context.clearance = self.narrowed(context.clearance, self.restore)
-        return replace(plan, loss=self.gathering.loss) if source and self.gathering else plan
+        if source is not None and self.gathering is not None:
+            return replace(plan, loss=self.gathering.loss)
+        if self.restore.source.old_logs is None and with_former_id(inputs):  # they have returned
+            return replace(plan, loss=await loss_by_restore(context, inputs, self.restore, None))
+        return plan
 
     def narrowed(self, of_restore: Clearance, restore: Restore) -> Clearance:
         """Limit a recovery to the loss that the user has accepted.

@@ -254,8 +254,8 @@ def require_known(wanted: ClusterSpec, lost: tuple[str, ...]) -> None:
         raise unknown_member(external[0], sorted(known))
 
 
-async def plan(context: ClusterContext, restore: Restore) -> Plan:
-    """The plan of a restore, or the rest of an interrupted one."""
+async def look_before(context: ClusterContext, restore: Restore) -> PlanningInput:
+    """Look at the cluster that a restore replaces. There may be none yet."""
     identity = context.state.identity()
     recorded = remember(
         context.state, identity or cluster_context.new_identity(context.wanted, restore.token)
@@ -263,7 +263,14 @@ async def plan(context: ClusterContext, restore: Restore) -> Plan:
     if identity is None:
         recorded = replace(recorded, token="", cluster_id="", member_ids=())
     recorded = planning_input.with_provided(context, recorded)
-    inputs = await look(context, recorded)
+    return await look(context, recorded)
+
+
+async def plan(
+    context: ClusterContext, restore: Restore, inputs: PlanningInput | None = None
+) -> Plan:
+    """The plan of a restore, or the rest of an interrupted one."""
+    inputs = inputs or await look_before(context, restore)
     unread = () if has_switched(context.state, restore) else tuple(inputs.observed.unreachable)
     context.clearance = Clearance(DataEffect.ABANDONS, unread=unread)
     found = restore_plan(inputs, restore)

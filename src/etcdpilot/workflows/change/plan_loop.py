@@ -163,7 +163,8 @@ def is_covered(plan: Plan, agreed: Plan, agreement: Agreement) -> bool:
 def require_no_refusals(plan: Plan) -> None:
     """Raise Refused with the first reason why the plan may not be carried out."""
     if plan.refusals:
-        raise plan.refusals[0].error
+        error = plan.refusals[0].error
+        raise error.with_loss(plan.loss) if error.code == "REF-043" else error
 
 
 def require_as_saved(plan: Plan, saved: Plan | None) -> None:

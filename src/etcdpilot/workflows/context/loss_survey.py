@@ -230,6 +230,9 @@ class LossSurvey:
         if isinstance(result, Unknown):
             return KeyLoss(self.copies[given_up], self.copies[used], why_not=result.why)
         self.copies[given_up] = replace(self.copies[given_up], keys=result.value.keys_before)
+        if self.copies[given_up].accepts_writes:  # show the revision that was counted
+            revision = result.value.revision_before
+            self.copies[given_up] = replace(self.copies[given_up], revision=revision)
         self.copies[used] = replace(self.copies[used], keys=result.value.keys_after)
         return KeyLoss(self.copies[given_up], self.copies[used], result.value)
 

@@ -42,7 +42,6 @@ from etcdpilot.model.reports.losses import LossReport
 from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.model.reports.way_back import by_restore
 from etcdpilot.planning.checks.suspects import FAILED_BEFORE
-from etcdpilot.workflows.backup.losses import with_offers
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
 from etcdpilot.workflows.doctor.external import diagnose_external_cluster
@@ -192,7 +191,9 @@ class RepairLoop:
             self.describe_if_rebuilt(platform.diagnosis)
             error = self.leaving_to_person(step, platform.diagnosis)
             if not self.run.backup and (loss := asyncio.run(kept_for(platform, self.run))):
-                self.run.show_loss(with_offers(error, loss).loss)
+                self.run.show_loss(loss)
+                offers = map(loss.offer_of, loss.offers)
+                error.advice, error.loss = Remedy(error.advice, *offers), loss
             raise error
         self.show_causes(step, platform.diagnosis)
         if isinstance(step, Repair):

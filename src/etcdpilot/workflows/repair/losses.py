@@ -1,21 +1,23 @@
 """Gives each question of `repair` about a loss its facts, from the look that has led to it."""
 
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from itertools import permutations
 from pathlib import Path
 
 from etcdpilot.diagnosing.histories import answering_copies, sides_of
+from etcdpilot.diagnosing.lost_data import data_faults
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
+from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.next_step import Question, Repair, Topic
 from etcdpilot.model.repair_picture import Cure, HostState
 from etcdpilot.model.reports.histories import worth_offering
 from etcdpilot.model.reports.losses import CopyOrigin, DataTrouble, ListedCopy, LossReport
-from etcdpilot.model.reports.starts import DAMAGES
 from etcdpilot.observing.keys.key_counts import QUESTION_SECONDS
 from etcdpilot.state.restores import unfinished
 from etcdpilot.workflows.backup.losses import file_row, survey_of, way_to_restore
@@ -61,7 +63,8 @@ async def explained(
         loss = await survey.report(used, pairs, way_to_use(platform))
     serving = tuple(x.name for x in loss.copies if x.accepts_writes and x.name != used)
     is_rebuilding = platform.picture.is_rebuilding
-    return offering_kept(question, replace(loss, open_ended=serving if is_rebuilding else ()))
+    loss = replace(loss, open_ended=serving if is_rebuilding else ())
+    return replace(question, loss=loss) if run.backup else offering_kept(question, loss)
 
 
 async def kept_for(platform: RepairPlatform, run: RepairRun) -> LossReport | None:
@@ -70,11 +73,14 @@ async def kept_for(platform: RepairPlatform, run: RepairRun) -> LossReport | Non
     if picture.has_quorum or picture.histories or picture.is_rebuilding:
         return None
     failed = failed_members(platform.diagnosis.evidence)
+    if any(each.seen.unmounted for each in failed):
+        return None  # that disk has the data
     if picture.can_have_quorum and not any(each.is_empty for each in failed):
         return None
     async with surveyed(platform, run) as survey:
         loss = await survey.report("", (), way_to_use(platform))
-    return replace(loss, advises=False) if loss.offers else None
+    is_lost = any(each.trouble is not DataTrouble.UNREACHABLE for each in loss.causes)
+    return replace(loss, advises=False) if loss.offers and is_lost else None
 
 
 def way_to_use(platform: RepairPlatform) -> Callable[[str], Command]:
@@ -121,14 +127,9 @@ async def add_diagnosed(
     evidence = platform.diagnosis.evidence
     for name in platform.picture.names(lambda each: each.host is not HostState.UP):
         survey.add_cause(name, DataTrouble.UNREACHABLE)
-    failed = [each for each in failed_members(evidence) if not each.works]
-    for member in failed:
-        survey.aliases[member.name] = member.asked.name
-        if member.is_empty and not member.asked.is_data_guessed:
-            survey.add_cause(member.name, DataTrouble.MISSING)
-        for crash in (each for each in member.faults if each.fault.spoils_data):
-            trouble = DataTrouble.DAMAGED if crash.fault in DAMAGES else DataTrouble.UNUSABLE
-            survey.add_cause(member.name, trouble, crash.sentence)
+    survey.aliases = {each.name: each.asked.name for each in failed_members(evidence)}
+    for cause in data_faults(evidence):
+        survey.causes.setdefault(cause.member, cause)
     inventory = Inventory(evidence, connection, None)
     for copy in (*answering_copies(evidence), *evidence.copies):
         if copy.url:
@@ -172,7 +173,8 @@ def likely_source(
         path = restore.source.path
         survey.add(replace(file_row(restore.source, None), reference=path), Path(path))
         return restore.source.name
-    if run.backup:
+    if run.backup and any(map(restores_backup, repairs)):
+        add_plain_file(survey, run.backup)
         return run.backup if run.backup in survey.copies else ""
     origins = [CopyOrigin.MEMBER]
     if any(map(restores_backup, repairs)):
@@ -184,6 +186,14 @@ def likely_source(
     return next((each.name for each in survey.ranked(*origins)), "")
 
 
+def add_plain_file(survey: LossSurvey, name: str) -> None:
+    """Add a snapshot that can be read at once. Others are opened for the plan."""
+    with suppress(OSError, Corrupt), BoltFile.open(Path(name)) as database:
+        written = datetime.fromtimestamp(Path(name).stat().st_mtime, UTC)
+        row = ListedCopy(name, CopyOrigin.BACKUP, read_revisions(database).current, written)
+        survey.add(replace(row, note="age of the file", reference=name), Path(name))
+
+
 def restores_backup(repair: Repair) -> bool:
     return repair.command is not None and repair.command.words[:2] == LATEST
 
@@ -193,9 +203,13 @@ def offering_kept(question: Question, loss: LossReport) -> Question:
     *others, last = question.answers
     if not (isinstance(last, Repair) and restores_backup(last) and loss.offers):
         return replace(question, loss=loss)
+    *reasons, last_label = last.label.lines()
     kept = []
     for name in loss.offers:
         revision = loss.copy(name).revision or "unknown"
-        label = Remedy(f"Restore the kept copy {name}, at revision {revision}:")
+        label = Remedy(
+            *(() if kept else reasons), f"Restore the kept copy {name}, at revision {revision}:"
+        )
         kept.append(replace(last, remedy=label, options=(*last.options, ("--backup", name))))
+    last = replace(last, remedy=Remedy(last_label))
     return replace(question, answers=(*others, *kept, last), loss=replace(loss, advises=False))

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 from etcdpilot.console.diagnosis import diagnosis_document
 from etcdpilot.console.documents import status_document
 from etcdpilot.diagnosing.cluster_state import CLUSTER
+from etcdpilot.diagnosing.lost_data import NO_QUORUM, data_faults
 from etcdpilot.features.dashboard import health
 from etcdpilot.features.dashboard.findings import finding_cards, plan_button
 from etcdpilot.features.dashboard.happenings import happening_document, happenings, last_events_view
@@ -130,6 +131,9 @@ def cause_view(cluster: WatchedCluster) -> Content:
     cause = step.cause if step else diagnosis.findings[0]
     where = "" if cause.where == CLUSTER else f"{cause.subject}: "
     text = tag("p", tag("strong", "Cause: "), with_code(where + cause.what), class_="cause")
+    if cause.rule == NO_QUORUM and (reasons := data_faults(diagnosis.evidence)):
+        sentences = " ".join(each.sentence for each in reasons)  # the verdict has the symptom
+        text = tag("p", tag("strong", "Cause: "), sentences, class_="cause")
     if step is None or is_repairable(step):
         return text
     task = tag("details", tag("summary", "What to do"), paragraphs(step.remedy, cluster), id="task")

@@ -1,0 +1,24 @@
+"""Says whose data is missing or damaged, and where: the cause behind a lost quorum."""
+
+from etcdpilot.diagnosing.start_faults import failed_members
+from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.losses import DataTrouble, LossCause
+from etcdpilot.model.reports.starts import DAMAGES
+
+NO_QUORUM = "CLU-003"
+
+
+def data_faults(evidence: ClusterEvidence) -> list[LossCause]:
+    causes = []
+    for member in (each for each in failed_members(evidence) if not each.works):
+        place = member.asked
+        crash = next((each for each in member.faults if each.fault.spoils_data), None)
+        if member.is_empty and not place.is_data_guessed:
+            detail = member.seen.unmounted and f"{member.seen.unmounted} is not mounted"
+            causes.append(
+                LossCause(member.name, DataTrouble.MISSING, place.data, place.host, detail)
+            )
+        elif crash is not None:
+            trouble = DataTrouble.DAMAGED if crash.fault in DAMAGES else DataTrouble.UNUSABLE
+            causes.append(LossCause(member.name, trouble, place.data, place.host, crash.sentence))
+    return causes
