@@ -104,7 +104,7 @@ async def test_a_cluster_that_regains_its_quorum_meanwhile_is_not_rebuilt(
     change = RebuildChange(
         run, Repair(INTERRUPTED, Remedy()), rebuild, AsyncMock(side_effect=looks)
     )
-    source = SimpleNamespace(name="the data", revision=5, path="db")
+    source = SimpleNamespace(name="the data", revision=5, path=__file__)
     monkeypatch.setattr(change, "source_from", AsyncMock(return_value=source))
     monkeypatch.setattr(change, "peer_urls", Mock(return_value={"a": ()}))
 

@@ -303,7 +303,8 @@ class RepairLoop:
                 "Run the same command again: it continues from the current state."
             )
         is_declined = isinstance(error, Refused) and error.code in DECLINED
-        if is_declined or isinstance(error, LockLost) or self.run.dry_run:
+        lacks_room = "disks" in error.facts  # any other way would fill the same disk
+        if is_declined or lacks_room or isinstance(error, LockLost) or self.run.dry_run:
             raise error
         if repair.move.cure in REBUILDS and not self.may_rebuild_again(error, repair, platform):
             raise error
