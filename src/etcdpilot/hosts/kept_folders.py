@@ -14,6 +14,7 @@ from etcdpilot.model.reports.starts import ListedFile
 SEARCH_KEPT = r"""
 data=$1 wal=$2 parent=${1%/*} name=${1##*/}
 shift 2
+for tool in stat dd; do command -v $tool >/dev/null || { echo "$tool is missing" >&2; exit 1; }; done
 say() { printf '%s\0%s\0' "$1" "$2"; }
 real() { (cd -P -- "$1" 2>/dev/null && pwd -P); }
 is_closed() { [ -d "$1" ] && ! { [ -x "$1" ] && [ -r "$1" ]; }; }

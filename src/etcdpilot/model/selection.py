@@ -13,7 +13,7 @@ GROUPS = frozenset(
 TAKE_ENDPOINTS = frozenset(
     {"backup save", "check perf", "dashboard", "defrag", "doctor", "env", "health", "kv", "member"}
     | {"logs", "monitor", "pki status", "recover nospace", "recover password", "status", "top"}
-    | {"repair", "backup prune"}
+    | {"repair", "backup diff", "backup list", "backup prune"}
 )
 # These print settings for other programs, or measure the way from this machine.
 TAKE_NO_HOST = frozenset({"check perf", "dashboard", "env", "monitor"})

@@ -267,9 +267,11 @@ def test_a_command_that_needs_a_cluster_file_is_replaced_by_steps_that_need_none
     "words",
     [
         *sorted(
-            TAKE_ENDPOINTS - {"kv", "member", "monitor", "env", "dashboard", "check perf", "logs"}
+            TAKE_ENDPOINTS
+            - {"kv", "member", "monitor", "env", "dashboard", "check perf", "logs", "backup diff"}
         ),
         "logs a",
+        "backup diff a",
         *("kv get a", "member remove a", "member replace a", "member update a b", "member add a b"),
     ],
 )

@@ -165,8 +165,9 @@ def test_no_volume_is_given_up_without_a_quorum():
 @pytest.mark.parametrize(
     "words",
     [
-        *sorted(TAKE_ENDPOINTS - {"kv", "member", "monitor", "logs"}),
+        *sorted(TAKE_ENDPOINTS - {"kv", "member", "monitor", "logs", "backup diff"}),
         "logs a",
+        "backup diff a",
         "kv get a",
         "member replace a",
     ],

@@ -64,7 +64,7 @@ def list_(
         raise click.UsageError("--wal-dir needs --data-dir.")
     is_about_members = bool(only_kept or data_dir or call.external.is_named)
     where, document = None, dict[str, Any](backups=[])
-    if not only_kept and (url or only_kept is False or not is_about_members):
+    if not only_kept and (url or call.file or only_kept is False or not is_about_members):
         with suppress(NoClusterFile) if only_kept is None else nullcontext():
             where = Finder(call.file, call.state, url).where
     if where is not None:
@@ -72,7 +72,7 @@ def list_(
     if only_kept is not False and (is_about_members or not url):
         from etcdpilot.console import kept_copies
 
-        kept = kept_copies.without_hosts(where.chosen) if where and not url else None
+        kept = kept_copies.without_hosts(where.chosen) if where and not is_about_members else None
         kept = kept or asyncio.run(
             kept_copies.selected_copies(call, data_dir, wal_dir, tools_image)
         )
