@@ -58,25 +58,43 @@ def wrong_backup(cast: Cast) -> Iterator[str]:
     yield from BACKUP
     yield from cast.perhaps(0.5, f"stop {cast.minority}", "write")
     yield from cast.perhaps(0.4, f"stop {cast.everybody}")
-    yield from cast.perhaps(0.2, f"wipe {cast.one_of(cast.everybody)}")
-    yield cast.mistake(RESTORE)
+    member = cast.one_of(cast.everybody)
+    match cast.chance.randrange(6):
+        case 0:
+            yield from (f"wipe {member}", cast.mistake(RESTORE))
+        case 1:
+            yield from (f"lose {member}", cast.mistake(f"{RESTORE} --lost {member}"))
+        case 2:
+            yield f"wipe {cast.minority} {cast.one_of(cast.majority)}"
+            yield cast.mistake(RESTORE, f"{RECKLESS} --backup latest")
+        case _:
+            yield cast.mistake(RESTORE)
 
 
 def wrong_member(cast: Cast) -> Iterator[str]:
-    """A majority goes on from older disk images, and the person chooses either history."""
+    """A majority goes on from older disk images, and the person keeps one history, or none."""
+    yield from BACKUP
     yield from (f"image {cast.majority}", "write", f"stop {cast.everybody}")
     yield from (f"roll-back {cast.majority}", f"start {cast.majority}", "write")
     yield from cast.perhaps(0.4, "compact")
     yield from cast.perhaps(0.3, f"stop {cast.majority}")
-    yield cast.mistake(REPAIR, f"{RECKLESS} --member {cast.one_of(cast.everybody)}")
+    chosen = f"{RECKLESS} --member {cast.one_of(cast.everybody)}"
+    if cast.chance.random() < 0.2:
+        yield from (f"interrupt {cast.chance.randrange(100)} {chosen}", cast.mistake(chosen))
+    else:
+        yield cast.mistake(REPAIR, REPAIR, chosen, RESTORE)
 
 
 def accepted_loss(cast: Cast) -> Iterator[str]:
     """The quorum is lost, and the person insists on the survivor that is behind."""
     ahead, *others = cast.majority.split()
     yield from (f"stop {cast.minority}", "write", f"stop {ahead}", f"wipe {' '.join(others)}")
-    behind = f"--member {cast.one_of(cast.minority)}"
-    yield cast.mistake(f"{RECKLESS} {behind}", f"recover quorum {behind} --accept-data-loss")
+    behind = f"--member {cast.one_of(cast.minority)} --accept-data-loss"
+    yield cast.mistake(
+        f"{REPAIR} --rebuild {behind} --lost {ahead}",
+        f"recover quorum {behind} --lost {ahead}",
+        f"recover data {behind}",
+    )
 
 
 def wrongly_lost(cast: Cast) -> Iterator[str]:

@@ -16,7 +16,8 @@ OWN_KEY = re.compile(rb"%b\d+" % PREFIX.encode())  # it is written once
 
 def draw_regret(seed):
     chance = random.Random(f"regret {seed}")
-    variant = chance.choices(list(VARIANTS), list(VARIANTS.values()))[0]
+    weights = [weight * (2 if each.in_pods else 1) for each, weight in VARIANTS.items()]
+    variant = chance.choices(list(VARIANTS), weights)[0]
     variant = replace(variant, selection=chance.choice(("directory", "-f", "--state")))
     lines = draw_story(chance, variant.members, has_shell=not variant.in_pods)
     if chance.random() < 0.15:

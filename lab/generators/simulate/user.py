@@ -188,9 +188,11 @@ class User:
         # Every command deletes the unencrypted data that a killed one has left, under the lock.
         names = [""] if is_elsewhere else ["lock", *PLAIN_COPIES]
         copies = tuple(f"{self.site.state}/{name}" for name in names)
+        # Only a pod can read the kept copies on a volume.
+        readers = self.world.reading_pods if command == "backup list" else 0
         return {
             *(x for x in folder.fingerprint(self.site.home) if not x[0].startswith(copies)),
-            ("the hosts or the cluster", self.world.changes),
+            ("the hosts or the cluster", self.world.changes - readers),
         }
 
     def check(self, name, result):

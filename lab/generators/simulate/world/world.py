@@ -35,6 +35,7 @@ class World:
         self.seconds = 0.0
         self.changed_at = 0.0
         self.changes = 0  # by commands
+        self.reading_pods = 0  # how many of them have created or deleted a pod that only reads
         self.numbers = 100  # for processes, members, leases and tokens
         self.processes = []
         self.leaders = []

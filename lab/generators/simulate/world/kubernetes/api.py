@@ -88,6 +88,7 @@ class MemoryKube:
     async def create(self, document, *, dry_run=False):
         if document["kind"] == "Pod":
             self.admit(document)
+            self.world.reading_pods += only_reads(document) and not dry_run
         elif document["kind"] == "PersistentVolumeClaim":
             admit_claim(self.kubernetes.objects)
         return copied(document) if dry_run else self.write("create", document)
@@ -112,6 +113,7 @@ class MemoryKube:
             found = objects.require(
                 kind.name, namespace, name, {"uid": uid, "resourceVersion": version}
             )
+            self.world.reading_pods += kind.name == "Pod" and only_reads(found)
             self.kubernetes.delete(found, force=force)
         return True
 
@@ -174,6 +176,11 @@ class MemoryKube:
             case _:
                 raise NotSimulated(f"{command[:3]} in a pod")
         return ExecOutcome(0, b"", b"")
+
+
+def only_reads(pod):
+    mounts = [x for each in pod["spec"]["containers"] for x in each.get("volumeMounts", ())]
+    return bool(mounts) and all(each.get("readOnly") for each in mounts)
 
 
 class Upload:
