@@ -77,6 +77,7 @@ start_unit() {
 )
 STOP_UNIT = UNIT_FUNCTIONS + 'stop_unit "$1"'
 START_UNIT = UNIT_FUNCTIONS + 'systemctl daemon-reload && start_unit "$1"'
+START_CONTAINER_UNIT = UNIT_FUNCTIONS + 'start_unit "$1" && systemctl start -- "$1"'
 SUPERVISOR_STOP = '"$@" >&2'  # it prints its errors on stdout
 # A unit may end only the client of its engine. $1 the engine, $2 the container.
 STOP_LEFTOVER = OWN_ENGINE + 'up=$("$1" ps -qf "name=^$2$") && { [ -z "$up" ] || "$1" stop "$2"; }'
@@ -266,18 +267,18 @@ class ForeignMember:
         return (await self.run(doing, script, *map(str, command.words))).decode().strip()
 
     async def tell_engine(self, *words: str) -> str:
-        program, name = ("systemctl", self.unit) if self.unit else self.installed.log.container
-        if self.unit:  # it may have hit its start limit
-            await self.run("resetting its unit", 'systemctl reset-failed -- "$1" || :', name)
+        """Give the engine an order. If a unit runs the container, that stops and starts it."""
+        program, name = self.installed.log.container
         if words[0] in ("stop", "restart"):
-            script = OWN_ENGINE + KILL_PAUSED
-            await self.run("checking its container", script, *self.installed.log.container)
-        doing = f"running {program} {words[0]} {name}"
-        stops_unit = self.unit and words == ("stop",)
-        words += ("--job-mode=ignore-dependencies",) if stops_unit else ()
-        said = await self.run(doing, OWN_ENGINE + '"$@"', program, *words, name)
-        if stops_unit:
-            await self.run("stopping its container", STOP_LEFTOVER, *self.installed.log.container)
+            await self.run("checking its container", OWN_ENGINE + KILL_PAUSED, program, name)
+        if self.unit and words == ("stop",):
+            said = await self.run(f"stopping {self.unit}", STOP_UNIT, self.unit)
+            await self.run("stopping its container", STOP_LEFTOVER, program, name)
+        elif self.unit and words == ("start",):
+            said = await self.run(f"starting {self.unit}", START_CONTAINER_UNIT, self.unit)
+        else:
+            doing = f"running {program} {words[0]} {name}"
+            said = await self.run(doing, OWN_ENGINE + '"$@"', program, *words, name)
         return said.decode().strip()
 
     async def restart(self) -> None:

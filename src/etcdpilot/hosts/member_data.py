@@ -59,6 +59,7 @@ LOOK = r"""
 for each in stamp written; do printf '%s\0' "$each" "$(cat -- "$new/$each" 2>/dev/null)"; done
 [ ! -e "$blocker" ] && [ ! -e "$new/blocked" ] || printf 'blocked\0\0'
 [ ! -s "$new/stamp" ] || [ ! -e "${volume:-$data}/member.$(cat -- "$new/stamp")" ] || printf 'moving\0\0'
+[ ! -e "$blocker" ] || printf 'blocker\0\0'
 [ ! -e "$new/moved" ] || printf 'moved\0\0'
 for each in "$snap"/* "$wal"/*.wal; do
     [ ! -f "$each" ] || stat -L --printf 'file\0%s %.9Y %n\0' -- "$each"
@@ -164,6 +165,7 @@ class SwapState:
     is_done: bool
     written: WrittenCluster | None = None
     has_moved_files: bool = False  # at least some of the old ones
+    has_blocker: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -205,6 +207,7 @@ class MemberData:
             is_done,
             written,
             bool(said["moving"] or said["moved"]),
+            bool(said["blocker"]),
         )
 
     async def copy_data(self, into: Path) -> None:

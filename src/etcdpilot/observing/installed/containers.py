@@ -75,10 +75,11 @@ BEFORE_PROGRAM = re.compile(r"|exec|--|&&|.*;|.*\.sh")
 
 
 def find_containers(
-    machine: MachineAccess, wrapped: Sequence[str] = ()
+    machine: MachineAccess, wrapped: Sequence[str] = (), *, as_planned: bool = False
 ) -> tuple[InstalledMember, ...]:
     """Of several with the same data, each member that is up counts, or else the newest.
-    `wrapped`: the files of further units that may run one."""
+    `wrapped`: the files of further units that may run one.
+    `as_planned`: those that the units would create now, in place of those that exist."""
     found: list[InstalledMember] = []
     with suppress(HostFailed, ValueError):
         said = answers(ask(machine, INSPECT))
@@ -87,6 +88,8 @@ def find_containers(
             paths = dict.fromkeys((*said["unit"], *wrapped))
             own = (x for x in container_units(paths, machine) if x.program == program)
             units = {each.container: each for each in own if each.container}
+            if as_planned:
+                containers = []
             for name in units.keys() - {each["Name"].lstrip("/") for each in containers}:
                 with suppress(ValueError):
                     config = partial(image_config, machine, program)

@@ -10,7 +10,7 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.installed import InstalledMember, MachineAccess
 from etcdpilot.observing.installed.etcd_processes import running_etcds
-from etcdpilot.observing.installed.installations import find_etcds
+from etcdpilot.observing.installed.installations import ENABLED_UNITS, find_etcds
 
 NONE_THERE = "no etcd was found there."
 
@@ -42,18 +42,40 @@ def find_members(machine: MachineAccess, *, has_engine: bool = True) -> tuple[In
     A unit that runs a container does not show where the data is, so the engine is asked then too.
     """
     members = find_etcds(machine)
-    if has_engine and all(map(may_be_container, members)):
+    plain = [each for each in members if not may_be_container(each)]
+    if has_engine and all(map(is_switched_off, plain)):
         from etcdpilot.observing.installed.containers import find_containers
 
-        units = [each for each in members if each.log.unit]
+        units = [each for each in members if each.log.unit and may_be_container(each)]
         containers = find_containers(machine, [x.files[0].path for x in units if x.files])
-        if containers and {x.where for x in units if x.program} <= {x.log.unit for x in containers}:
+        are_explained = {x.where for x in units if x.program} <= {x.log.unit for x in containers}
+        in_use = {
+            x.name for x in containers if plain and (is_enabled(x) or (x.engine and x.engine.is_up))
+        }
+        if containers and are_explained and all(each.name in in_use for each in plain):
             return containers
     if members or not machine.is_remote:
         return members
     from etcdpilot.observing.installed.unmanaged import stopped_by_hand
 
     return tuple(stopped_by_hand(machine))
+
+
+def next_containers(machine: MachineAccess) -> tuple[InstalledMember, ...]:
+    """Return the members that the units' next containers would be."""
+    from etcdpilot.observing.installed.containers import find_containers
+
+    units = [each.files[0].path for each in find_etcds(machine) if each.log.unit and each.files]
+    return find_containers(machine, units, as_planned=True)
+
+
+def is_enabled(member: InstalledMember) -> bool:
+    return member.log.unit in member.machine.names(ENABLED_UNITS)
+
+
+def is_switched_off(member: InstalledMember) -> bool:
+    """Tell whether it is a stopped, disabled unit, as one that a container has replaced."""
+    return bool(member.log.unit) and not (member.process or is_enabled(member))
 
 
 def may_be_container(member: InstalledMember) -> bool:

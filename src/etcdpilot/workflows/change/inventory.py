@@ -103,7 +103,7 @@ class Inventory:
         answering = [await self.located(each) for each in answering_copies(self.evidence)]
         clients = {each.name: self.client_at(each.url) for each in answering}
         serving = {each.name: clients[each.name] for each in answering if each.leader}
-        served = await asyncio.gather(*map(data_served_by, clients.values()))
+        served = await asyncio.gather(*(data_served_by(self.client_at(x.url)) for x in answering))
 
         # 3. List each copy once. Beside a quorum, other clusters on the same hosts do not count.
         listed = [self.as_served(*each, on_disk) for each in zip(answering, served, strict=True)]

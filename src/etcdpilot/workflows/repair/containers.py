@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.data_remedies import is_dispensable
@@ -29,11 +30,15 @@ from etcdpilot.model.repair_picture import (
 )
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.state.directory import LockedState
 from etcdpilot.workflows.change.failed_starts import question_about
 from etcdpilot.workflows.repair.foreign_members import is_start
 from etcdpilot.workflows.repair.foreign_picture import MOVED, edits_for
+from etcdpilot.workflows.repair.host_rebuild import HostRebuild
+from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild import Rebuild
 from etcdpilot.workflows.repair.rejoin import VolumeRejoin
+from etcdpilot.workflows.repair.service_supervisor import ServiceSupervisor
 from etcdpilot.workflows.repair.volume_members import VolumeMembers
 
 MOST_MISSES = 10
@@ -134,6 +139,21 @@ class ContainerMembers(VolumeMembers):
             yield Question(
                 repair.cause, Topic.DATA_LOSS, text, (replace(repair, options=(ACCEPT_LOSS,)),)
             )
+
+    async def change_volumes(self, repair: Repair, run: RepairRun, state: LockedState) -> None:
+        if repair.move.cure in (Cure.REJOIN, Cure.REMOVE):
+            return await self.rejoin(repair, run)
+        members = {each.name: each for each in self.cluster.config.installed if each.is_on_volume}
+        change = HostRebuild(
+            run,
+            repair,
+            self.rebuild,
+            partial(self.needs_rebuild, run),
+            answering=self.answering,
+            supervisor=ServiceSupervisor(members),
+            evidence=self.diagnosis.evidence,
+        )
+        await change.carry_out(state)
 
     def rejoin_of(self, name: str, client: CoreClient) -> VolumeRejoin:
         member = self.seen[name].installed

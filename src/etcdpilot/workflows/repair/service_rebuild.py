@@ -1,8 +1,7 @@
 """Rebuilds other people's services and static pods in place. Only their data changes.
 
-To the order of `rebuild.py` it adds what hosts need. The control planes of kubeadm stop before the
-members do, and start once these show the new data. The hosts are locked. And right before the old
-data is blocked, it must be as it was read, and no member that is left out may have come back.
+To the guards of `host_rebuild.py` it adds what services need. The control planes of kubeadm stop
+before the members do, and start once these show the new data. The hosts are locked.
 """
 
 import asyncio
@@ -15,7 +14,7 @@ from pathlib import Path
 from etcdpilot.backups.directory import DirectoryStore
 from etcdpilot.backups.save import save_to_store
 from etcdpilot.backups.v2_keys import export_v2
-from etcdpilot.diagnosing.cluster_state import quorum_of, statuses_of
+from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.histories import answering_copies
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.etcd.cluster_connection import ClientConfig
@@ -25,7 +24,7 @@ from etcdpilot.hosts.member_data import new_stamp
 from etcdpilot.model.advice import REPAIR_ON_HOSTS, Command, Remedy
 from etcdpilot.model.corrections import MemberCorrection
 from etcdpilot.model.edits import MemberEdit
-from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, Refused, StalePlanError
+from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, Refused
 from etcdpilot.model.etcd.peer_urls import may_lead_to, urls_in
 from etcdpilot.model.etcd.versions import PATTERN, Version
 from etcdpilot.model.next_step import ACCEPT_LOSS, REBUILD, Option, Topic
@@ -40,22 +39,19 @@ from etcdpilot.observing.members.member_status import ask
 from etcdpilot.planning.repair.source import SourceCandidates
 from etcdpilot.state.directory import LockedState
 from etcdpilot.workflows.context.external import open_endpoints, open_members
-from etcdpilot.workflows.repair.lost_hosts import require_left_out_lost
+from etcdpilot.workflows.repair.host_rebuild import HostRebuild
 from etcdpilot.workflows.repair.machine_locks import machines_locked
 from etcdpilot.workflows.repair.rebuild import NewCluster
-from etcdpilot.workflows.repair.rebuild_change import DELETE_HISTORY, RebuildChange
+from etcdpilot.workflows.repair.rebuild_change import DELETE_HISTORY
 from etcdpilot.workflows.repair.remains import Remains
-from etcdpilot.workflows.repair.service_supervisor import ServiceSupervisor
 
 START_SECONDS = 300
 PEER_URLS = "initial-advertise-peer-urls"
 
 
 @dataclass(kw_only=True)
-class ServiceRebuild(RebuildChange):
-    supervisor: ServiceSupervisor
+class ServiceRebuild(HostRebuild):
     config: ClientConfig
-    evidence: ClusterEvidence
     edits: Mapping[str, tuple[MemberEdit, ...]]  # without which a member must not start
     snapshots: dict[str, Path] = field(default_factory=dict)
     programs: Programs | None = None
@@ -129,9 +125,6 @@ class ServiceRebuild(RebuildChange):
         return needs
 
     async def choose(self) -> NewCluster | None:
-        failed = failed_members(self.evidence)
-        served = {x.asked.name: x.log.served_with.get("data-dir", "") for x in failed}
-        await self.supervisor.require_data_in_use(served)
         if (new := await super().choose()) is None:
             return None
         former = {report.cluster_id for _, report in self.remains.reports.values()}
@@ -148,12 +141,6 @@ class ServiceRebuild(RebuildChange):
     # The steps.
 
     async def steps(self) -> list[ChangeVolumes]:
-        if await self.is_overtaken():
-            self.run.user.tell(
-                "The interrupted rebuild is called off: members of the old cluster are back."
-            )
-            self.rebuild.stamp = await self.rebuild.unfinished()
-            return [ChangeVolumes(VolumeAction.CLEAN, tuple(self.rebuild.members))]
         steps, nodes = [], self.supervisor.control_planes
         for step in await super().steps():
             is_of_nodes = nodes and step.action is VolumeAction.STOP
@@ -162,26 +149,20 @@ class ServiceRebuild(RebuildChange):
                 steps.append(ChangeVolumes(VolumeAction.START_CONTROL_PLANE, nodes))
         return steps
 
-    async def is_overtaken(self) -> bool:
-        """Tell whether unread data has appeared, and the old files are still in place."""
-        states = (await self.rebuild.look()).values()
-        if not any(x.has_begun for x in states) or any(x.has_moved_files for x in states):
-            return False
-        return quorum_of(self.evidence).holds or any(x.files and not x.stamp for x in states)
-
     async def make(self, action: VolumeAction) -> None:
         await self.locks.confirm()
         match action:
             case VolumeAction.STOP | VolumeAction.STOP_NODES:
                 await self.stop()
-            case VolumeAction.STAGE:
-                await self.stage()
+            case VolumeAction.CLEAN if self.is_called_off:
+                await self.supervisor.start_control_planes()
+                await super().make(action)
             case VolumeAction.START_CONTROL_PLANE:
                 await self.wait_for_new_cluster()
                 await self.supervisor.start_control_planes()
                 await self.supervisor.wait_for_control_planes(self.context)
             case _:
-                await self.rebuild.take(action)
+                await super().make(action)
 
     async def stop(self) -> None:
         """A survivor serves nothing after a restart, so what can fail is tried while it runs."""
@@ -191,18 +172,6 @@ class ServiceRebuild(RebuildChange):
             await self.supervisor.stop_control_planes()
             await self.rebuild.take(VolumeAction.STOP)
         except EtcdpilotError:
-            await self.supervisor.start_control_planes()
-            raise
-
-    async def stage(self) -> None:
-        try:
-            await self.rebuild.stage()
-            await require_left_out_lost(self.rebuild, self.left_out, self.stored)
-            if changed := await self.rebuild.changed_since_stop():
-                what = f"Something has started {listed(changed)} during the rebuild."
-                raise StalePlanError(what, remedy="Stop what starts it, then run this again.")
-        except EtcdpilotError:
-            await self.rebuild.call_off()
             await self.supervisor.start_control_planes()
             raise
 

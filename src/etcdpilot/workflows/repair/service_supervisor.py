@@ -15,6 +15,7 @@ from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.workflows.change.failed_starts import question_about
 from etcdpilot.workflows.context.cluster_context import ClusterContext
+from etcdpilot.workflows.repair.container_mounts import require_same_mount
 
 EXIT_SECONDS = 15  # for an etcd whose wrapper has ended before it
 # etcd locks its database, whoever has started it.
@@ -54,6 +55,7 @@ class ServiceSupervisor:
         `last_served` has the directories that the logs show, for members that do not run.
         """
         for name, member in self.members.items():
+            await require_same_mount(member)
             if member.process and member.process.data:
                 used, root, script = (
                     member.process.data,

@@ -1,0 +1,67 @@
+"""Guards a rebuild of members on hosts, whether they run as services or in containers."""
+
+from dataclasses import dataclass
+
+from etcdpilot.diagnosing.cluster_state import quorum_of
+from etcdpilot.diagnosing.start_faults import failed_members
+from etcdpilot.model.errors import EtcdpilotError, StalePlanError
+from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
+from etcdpilot.workflows.repair.lost_hosts import require_left_out_lost
+from etcdpilot.workflows.repair.rebuild import NewCluster
+from etcdpilot.workflows.repair.rebuild_change import RebuildChange
+from etcdpilot.workflows.repair.service_supervisor import ServiceSupervisor
+
+
+@dataclass(kw_only=True)
+class HostRebuild(RebuildChange):
+    """Rebuilds only from the data in use, and only while the old cluster stays down."""
+
+    supervisor: ServiceSupervisor
+    evidence: ClusterEvidence
+    is_called_off: bool = False
+
+    async def choose(self) -> NewCluster | None:
+        if not self.has_stopped:
+            failed = failed_members(self.evidence)
+            served = {x.asked.name: x.log.served_with.get("data-dir", "") for x in failed}
+            await self.supervisor.require_data_in_use(served)
+        return await super().choose()
+
+    async def steps(self) -> list[ChangeVolumes]:
+        self.is_called_off = await self.is_overtaken()
+        if not self.is_called_off:
+            return await super().steps()
+        self.run.user.tell(
+            "The interrupted rebuild is called off: members of the old cluster are back."
+        )
+        self.rebuild.stamp = await self.rebuild.unfinished()
+        return [ChangeVolumes(VolumeAction.CLEAN, tuple(self.rebuild.members))]
+
+    async def is_overtaken(self) -> bool:
+        """Tell whether unread data has appeared, and the old files are still in place.
+
+        Bitnami's script may delete them with the blocker. Then only the new files have the keys.
+        """
+        states = (await self.rebuild.look()).values()
+        begun = [each for each in states if each.has_begun]
+        if not begun or any(x.has_moved_files or not x.has_blocker for x in begun):
+            return False
+        return quorum_of(self.evidence).holds or any(x.files and not x.stamp for x in states)
+
+    async def make(self, action: VolumeAction) -> None:
+        await (self.stage() if action is VolumeAction.STAGE else super().make(action))
+
+    async def stage(self) -> None:
+        """Write the new files. The old data must then be as it was read, and nobody be back."""
+        try:
+            await self.rebuild.stage()
+            await require_left_out_lost(self.rebuild, self.left_out, self.stored)
+            if changed := await self.rebuild.changed_since_stop():
+                what = f"Something has started {listed(changed)} during the rebuild."
+                raise StalePlanError(what, remedy="Stop what starts it, then run this again.")
+        except EtcdpilotError:
+            await self.rebuild.call_off()
+            await self.supervisor.start_control_planes()
+            raise
