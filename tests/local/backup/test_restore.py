@@ -78,6 +78,20 @@ def test_a_restore_that_was_killed_at_any_step_is_finished_by_the_same_command(
     cluster.old_data_is_there()
 
 
+def test_a_restore_that_has_stopped_the_members_is_cancelled_as_advised(cluster: Restoring) -> None:
+    up(cluster, NEWEST)
+    saved(cluster)
+    cluster.run("ctl", "--", "put", "kept", "written later")
+    before = cluster.run("status", "-o", "json").document["cluster"]["id"]
+    assert cluster.run_and_kill("before:6", "restore", "s.db", "--yes").code == KILLED
+    assert cluster.members() == {}
+    assert "etcdpilot restore --cancel" in cluster.run("up", code=3).err
+    cluster.run("restore", "--cancel", "--yes")
+    assert cluster.run("status", "-o", "json").document["cluster"]["id"] == before
+    assert "written later" in cluster.run("kv", "get", "kept").out
+    assert not list(cluster.path.rglob("*.restoring"))
+
+
 @in_the_long_form
 def test_restore_does_nothing_else_between_stopping_the_old_and_starting_the_new_cluster(
     cluster: Restoring,
