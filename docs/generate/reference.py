@@ -19,6 +19,7 @@ from etcdpilot.cli.main import main
 from etcdpilot.clusterfile.schema_document import json_schema
 from etcdpilot.console.help_pages import examples_text
 from etcdpilot.features.lint.command import PATIENCE
+from etcdpilot.model.advice import Advice, Remedy, conditions_of
 from etcdpilot.model.codes.codes import FINDINGS, PROMISES, Explanation
 from etcdpilot.model.codes.diagnosis_codes import DIAGNOSES
 from etcdpilot.model.codes.lint_codes import LINT_FINDINGS
@@ -269,13 +270,18 @@ def codes_page() -> str:
     return "\n\n".join(parts) + "\n"
 
 
+def todo_text(todo: Advice) -> str:
+    acts = (each.act for each in Remedy(todo).actions)
+    return escape(" ".join([str(todo), *conditions_of(*acts)]))
+
+
 def code_text(name: str, found: Explanation) -> str:
     texts = [
         f"### {name}: {escape(found.title)}",
         f"{escape(str(found.meaning))} {escape(found.matters)}",
     ]
     items = ["\n".join(f"- {escape(each)}" for each in found.details)] if found.details else []
-    return "\n\n".join([*texts, f"**What to do:** {escape(str(found.todo))}", *items])
+    return "\n\n".join([*texts, f"**What to do:** {todo_text(found.todo)}", *items])
 
 
 def troubleshooting_page() -> str:
@@ -285,7 +291,7 @@ def troubleshooting_page() -> str:
         by_advice: dict[str, list[str]] = {}
         for entry in entries().values():
             if entry.kind is kind and entry.ranked_phrases:
-                by_advice.setdefault(escape(str(entry.todo)), []).append(message_line(entry))
+                by_advice.setdefault(todo_text(entry.todo), []).append(message_line(entry))
         rows = [("<br>".join(lines), todo) for todo, lines in by_advice.items()]
         sections += [f"## {title}", table(("Message", "What to do"), rows)]
     return "\n\n".join(sections) + "\n"

@@ -110,7 +110,9 @@ def test_an_etcd_that_was_started_in_a_login_is_named_by_its_process(site: Site)
     found = re.search(
         rf"etcd is running on {host.address} as process (\d+), data in /srv/test, cluster ID", said
     )
-    assert found and f"kill {found[1]} && mv -T /srv/test /srv/test.old" in said, said
+    assert (
+        found and f"kill {found[1]} && mv -T --backup=numbered /srv/test /srv/test.old" in said
+    ), said
     assert "systemctl" not in said, "systemctl would stop sshd"
 
 

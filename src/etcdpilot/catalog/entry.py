@@ -9,6 +9,7 @@ In a file, `[CURE]` has what its entries `[CURE.ID]` share. The keys are the fie
 
 A phrase consists of whole words, in either case. `…` is any text, `{}` a word to keep, `{…}` a text
 to keep, and `$` the end. In advice, `etcdpilot …` in backticks is a `Command`.
+`does` names the `Act`s that `todo` asks a person to do by hand, such as "stop set_aside".
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from pkgutil import get_data
 from typing import Any
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Advice, Command, with_commands
+from etcdpilot.model.advice import SOME_MEMBER, Act, Advice, Command, instruct, with_commands
 
 FILES = "load clients discovery tls host membership options data peers systemd internal harmless"
 NEIGHBOURS = "kubernetes distributions bitnami applications"
@@ -112,13 +113,14 @@ def take_phrases(keys: dict[str, Any]) -> tuple[tuple[int, str], ...]:
 
 def parse_entry(name: str, cure: str, keys: dict[str, Any]) -> CatalogEntry:
     todo = keys.pop("todo")
+    acts = [Act[each.upper()] for each in keys.pop("does", "").split()]
     return CatalogEntry(
         id=name,
         cure=cure,
         kind=MessageKind[keys.pop("kind", "failure").upper()],
         ranked_phrases=take_phrases(keys),
-        todo=parse_advice(todo),
-        with_file=parse_advice(keys.pop("with_file", todo)),
+        todo=parse_advice(todo, *acts),
+        with_file=parse_advice(keys.pop("with_file", todo), *acts),
         options=tuple(keys.pop("options", "").split()),
         follows=tuple(keys.pop("follows", "").split()),
         fault=keys.pop("fault", "other").upper(),
@@ -128,5 +130,8 @@ def parse_entry(name: str, cure: str, keys: dict[str, Any]) -> CatalogEntry:
 
 
 @cache
-def parse_advice(text: str) -> Advice:
-    return with_commands(text, lambda words: Command(words, selects="FILE" not in words))
+def parse_advice(text: str, *acts: Act) -> Advice:
+    return with_commands(
+        instruct(text, *acts, on=[SOME_MEMBER]),
+        lambda words: Command(words, selects="FILE" not in words),
+    )

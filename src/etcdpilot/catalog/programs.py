@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
 from etcdpilot.catalog.entry import CatalogEntry, parse_advice, read_tables
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import Act, Advice, Command, Remedy
 
 CAUSED_ELSEWHERE = ("no-answer", "waiting", "unknown-lines")
 NEEDS_ACCESS = re.compile(r"`etcdpilot (?!explain|pki check|backup verify)")
@@ -16,6 +16,7 @@ class LoggingProgram:
     signs: str = ""  # a regular expression
     look: str = ""  # where to look if the log cannot have the cause
     todo: Mapping[str, str] = field(default_factory=dict)  # for these entries or cures
+    does: Mapping[str, str] = field(default_factory=dict)  # further acts of those, by entry
     selection: str = "--host HOSTS"
     has_shell: bool = True
 
@@ -26,7 +27,9 @@ class LoggingProgram:
         usable = [x for x in sentences if self.has_shell or not NEEDS_ACCESS.search(x)]
         if entry.cure in CAUSED_ELSEWHERE or usable != sentences:
             usable.append(self.look)
-        return Remedy(parse_advice(" ".join(usable).strip())).replacing(self._selecting)
+        acts = [each.act for each in Remedy(entry.todo).actions]
+        acts += (Act[each.upper()] for each in self.does.get(entry.id, "").split())
+        return Remedy(parse_advice(" ".join(usable).strip(), *acts)).replacing(self._selecting)
 
     def _selecting(self, command: Command) -> Command:
         """Name the hosts or the pods, if the command needs more than their API."""

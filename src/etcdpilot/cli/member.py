@@ -157,7 +157,7 @@ def remove(call: Invocation, name: str) -> None:
     )
     if isinstance(chosen, SelectedCluster) and chosen.wanted.abilities.follows_manager:
         maintain(call, chosen, change)
-        say(chosen.wanted.manager.after_removal(name))
+        say(chosen.wanted.manager.after_removal(name).checked())
         return
     manager = chosen.manager if isinstance(chosen, ExternalCluster) else PLAIN
     left_to_do = partial(texts.removed_text, name, manager=manager)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from etcdpilot.console.advice import shown
 from etcdpilot.console.status import summary
 from etcdpilot.libs.identifiers import plain_hex
-from etcdpilot.model.advice import Remedy
+from etcdpilot.model.advice import Act, Remedy, instruct
 from etcdpilot.model.spec.managers import PLAIN, Manager
 
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ def replaced_text(name: str, status: Status, steps: int) -> str:
 
 
 def removed_text(name: str, status: Status, steps: int, manager: Manager = PLAIN) -> str:
-    after = manager.after_removal(name)
+    after = manager.after_removal(name).checked()  # by the plan that removed it
     if manager.owns_members:
         return shown(Remedy(summary(status), f"{manager.name} still knows the node.", after))
     return shown(Remedy(summary(status), after, client_urls(status)))
@@ -42,10 +42,13 @@ def moved_text(name: str, status: Status, steps: int) -> str:
     if row is None:
         return ""
     url = ",".join(row.peer_urls)
-    return (
-        f"The other members look for {name} at {url} now. Unless it listens there already, restart it with:\n"
-        f"    --initial-advertise-peer-urls={url}  --listen-peer-urls={url}\n"
-        "Change its client URLs too, if they contain the old address."
+    return shown(
+        instruct(
+            f"The other members look for {name} at {url} now. Unless it listens there already, restart it with:\n"
+            f"    --initial-advertise-peer-urls={url}  --listen-peer-urls={url}\n"
+            "Change its client URLs too, if they contain the old address.",
+            Act.RESTART,
+        )
     )
 
 

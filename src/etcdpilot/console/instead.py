@@ -4,7 +4,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.model.advice import Command, Remedy, mention
+from etcdpilot.model.advice import Act, Command, Remedy, mention
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.cluster import ClientAccess
 from etcdpilot.model.spec.managers import BEFORE_REBOOT, Manager
@@ -27,7 +27,7 @@ def instead_of(command: str, manager: Manager, *, has_file: bool) -> Remedy:
         "apply": members,
         "up": Remedy("Start etcd on its hosts, for example with:", manager.start),
         "down": manager.with_caveat(
-            Remedy("Stop etcd on its hosts, for example with:", manager.stop)
+            Remedy("Stop etcd on its hosts, for example with:", manager.stop.doing(Act.STOP_ALL))
         ),
         "member stop": manager.with_caveat(
             Remedy(BEFORE_REBOOT, "To stop only etcd, on its host:", manager.stop)

@@ -8,7 +8,7 @@ from etcdpilot.diagnosing.hosts import looked_at
 from etcdpilot.diagnosing.membership import is_local
 from etcdpilot.diagnosing.option_edits import with_places
 from etcdpilot.diagnosing.options import is_on, options_of
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
@@ -84,7 +84,10 @@ def without_certificates(evidence: ClusterEvidence) -> Iterator[Finding]:
             "Clients need no certificate: `client-cert-auth` is not set.",
             without_auth(evidence),
             with_places(
-                "Set `client-cert-auth` and `trusted-ca-file`, and restart the members one at a time.",
+                instruct(
+                    "Set `client-cert-auth` and `trusted-ca-file`, and restart the members one at a time.",
+                    Act.RESTART,
+                ),
                 {"client-cert-auth": "true", "trusted-ca-file": "FILE"},
                 evidence,
                 *names,

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 
 from etcdpilot.diagnosing.options import with_files
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Command, Placeholder, Remedy, Word
+from etcdpilot.model.advice import Act, Command, Placeholder, Remedy, Word
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.state.installed import InstalledMember
@@ -98,6 +98,7 @@ class OneStart:
             for x in map(behind_link, self.folders)
         )
         steps = Remedy(self.manager.stop, *commands, *owners, self.manager.resume)
+        steps = steps.on(self.member.name)
         unknown = any(each.placeholders for each in steps.commands)
         return Remedy(
             steps,
@@ -120,19 +121,22 @@ def client_urls(member: InstalledMember) -> tuple[str, ...]:
     return member.urls("advertise-client-urls") + member.urls("listen-client-urls")
 
 
+def copying(folder: Word, evidence: ClusterEvidence) -> Command:
+    """Copy it beside itself, and neither over nor into an earlier copy."""
+    copy: Word = Placeholder("COPY")
+    if isinstance(folder, str):
+        copy = f"{folder}.copy-{evidence.now:%Y%m%dT%H%M%SZ}"
+    return Command.shell("mkdir {} && cp -aT {} {}", copy, behind_link(folder), copy)
+
+
 def alone_again(member: MemberEvidence, evidence: ClusterEvidence, *, is_saved: bool) -> Remedy:
     """Meanwhile it listens only on sockets in the working directory, which other users cannot
     use."""
     start = OneStart.of(member, evidence)
-    copies = (
-        Command.shell(
-            "cp -a {} {}",
-            behind_link(x),
-            f"{x}.copy" if isinstance(x, str) else Placeholder("COPY"),
-        )
-        for x in (() if is_saved else start.folders)
+    copies = [] if is_saved else [copying(each, evidence) for each in start.folders]
+    once = Command.shell("timeout {} {} --force-new-cluster", SECONDS, start.etcd).doing(
+        Act.FORCE_NEW
     )
-    once = Command.shell("timeout {} {} --force-new-cluster", SECONDS, start.etcd)
     once = once.plus("--listen-client-urls unix://once:1 --listen-peer-urls unix://once:2")
     return Remedy(f"On the host of {start.name}, as root:", start.around(*copies, once))
 
@@ -155,6 +159,6 @@ def new_root_password(member: MemberEvidence, evidence: ClusterEvidence) -> Reme
             Command.shell("ETCDCTL_API=3 {} --endpoints {} --cacert root.crt", etcdctl, URL)
             .plus("--cert root.crt --key root.key --dial-timeout 60s --command-timeout 60s")
             .plus("user passwd root"),
-            Command.shell("kill $! && wait $!"),
+            Command.shell("kill $! && wait $!").doing(Act.STOP),
         ),
     )

@@ -9,7 +9,7 @@ from etcdpilot.diagnosing.consumers import place
 from etcdpilot.diagnosing.option_edits import restart_with
 from etcdpilot.diagnosing.options import options_of
 from etcdpilot.model.addresses import MemberUrl, is_own_machine
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct, placed_in, with_placed
 from etcdpilot.model.etcd.etcd_options import available
 from etcdpilot.model.etcd.gateway import ENABLE_GATEWAY, HTTP_URLS, PREFIX, is_off_by_default
 from etcdpilot.model.etcd.peer_urls import urls_in
@@ -27,7 +27,9 @@ OLD_STREAMS = 250  # with TLS, in releases without that option
 OF_MEMBERS = (Obstacle.NOT_IN_SANS, Obstacle.NOT_WHITELISTED)  # every client meets these
 CURES = {
     Obstacle.NOT_IN_SANS: "Issue its server certificate again, with {} among the SANs.",
-    Obstacle.NOT_WHITELISTED: "Add {} to `host-whitelist`, and restart the members one at a time.",
+    Obstacle.NOT_WHITELISTED: instruct(
+        "Add {} to `host-whitelist`, and restart the members one at a time.", Act.RESTART
+    ),
     Obstacle.PROXIED: "Add {} to `NO_PROXY` and `no_proxy`. etcdpilot itself uses no proxy.",
 }
 
@@ -85,7 +87,9 @@ def setting(evidence: ClusterEvidence, member: str, option: str, value: str) -> 
         return edits
     file = options_of(evidence).get(member, {}).get("config-file")
     where = quoted(file) if file else "the options of etcd"
-    return f"Set `{option}: {value}` in {where}, and restart the members one at a time."
+    return instruct(
+        f"Set `{option}: {value}` in {where}, and restart the members one at a time.", Act.RESTART
+    )
 
 
 def gateway_off(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -138,11 +142,17 @@ def gateway_broken(evidence: ClusterEvidence) -> Iterator[Finding]:
                 if gateway.at_tls
                 else ""
             ),
-            "Give the member a server certificate with the usage “client auth”, signed by a CA in its "
-            "`trusted-ca-file`, and restart it."
+            instruct(
+                "Give the member a server certificate with the usage “client auth”, signed by a CA in its "
+                "`trusted-ca-file`, and restart it.",
+                Act.RESTART,
+            )
             if gateway.at_tls
-            else "If the environment of etcd has `HTTPS_PROXY`, add the hosts of its `listen-client-urls` to "
-            "`NO_PROXY`, and restart the member. Otherwise check that its host can connect to these URLs.",
+            else instruct(
+                "If the environment of etcd has `HTTPS_PROXY`, add the hosts of its `listen-client-urls` to "
+                "`NO_PROXY`, and restart the member. Otherwise check that its host can connect to these URLs.",
+                Act.RESTART,
+            ),
         )
 
 
@@ -156,7 +166,7 @@ def gateway_full(evidence: ClusterEvidence) -> Iterator[Finding]:
         limit = str(OLD_STREAMS) if is_old else options_of(evidence).get(name, {}).get(STREAMS, "")
         if limit.isdecimal() and 0 < int(limit) <= (metrics[name].watch_streams or 0):
             what = f"The HTTP gateway hangs: watches use all {limit} streams of its connection."
-            todo = "Upgrade etcd" if is_old else f"Remove `{STREAMS}`"
+            todo = instruct("Upgrade etcd", Act.UPGRADE) if is_old else f"Remove `{STREAMS}`"
             todo += ", or let fewer clients watch through the gateway of this member."
             yield Finding.error("CONS-004", name, what, who_fails(evidence), todo)
 
@@ -240,7 +250,7 @@ def api_not_served(evidence: ClusterEvidence) -> Iterator[Finding]:
                 consumer.where,
                 f"APISIX uses {PREFIX}/…, but this release of etcd has its gateway at {min(prefixes - {PREFIX})}/….",
                 "APISIX needs etcd 3.4 or newer.",
-                "Upgrade etcd, one minor release at a time.",
+                instruct("Upgrade etcd, one minor release at a time.", Act.UPGRADE),
             )
 
 
@@ -292,7 +302,7 @@ def failing_names(evidence: ClusterEvidence) -> Iterator[Finding]:
             CLUSTER,
             f"Clients may fail at {', '.join(quoted(str(x)) for x in urls)}: {obstacle.value}.",
             " ".join(f"{x.program} on {x.where} has it in {x.file}." for x in users),
-            cure.format(",".join(dict.fromkeys(quoted(url.host) for url in urls))),
+            for_hosts(cure, ",".join(dict.fromkeys(quoted(url.host) for url in urls))),
         )
 
 
@@ -316,16 +326,20 @@ def correction(
     """The host stays: the one that etcdpilot has used may work only from here. So do the member's
     other URLs."""
     if obstacle in OF_MEMBERS:
-        return CURES[obstacle].format(quoted(url.host))
+        return for_hosts(CURES[obstacle], quoted(url.host))
     at_its_host = (str(each) for each in listening if each.host == url.host)
     right = member.url if obstacle is Obstacle.OTHER_SCHEME else next(at_its_host)
     advertised = member.entry.client_urls if member.entry else (str(url),)
     urls = ",".join(dict.fromkeys(right if url in urls_in(x) else x for x in advertised))
     edits = restart_with({"advertise-client-urls": urls}, evidence, member.name)
-    return (
-        edits
-        or f"Set `advertise-client-urls: {urls}` in the options of the member, and restart it."
+    return edits or instruct(
+        f"Set `advertise-client-urls: {urls}` in the options of the member, and restart it.",
+        Act.RESTART,
     )
+
+
+def for_hosts(cure: str, hosts: str) -> str:
+    return with_placed(cure.format(hosts), placed_in(cure))
 
 
 RULES = (

@@ -13,7 +13,7 @@ from etcdpilot.diagnosing.thresholds import (
     VERY_MANY_WATCHERS,
     WATCHERS_OF_A_CLIENT,
 )
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence, MemberMetrics
@@ -143,7 +143,10 @@ def too_many_connections(evidence: ClusterEvidence) -> Iterator[Finding]:
             Remedy(
                 f"Restart the client on {found.busiest} that does not close its connections. To find it there:",
                 Command.shell("ss -tnp dport = :{}", port_of(member)),
-                "If so many are needed, set `LimitNOFILE=65536` in the service of etcd, and restart it.",
+                instruct(
+                    "If so many are needed, set `LimitNOFILE=65536` in the service of etcd, and restart it.",
+                    Act.RESTART,
+                ),
             ),
         )
 

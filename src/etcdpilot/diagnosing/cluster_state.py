@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.etcd.answers import MemberStatus
 from etcdpilot.model.etcd.learners import without_learners
 from etcdpilot.model.findings import Finding
@@ -17,7 +17,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.spec.upgrade_first import UpgradeFirst, workable
 from etcdpilot.model.state.member_state import Port, Signs, Standing, standings
-from etcdpilot.model.state.membership import Quorum
+from etcdpilot.model.state.membership import Membership, MemberState, Quorum
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.plans.plans import Refusal
@@ -92,6 +92,26 @@ def quorum_of(evidence: ClusterEvidence) -> Quorum:
     )
 
 
+def membership_of(evidence: ClusterEvidence) -> Membership:
+    """Describe the voters as a plan sees them."""
+    voters = standings_of_voters(evidence)
+    states = {
+        x: MemberState.VOTING if each.works else MemberState.DOWN for x, each in voters.items()
+    }
+    return replace(
+        Membership.from_states(states),
+        standings=tuple(voters.items()),
+        is_proven=any(each.signs.proves_quorum for each in counted_members(evidence)),
+        is_listed=not any(each.hides_members for each in evidence.entrances),
+    )
+
+
+def has_steps_to_judge(findings: Iterable[Finding], evidence: ClusterEvidence) -> bool:
+    """For pods, our own `member remove` counts too: it does not read their volumes."""
+    remedy = Remedy(*(each.remedy for each in findings))
+    return bool(remedy.actions or (evidence.manager.owns_members and remedy.commands))
+
+
 def lost_data_finding(name: str, what: str, quorum: Quorum) -> Finding:
     """For a stopped member whose data is missing or old."""
     replacement = "Replace it; it copies the data from the others: " + Command(
@@ -138,6 +158,8 @@ def upgrade_first(evidence: ClusterEvidence) -> UpgradeFirst | None:
         evidence.managed,
         tuple(name for name, _ in evidence.desired.lost) if evidence.desired else (),
         needs_directory=evidence.desired is not None and evidence.desired.needs_directory,
+        members=membership_of(evidence),
+        entries={each.name: each.entry for each in members if each.entry},
     )
 
 
@@ -164,8 +186,12 @@ def with_workable_advice(findings: Iterable[Finding], evidence: ClusterEvidence)
 def replacing(evidence: ClusterEvidence, name: str) -> Remedy:
     """What to do with a member whose data cannot be trusted."""
     # In an external cluster, a member that answers is not replaced.
-    begin = "Replace it" if evidence.managed else "Stop its etcd, then replace it"
-    return f"{begin} with an empty member: " + Command("member replace {}", name)
+    begin = (
+        "Replace it"
+        if evidence.managed
+        else instruct("Stop its etcd, then replace it", Act.STOP, on=[name])
+    )
+    return begin + " with an empty member: " + Command("member replace {}", name)
 
 
 def shared_places(

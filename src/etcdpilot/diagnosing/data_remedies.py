@@ -8,12 +8,12 @@ WAL has everything. No step deletes a file.
 
 import posixpath
 
-from etcdpilot.diagnosing.cluster_state import members_of, quorum_of, standing
+from etcdpilot.diagnosing.cluster_state import members_of, quorum_of, standing, upgrade_first
 from etcdpilot.diagnosing.member_pictures import SeenMember, may_vote, seen_members
 from etcdpilot.diagnosing.option_edits import change_options, installed_as, target_of
 from etcdpilot.diagnosing.options import is_on
 from etcdpilot.diagnosing.start_faults import FailedMember, entries_of, is_outsider
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct
 from etcdpilot.model.edits import Rejoin, ServiceEdit, SetAside
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import USE_REPAIR
@@ -23,6 +23,7 @@ from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import DAMAGES, StartFault
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.embedded_etcd import Embedded, K3s, Rancher
+from etcdpilot.model.spec.managers import setting_aside
 
 MOUNT_FIRST = "If its disk is not mounted, or `data-dir` has changed, correct that and start it. That loses nothing."
 APART = "It is not in the member list. If it is a separate cluster, look at its host alone."
@@ -113,7 +114,9 @@ def start(member: FailedMember, evidence: ClusterEvidence) -> Command:
     if evidence.managed:
         return Command("apply")
     if member.seen.unit.properties and (member.seen.runs or not member.is_supported):
-        return Command.shell("systemctl restart --no-block {}", member.asked.log.unit)
+        return Command.shell("systemctl restart --no-block {}", member.asked.log.unit).doing(
+            Act.RESTART, on=[member.name]
+        )
     manager = evidence.manager_of(member.asked.name)
     if isinstance(manager, K3s | Rancher) and not member.is_supported:
         return manager.start_without_waiting
@@ -129,13 +132,15 @@ def renaming(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
     places = member.asked.folders
     if isinstance(member.seen.data, Known):
         places = tuple(x for x in places if any(x == file.path for file in member.seen.files))
-    return Remedy(*(Command.shell("mv -T {} {}", x, f"{x}.{suffix(evidence)}") for x in places))
+    return Remedy(*(setting_aside(x, evidence.now) for x in places)).on(member.name)
 
 
 def stopping(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
     """Also if it does not run at this moment: its manager may start it again."""
     return (
-        Remedy() if member.asked.obstacle else Remedy(evidence.manager_of(member.asked.name).stop)
+        Remedy()
+        if member.asked.obstacle
+        else Remedy(evidence.manager_of(member.asked.name).stop).on(member.name)
     )
 
 
@@ -201,6 +206,9 @@ def joining(member: FailedMember, evidence: ClusterEvidence, change: Command | N
     cluster = ",".join(sorted((*peers, *(f"{name}={url}" for url in own))))
     rename = renaming(member, evidence)
     is_learner = change is not None or bool(member.entry and member.entry.is_learner)
+    if change and (first := upgrade_first(evidence)) and first.as_voter(member.name):
+        is_learner = False
+    register = "Register it as a learner:" if is_learner else "Register it again:"
     options = {"initial-cluster-state": "existing", "initial-cluster": cluster}
     may_have_left = member.entry is None and not member.is_empty
     is_guess = may_have_left or not is_dispensable(member, evidence)
@@ -213,7 +221,7 @@ def joining(member: FailedMember, evidence: ClusterEvidence, change: Command | N
     return Remedy(
         f"{on_host(member)}, stop it:" if stopping(member, evidence) else "",
         stopping(member, evidence),
-        Remedy("Register it as a learner:", change) if change else "",
+        Remedy(register, change) if change else "",
         Remedy("Rename its data:", rename) if rename else "",
         change_options(installed_as(member.asked, evidence), options),
         "Start it:",
@@ -244,7 +252,7 @@ def can_be_rebuilt(member: FailedMember, evidence: ClusterEvidence) -> bool:
 def rebuilding(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
     """The WAL, which has its votes and what it has acknowledged, stays as it is."""
     moves = (
-        Command.shell("mv -T {} {}", path, aside(path, member, evidence))
+        Command.shell("mv -nT {} {}", path, aside(path, member, evidence)).doing(Act.RESTART)
         for path in member.data.in_the_way
     )
     return Remedy(
@@ -357,7 +365,7 @@ def salvaging_by_hand(
     others = tuple(each.name for each in spoiled if each != member)
     repair = Command("repair --data-dir {}", asked.data, selects=False)
     return Remedy(
-        f"First stop {listed(others)}." if others else "",
+        instruct(f"First stop {listed(others)}.", Act.STOP, on=others) if others else "",
         f"{on_host(member)}, salvage its data in place. This says what is lost, and asks:",
         stopping(member, evidence),
         repair.plus("--rebuild") if others else repair,

@@ -152,7 +152,7 @@ def larger_quota(blocked: list[FailedMember], evidence: ClusterEvidence) -> Iter
             f"{raising_quota(member, quota, evidence)} Restart it, which clears the alarm and loses nothing:",
             manager.stop,
             manager.start_without_waiting if isinstance(manager, Embedded) else manager.start,
-        )
+        ).on(member.name)
 
 
 def raising_quota(member: FailedMember, quota: int, evidence: ClusterEvidence) -> str:
@@ -167,7 +167,7 @@ def stops_before_removal(idle: list[FailedMember], evidence: ClusterEvidence) ->
     for member in idle:
         manager = evidence.manager_of(member.asked.name)
         if member.entry and not isinstance(manager, K0s):
-            yield Remedy(f"{on_host(member)}, stop it:", manager.stop)
+            yield Remedy(f"{on_host(member)}, stop it:", manager.stop).on(member.name)
 
 
 def room_for_replay(joining: list[FailedMember], evidence: ClusterEvidence) -> Iterator[str]:

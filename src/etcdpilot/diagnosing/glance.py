@@ -4,7 +4,7 @@ from datetime import datetime
 from typing import Any
 
 from etcdpilot.diagnosing import data, membership, returned
-from etcdpilot.diagnosing.cluster_state import with_workable_advice
+from etcdpilot.diagnosing.cluster_state import has_steps_to_judge, with_workable_advice
 from etcdpilot.diagnosing.histories import with_histories
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -43,4 +43,8 @@ def at_a_glance(status: Status, now: datetime, **known: Any) -> Status:
     found = [each for rule in rules for each in rule(evidence)]
     found = membership.with_stops(found, evidence)
     found = with_workable_advice(with_histories(found, evidence), evidence)
+    if has_steps_to_judge(found, evidence):
+        from etcdpilot.diagnosing.printed_steps import with_judged_steps
+
+        found = with_judged_steps(found, evidence)
     return status.judged_by(sorted(found, key=lambda finding: finding.severity.rank))

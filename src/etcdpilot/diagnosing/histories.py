@@ -10,7 +10,7 @@ from etcdpilot.diagnosing.data import differences_in
 from etcdpilot.diagnosing.option_edits import target_of
 from etcdpilot.diagnosing.returned import RULE as RETURNED
 from etcdpilot.libs.identifiers import as_hex, cluster_id
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.edits import AccessEdit, FileEdit, Rejoin, member_edits
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
@@ -26,6 +26,7 @@ from etcdpilot.model.reports.histories import (
 )
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.embedded_etcd import Embedded
+from etcdpilot.model.spec.managers import setting_aside
 
 # These findings take the members for one cluster.
 MISLED = frozenset(
@@ -228,15 +229,15 @@ def sides_of(evidence: ClusterEvidence) -> list[History]:
 
 def keeping(kept: History, histories: Sequence[History], evidence: ClusterEvidence) -> Remedy:
     others = [copy for each in histories if each is not kept for copy in each]
-    title = title_for(kept, histories)
+    choice = instruct(title_for(kept, histories), Act.KEEP, on=(each.name for each in kept))
     has_returned = any(each.kind is CopyKind.RETURNED for each in (*kept, *others))
     if has_returned or in_containers(evidence):
         return way_to_keep(kept, histories)
     refusals = evidence.desired.plan.refusals if evidence.desired else ()
     can_replace = kept[0].leader and all(each.code != "CLU-002" for each in refusals)
     if evidence.managed and not (can_replace and len(kept) > len(others)):
-        return Remedy(title, Command("recover quorum --member {}", kept[0].name))
-    steps = Remedy(title, *(giving_up(each, evidence) for each in others))
+        return Remedy(choice, Command("recover quorum --member {}", kept[0].name))
+    steps = Remedy(choice, *(giving_up(each, evidence).on(each.name) for each in others))
     if evidence.managed:
         return Remedy(steps, *(Command("member replace {}", each.name) for each in others))
     again = Command("doctor") if evidence.installed else Command("doctor --host HOST…")
@@ -252,16 +253,22 @@ def giving_up(copy: DataCopy, evidence: ClusterEvidence) -> Remedy:
     place = copy.place
     if place is None:
         return Remedy(
-            f"Stop {copy.name}, and set its data directory or volume aside. Do not delete it."
+            instruct(
+                f"Stop {copy.name}, and set its data directory or volume aside. Do not delete it.",
+                Act.STOP,
+                Act.SET_ASIDE,
+            )
         )
     folders = place.folders
     task = (
-        f"stop {copy.name}, and rename its data" if copy.stop else f"rename the data of {copy.name}"
+        f"stop {copy.name}, and rename its data:"
+        if copy.stop
+        else f"rename the data of {copy.name}:"
     )
     return Remedy(
-        f"On {place.host or 'this machine'}, {task}:",
+        f"On {place.host or 'this machine'}, {task}",
         copy.stop,
-        *(Command.shell("mv -T {} {}", x, f"{x}.{evidence.now:%Y%m%dT%H%M%SZ}") for x in folders),
+        *(setting_aside(x, evidence.now) for x in folders),
     )
 
 

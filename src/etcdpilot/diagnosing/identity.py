@@ -13,7 +13,7 @@ from etcdpilot.diagnosing.cluster_state import (
     standings_of_voters,
 )
 from etcdpilot.diagnosing.membership import is_hung, reason, restart_advice, why_down
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import USE_REPAIR
@@ -179,8 +179,11 @@ def without_hosts(answering: tuple[str, ...]) -> Remedy:
             "from it: " + Command("backup save before-recovery.db")
         )
     return Remedy(
-        "If most machines are gone for good, copy the data directory of the member with the newest data, and "
-        "restart only that member once with the option `--force-new-cluster`. Writes that it lacks are lost."
+        instruct(
+            "If most machines are gone for good, copy the data directory of the member with the newest data, and "
+            "restart only that member once with the option `--force-new-cluster`. Writes that it lacks are lost.",
+            Act.FORCE_NEW,
+        )
     )
 
 

@@ -4,7 +4,7 @@ import posixpath
 from collections.abc import Iterator
 
 from etcdpilot.diagnosing.causes import with_cause
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Act, Command, Remedy
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -63,7 +63,7 @@ def competing_manifests(member: InstalledMember, manifests: tuple[EtcdManifest, 
             f"etcd.yaml would start it on other data. If you want that, move only {in_force.path} out. "
             f"{there}, this keeps the data in {in_force.value('data-dir')}:",
             moving_out(each.path for each in manifests[:-1]),
-            Command.shell("mv -T {} {}", in_force.path, MANIFEST),
+            Command.shell("mv -T {} {}", in_force.path, MANIFEST).doing(Act.RESTART),
         )
     severity = Severity.ERROR if differences else Severity.WARNING
     return Finding(
@@ -87,6 +87,6 @@ def renamed_manifest(member: InstalledMember, manifest: EtcdManifest) -> Iterato
         remedy = Remedy(
             f"To stop etcd, move that file out of the directory. Otherwise rename it on {member.machine.name}, "
             "or kubeadm's next upgrade writes a second manifest:",
-            Command.shell("mv -nT {} {}", manifest.path, MANIFEST),
+            Command.shell("mv -nT {} {}", manifest.path, MANIFEST).doing(Act.RESTART),
         )
         yield Finding.warning(SECOND_MANIFEST, member.name, what, READS_ALL, remedy)

@@ -21,7 +21,7 @@ from etcdpilot.diagnosing.option_edits import installed_as, target_of, with_plac
 from etcdpilot.diagnosing.thresholds import LAGGING, LEARNER_MINUTES
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import is_own_machine
-from etcdpilot.model.advice import Advice, Command, Remedy, mention
+from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct, mention
 from etcdpilot.model.edits import ServiceEdit
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
@@ -159,7 +159,11 @@ def restart_advice(name: str, evidence: ClusterEvidence) -> Remedy:
     """Advise to restart a hung member. In somebody else's unit that is a guess: it may be busy."""
     if evidence.managed:
         return RESTARTS.format(name) + Command("restart --member {}", name)
-    advice = f"Restart {name}, unless its log shows that it loads or defragments its database."
+    advice = instruct(
+        f"Restart {name}, unless its log shows that it loads or defragments its database.",
+        Act.RESTART,
+        on=[name],
+    )
     member = installed_as(name, evidence)
     if member and member.log.unit and not member.manager.owns_members:
         edit = ServiceEdit(target_of(member), member.log.unit, is_guess=True)
@@ -304,7 +308,10 @@ def advertised_localhost(evidence: ClusterEvidence) -> Iterator[Finding]:
                 f"The member advertises {', '.join(member.entry.client_urls)} to clients.",
                 "Clients that ask the cluster for its members, such as Patroni, then look for etcd on their own machine.",
                 with_places(
-                    "Set `advertise-client-urls` to the address of its host, and restart the member.",
+                    instruct(
+                        "Set `advertise-client-urls` to the address of its host, and restart the member.",
+                        Act.RESTART,
+                    ),
                     {"advertise-client-urls": "URL"},
                     evidence,
                     member.name,
@@ -332,8 +339,8 @@ def never_started(evidence: ClusterEvidence) -> Iterator[Finding]:
             continue
         urls = ", ".join(member.entry.peer_urls)
         remove = Command("member remove {}", member.name)
-        if evidence.managed and member.name == as_hex(member.entry.id):
-            remove = Command("ctl -- member remove {}", member.name)  # not in the cluster file
+        if evidence.managed and member.name == as_hex(member.entry.id):  # not in the cluster file
+            remove = Command("ctl -- member remove {}", member.name).doing(Act.REMOVE)
         costs = (
             f"It counts as a voter: {quorum.needed} of {quorum.voters} members must work, and it does not. "
             if member.is_voter
@@ -426,29 +433,37 @@ def stuck_learner(evidence: ClusterEvidence) -> Iterator[Finding]:
         )
 
 
-def removed_member_runs(evidence: ClusterEvidence) -> Iterator[Finding]:
-    if not isinstance(evidence.entries, Known) or not is_one_cluster(evidence):
+def listed_ids_of(evidence: ClusterEvidence) -> set[int]:
+    return {x.id for x in evidence.entries.value} if isinstance(evidence.entries, Known) else set()
+
+
+def unlisted_members(evidence: ClusterEvidence) -> Iterator[MemberEvidence]:
+    ids = listed_ids_of(evidence)
+    if not ids or not is_one_cluster(evidence):
         return
-    ids = {entry.id for entry in evidence.entries.value}
     for member in evidence.members:
-        if not isinstance(member.status, Known) or member.status.value.member_id in ids:
-            continue
+        if isinstance(member.status, Known) and member.status.value.member_id not in ids:
+            yield member
+
+
+def removed_member_runs(evidence: ClusterEvidence) -> Iterator[Finding]:
+    for member in unlisted_members(evidence):
         what = (
             f"etcd runs at {member.url}, but the cluster does not list it as a member "
-            f"(ID {as_hex(member.status.value.member_id)})."
+            f"(ID {as_hex(statuses_of(evidence)[member.name].member_id)})."
         )
         why = "It was removed, and still has its old data. Clients that use it get old values."
-        remedy: Advice = "Stop it, disable its service, rename its data directory, and remove its address from the clients."
-        if not is_left_behind(member, ids, evidence):
+        if not is_left_behind(member, evidence):
             why = "It may have the right data: the list can be outdated, or that of a member that has started empty."
-            remedy = Remedy(
-                "Leave it running, and keep its data. Compare the hosts of all members:",
-                Command("doctor --host HOST…", selects=False),
-            )
+        remedy = instruct(
+            "Stop it, disable its service, rename its data directory, and remove its address from the clients.",
+            Act.STOP,
+            Act.SET_ASIDE,
+        )
         yield Finding.error("CLU-009", member.name, what, why, remedy)
 
 
-def is_left_behind(member: MemberEvidence, listed_ids: set[int], evidence: ClusterEvidence) -> bool:
+def is_left_behind(member: MemberEvidence, evidence: ClusterEvidence) -> bool:
     """Tell whether an unlisted member has only an old state of the listed ones.
 
     The member list is that of whoever has answered first, so it proves no removal. A removed member
@@ -456,6 +471,7 @@ def is_left_behind(member: MemberEvidence, listed_ids: set[int], evidence: Clust
     """
     if isinstance(member.read, Known) or not isinstance(member.status, Known):
         return False
+    listed_ids = listed_ids_of(evidence)
     own_list = member.listed.value if isinstance(member.listed, Known) else ()
     if own_list and listed_ids.isdisjoint(each.id for each in own_list):
         return False
@@ -503,8 +519,9 @@ def few_voters(evidence: ClusterEvidence) -> Iterator[Finding]:
             f"{quorum.needed} of them must work, so {tolerance or 'none'} may fail. A cluster with "
             f"{quorum.voters - 1} tolerates the same number of failures.",
             Remedy(
-                "Add a member, or remove one:",
+                "Add a member:",
                 Command("member add NAME HOST"),
+                "Or, instead of adding one, remove one:",
                 Command("member remove NAME"),
             ),
         )

@@ -4,7 +4,7 @@ import json
 import re
 
 from etcdpilot.diagnosing.option_edits import installed_as, target_of
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.edits import FileEdit
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -31,12 +31,15 @@ def new_address(node: MovedNode, evidence: ClusterEvidence) -> Finding:
         reissuing(node) if node.certificates else None,
         replacing_address(node, member) if node.files else None,
         "Restart the kubelet, which may otherwise keep the old pods:",
-        Command.shell("systemctl restart kubelet"),
+        Command.shell("systemctl restart kubelet").doing(Act.RESTART),
         "When etcd runs, which can take two minutes, correct its member list:",
         Command("repair"),
-        f"Look for {node.old} in the ConfigMaps kube-proxy, kubeadm-config and cluster-info, in other kubeconfig "
-        "files, and in load balancers. Then reboot the node: the scheduler, the controller manager and kube-proxy "
-        "read the address only at their start.",
+        instruct(
+            f"Look for {node.old} in the ConfigMaps kube-proxy, kubeadm-config and cluster-info, in other kubeconfig "
+            "files, and in load balancers. Then reboot the node: the scheduler, the controller manager and kube-proxy "
+            "read the address only at their start.",
+            Act.RESTART,
+        ),
     )
     what = f"The node no longer has the address {node.old}. It has {node.new}."
     files = (*node.files, *(f"{node.directory}/{each}" for each in node.certificates))

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.edits import EditTarget, FileEdit
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import StartQuestion
@@ -61,10 +61,16 @@ def restart_with(changes: Changes, evidence: ClusterEvidence, *names: str) -> Re
     members = [x for x in evidence.installed if x.files and (x.name in names or not names)]
     edits = Remedy(*(change_options(each, changes) for each in members))
     if edits and (members[0].engine or members[0].manager.is_outside_systemd):
-        return Remedy(edits, "Then, one at a time:", *(x.manager.with_changes for x in members))
+        return Remedy(
+            edits, "Then, one at a time:", *(x.manager.with_changes.on(x.name) for x in members)
+        )
     if not edits or not members[0].log.unit:
-        return edits and Remedy("Change one member at a time. The kubelet restarts it.", edits)
-    restart = Command.shell("systemctl daemon-reload && systemctl restart {}", members[0].log.unit)
+        return edits and Remedy(
+            instruct("Change one member at a time. The kubelet restarts it.", Act.RESTART), edits
+        )
+    restart = Command.shell(
+        "systemctl daemon-reload && systemctl restart {}", members[0].log.unit
+    ).doing(Act.RESTART)
     return Remedy(edits, "Then restart, one member at a time:", restart)
 
 
@@ -76,7 +82,11 @@ def recreation(engine: Engine, edits: Sequence[FileEdit]) -> Command | None:
         return engine.up if engine.is_reproduced else None
     if not (engine.is_reproduced and edits):
         return None
-    removal = engine.on_its_image(engine.stop).plus("&& {} rm {}", engine.program, engine.unit)
+    removal = (
+        engine.on_its_image(engine.stop)
+        .plus("&& {} rm {}", engine.program, engine.unit)
+        .doing(Act.RESTART)
+    )
     arguments = run_arguments(edits[-1].after)
     return removal.plus("&& {} run -d --name {} {}", engine.program, engine.unit, arguments)
 

@@ -6,13 +6,17 @@ from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, metrics_of, 
 from etcdpilot.diagnosing.hosts import looked_at
 from etcdpilot.diagnosing.option_edits import restart_with, with_places
 from etcdpilot.diagnosing.thresholds import NEVER_COMPACTED
+from etcdpilot.model.advice import Act, instruct
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import quoted
 from etcdpilot.rendering.process_options import command_line_options, running_options
 
-REMOVE = "Remove the option from the service or manifest of the member, then restart the member."
+REMOVE = instruct(
+    "Remove the option from the service or manifest of the member, then restart the member.",
+    Act.RESTART,
+)
 DEFAULT_HEARTBEAT, DEFAULT_ELECTION = 100, 1000  # milliseconds
 SHARED = ("heartbeat-", "election-", "quota-", "auto-compaction-", "max-", "snapshot-count")
 
@@ -181,7 +185,9 @@ def different_timers(evidence: ClusterEvidence) -> Iterator[Finding]:
         f"The members have different values of `heartbeat-interval` and `election-timeout`: {timers_text}.",
         "Members with a short timeout start elections although the leader works.",
         with_places(
-            "Set the same values on all members, and restart them one at a time.",
+            instruct(
+                "Set the same values on all members, and restart them one at a time.", Act.RESTART
+            ),
             {"heartbeat-interval": "MILLISECONDS", "election-timeout": "MILLISECONDS"},
             evidence,
         ),

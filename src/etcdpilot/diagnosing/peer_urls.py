@@ -6,7 +6,7 @@ from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, quorum_of
 from etcdpilot.diagnosing.options import with_files
 from etcdpilot.diagnosing.start_faults import entries_of, failed_members
 from etcdpilot.model.addresses import MemberUrl, is_address
-from etcdpilot.model.advice import REPAIR_ON_HOSTS, Advice, Command, Remedy
+from etcdpilot.model.advice import REPAIR_ON_HOSTS, Act, Advice, Command, Remedy, instruct
 from etcdpilot.model.etcd.peer_urls import options_contradict, other_peer_url, urls_in
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
@@ -74,11 +74,17 @@ def correction(name: str, listed: str, real: MemberUrl, evidence: ClusterEvidenc
     if evidence.managed:
         return Remedy("Give it the URLs of the cluster file:", Command("apply"))
     if real.is_loopback and not any(each.is_loopback for each in urls_in(listed)):
-        return f"No other host reaches that URL. Restart the member with {quoted(listed)} in `listen-peer-urls`."
+        return instruct(
+            f"No other host reaches that URL. Restart the member with {quoted(listed)} in `listen-peer-urls`.",
+            Act.RESTART,
+        )
     return Remedy(
         "Correct the member list:",
         Command("member update {} {}", name, real),
-        "If the list is right, restart the member with that URL in `listen-peer-urls` instead.",
+        instruct(
+            "If the list is right, restart the member with that URL in `listen-peer-urls` instead.",
+            Act.RESTART,
+        ),
     )
 
 

@@ -10,7 +10,7 @@ from etcdpilot.diagnosing.options import options_of, with_files
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import is_address
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.sentences import listed, quoted
@@ -38,9 +38,15 @@ def other_scheme(evidence: ClusterEvidence) -> Iterator[Finding]:
             remedy = Remedy("Give them the URLs of the cluster file:", Command("apply"))
         elif not quorum_of(evidence).holds:
             remedy = Remedy(
-                f"Restart them with {listed_as} in `listen-peer-urls` again. That loses nothing.",
-                "When the cluster has a leader, change one member at a time: run its command, then "
-                f"restart it with {real}.",
+                instruct(
+                    f"Restart them with {listed_as} in `listen-peer-urls` again. That loses nothing.",
+                    Act.RESTART,
+                ),
+                instruct(
+                    "When the cluster has a leader, change one member at a time: run its command, then "
+                    f"restart it with {real}.",
+                    Act.RESTART,
+                ),
                 *Remedy(*remedy.commands).lines(),
                 edits=[x for name in urls for x in listening_with(listed_as, name, evidence).edits],
             )
@@ -135,8 +141,11 @@ def other_authority(evidence: ClusterEvidence) -> Iterator[Finding]:
             f"{issuers} Two members connect only if each trusts the CA of the other.",
             Remedy("Give it the certificates of this cluster:", Command("apply"))
             if evidence.managed
-            else f"{doubt}Issue its certificates with the CA of {others[0]}, and give it the "
-            f"`peer-trusted-ca-file` of {others[0]}. Then restart {member.name}. Keep its data.",
+            else instruct(
+                f"{doubt}Issue its certificates with the CA of {others[0]}, and give it the "
+                f"`peer-trusted-ca-file` of {others[0]}. Then restart {member.name}. Keep its data.",
+                Act.RESTART,
+            ),
             isolates=(member.name,),
         )
 

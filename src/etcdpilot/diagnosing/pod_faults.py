@@ -13,7 +13,7 @@ from etcdpilot.diagnosing.pod_rollouts import depends_on_data, has_untried_image
 from etcdpilot.diagnosing.start_faults import has_run_less
 from etcdpilot.diagnosing.starts import OF_CLUSTER, OF_MEMBER, following
 from etcdpilot.diagnosing.thresholds import LAST_HOUR, MANY_RESTARTS
-from etcdpilot.model.advice import Advice, Command, Placeholder, Remedy
+from etcdpilot.model.advice import Act, Advice, Command, Placeholder, Remedy
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -271,7 +271,11 @@ class PodAdviser:
         if self.manager.cluster_state == "new" and not quorum_of(self.evidence).holds:
             values.append("initialClusterState=new")  # an upgrade would make it `existing`
         stuck = failing_pods(self.evidence)
-        remedy = Remedy(helm_values(*values), "Then:", self.kubectl.plus("delete pod {}", stuck))
+        remedy = Remedy(
+            helm_values(*values),
+            "Then:",
+            self.kubectl.plus("delete pod {}", stuck).doing(Act.RESTART, on=stuck),
+        )
         what = f"The pod {pod.name} does not start: {cause}."
         return self.finding("POD-004", what, remedy, f"Its log says: {pod.last_error}")
 
@@ -430,7 +434,9 @@ class PodAdviser:
         moved = pod.image.replace("bitnami/etcd", "bitnamilegacy/etcd")
         image = min(running - {pod.image}, default=moved)
         why = "Bitnami has moved its images. " if image == moved != pod.image else ""
-        change = self.kubectl.plus("set image {}", pod.workload or f"pod/{pod.name}")
+        change = self.kubectl.plus("set image {}", pod.workload or f"pod/{pod.name}").doing(
+            Act.RESTART
+        )
         change = change.plus(
             "{}",
             Placeholder(f"{pod.container}=IMAGE")
@@ -452,7 +458,9 @@ class PodAdviser:
             key = f"Set `hosts.kubernetes.resources.limits.memory` to {twice} in the cluster file. Then:"
             return Remedy(key, Command("apply"))
         workload = self.pod.workload or Placeholder("KIND/NAME")
-        change = self.kubectl.plus("set resources {} -c {}", workload, self.pod.container)
+        change = self.kubectl.plus("set resources {} -c {}", workload, self.pod.container).doing(
+            Act.RESTART
+        )
         return self.changing("Raise the limit:", change.plus("--limits memory={}", twice))
 
     def changing(self, introduction: str, change: Command) -> Remedy:
@@ -464,5 +472,9 @@ class PodAdviser:
                 change,
             )
         is_stuck = not self.works and self.pod.workload.startswith("statefulset/")
-        again = self.kubectl.plus("delete pod {}", self.pod.name) if is_stuck else None
+        again = (
+            self.kubectl.plus("delete pod {}", self.pod.name).doing(Act.RESTART)
+            if is_stuck
+            else None
+        )
         return Remedy(introduction, change, again, f"The other pods then restart. {IN_CHART}")

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Collection
 
-from etcdpilot.model.advice import Remedy
+from etcdpilot.model.advice import Act, Remedy
 from etcdpilot.model.reports.pods import PodsEvidence
 
 TAG = re.compile(r"(?:^|:v?)3\.(\d+)")
@@ -50,7 +50,9 @@ def going_back(pods: PodsEvidence, failing: Collection[str], versions: Collectio
     return Remedy(
         before,
         f"{condition}, with all data:",
-        kubectl.plus("rollout undo {} --to-revision {}", pods.pods[0].workload, rollout.revision),
-        kubectl.plus("delete pod {}", stuck),
+        kubectl.plus(
+            "rollout undo {} --to-revision {}", pods.pods[0].workload, rollout.revision
+        ).doing(Act.RESTART, on=stuck),
+        kubectl.plus("delete pod {}", stuck).doing(Act.RESTART, on=stuck),
         "Then revert the change in Helm or Git too.",
     )

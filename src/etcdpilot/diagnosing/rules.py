@@ -27,7 +27,7 @@ from etcdpilot.diagnosing.causes import (
     with_certificates,
     with_other_ca_first,
 )
-from etcdpilot.diagnosing.cluster_state import CLUSTER, with_workable_advice
+from etcdpilot.diagnosing.cluster_state import CLUSTER, has_steps_to_judge, with_workable_advice
 from etcdpilot.diagnosing.histories import with_histories, without_choosing_starts
 from etcdpilot.diagnosing.pod_rules import with_pod_findings
 from etcdpilot.model.findings import Finding
@@ -147,4 +147,8 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
         from etcdpilot.diagnosing.log_events import with_log_events
 
         found = with_log_events(found, evidence)
+    if has_steps_to_judge(found, evidence):
+        from etcdpilot.diagnosing.printed_steps import with_judged_steps
+
+        found = with_judged_steps(found, evidence)
     return tuple(sorted(found, key=lambda finding: finding.severity.rank))

@@ -34,7 +34,7 @@ from etcdpilot.diagnosing.unit_remedies import (
     service_edits,
     unit_repair,
 )
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct
 from etcdpilot.model.edits import (
     AccessEdit,
     FileEdit,
@@ -67,7 +67,7 @@ def start_commands(
     manager = evidence.manager_of(member.asked.name)
     if isinstance(manager, Kubeadm) and not (manager.parked or evidence.managed):
         # It probably runs, and waits for its back-off or for an API server.
-        return Remedy(Command.shell("systemctl restart {}", manager.unit))
+        return Remedy(Command.shell("systemctl restart {}", manager.unit).doing(Act.START))
     command = start(member, evidence)
     reload = Command.shell("systemctl daemon-reload") if unit.properties else reloading(member)
     return Remedy(
@@ -88,7 +88,9 @@ def remedy_for(crash: Crash, member: FailedMember, evidence: ClusterEvidence) ->
             else stopping(member, evidence)
         )
         return Remedy(
-            Remedy(SAVE, "Stop all members with this finding:", stop) if member.works else None,
+            Remedy(SAVE, instruct("Stop all members with this finding:", Act.STOP_ALL), stop)
+            if member.works
+            else None,
             f"{on_host(member)}, mount it. If the disk is gone for good, remove its line in "
             "/etc/fstab or its mount unit instead.",
             Command.shell("mount {}", member.seen.unmounted),
@@ -150,7 +152,9 @@ def rescuing(member: FailedMember) -> Advice:
         return reattaching(member)
     return Remedy(
         "It may exit as soon as it runs. " + copying_database(member),
-        "Then let it go on:" if resume else "Then let it go on, or kill it if it cannot.",
+        "Then let it go on:"
+        if resume
+        else instruct("Then let it go on, or kill it if it cannot.", Act.STOP),
         resume,
         "Then run: " + Command("doctor"),
     )
@@ -159,7 +163,7 @@ def rescuing(member: FailedMember) -> Advice:
 def copying_database(member: FailedMember) -> Remedy:
     return Remedy(
         f"{on_host(member)}, first copy its database, which may lack the last writes:",
-        Command.shell("cp {} rescued.db", member.seen.open_database),
+        Command.shell("cp {} rescued.db", member.seen.open_database).doing(Act.COPY),
     )
 
 

@@ -19,7 +19,7 @@ from etcdpilot.diagnosing.start_faults import FailedMember, failed_members, is_u
 from etcdpilot.diagnosing.start_remedies import remedy_for, rescuing, start_commands
 from etcdpilot.diagnosing.unit_remedies import service_edits
 from etcdpilot.libs.systemd_failures import failures
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import Act, Advice, Command, Remedy
 from etcdpilot.model.edits import ServiceEdit
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
@@ -220,10 +220,10 @@ def suspended(member: FailedMember, evidence: ClusterEvidence) -> Finding:
     installed = installed_as(member.asked, evidence)
     engine = installed.engine if installed else None
     if engine and engine.allows_repair:
-        kill = Command.shell("{} kill {}", engine.program, engine.container)
-        resume = kill.plus("&& {}", engine.telling("restart").words)
+        kill = Command.shell("{} kill {}", engine.program, engine.container).doing(Act.STOP)
+        resume = kill.then(engine.telling("restart").doing(Act.START))
     elif member.seen.unit.properties and not engine:
-        resume = resume.plus("&& {}", start(member, evidence).words)
+        resume = resume.then(start(member, evidence))
     elif isinstance(evidence.manager, Kubeadm) and member.data.has_wal:
         edits = [ServiceEdit(target_of(member.asked), "")]
     todo = "resume it" if "unpause" in resume.words else "kill it and start it again"

@@ -8,7 +8,7 @@ from etcdpilot.diagnosing.cluster_state import ABOUT_RELEASES, standings_of_vote
 from etcdpilot.diagnosing.option_edits import file_edits, recreation
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.lint.compose_service import ServiceKey
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Act, Command, Remedy
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
@@ -61,8 +61,8 @@ def with_unkept_data(found: list[Finding], evidence: ClusterEvidence) -> list[Fi
 
 def restarts(remedy: Remedy) -> bool:
     """Tell whether this advice ends a container. Every edit implies that."""
-    verbs = {"stop", "restart", "start", "up"}
-    return bool(remedy.edits) or any(verbs & set(each.words) for each in remedy.commands)
+    ending = (Act.STOP, Act.STOP_ALL, Act.RESTART, Act.START)
+    return bool(remedy.edits) or any(each.act in ending for each in remedy.actions)
 
 
 def without_restart(finding: Finding, name: str) -> Finding:
@@ -132,7 +132,7 @@ def moving(
             copy = copy.plus("&& {} cp {}:{} -", program, name, each.path)
             copy = copy.plus("| tar -x --numeric-owner -C {}", home)
     if verb == "pause":
-        copy = copy.plus("&& {} kill {}", program, name)
+        copy = copy.plus("&& {} kill {}", program, name).doing(Act.STOP)
     is_edited = all(any(mount in each.text for each in files) for mount in mounts)
     edits = list(file_edits(member, files)) if is_edited and not engine.unit_file else []
     command = recreation(engine, edits)
@@ -141,6 +141,6 @@ def moving(
         *edits,
         mount_in_unit(engine),
         "Then, as root, copy its data. It must be created again, but only if that succeeds:",
-        copy.plus("&& {}", command.words) if command else copy,
+        (copy.then(command) if command else copy).doing(Act.COPY, Act.RESTART),
         None if command else replace(engine, folders=()).with_changes,
     )

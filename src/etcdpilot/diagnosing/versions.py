@@ -11,7 +11,7 @@ from etcdpilot.diagnosing.cluster_state import (
     upgrade_first,
 )
 from etcdpilot.diagnosing.thresholds import UNFINISHED_UPGRADE
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct
 from etcdpilot.model.etcd import releases
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Finding, Severity
@@ -53,7 +53,9 @@ def upgrading(version: Version, evidence: ClusterEvidence) -> Advice:
     to = releases.without_flaws(version)
     if evidence.managed:
         return "Upgrade without an interruption: " + upgrade_command(str(to), evidence)
-    return f"Upgrade to {to} or newer, one member at a time."
+    return instruct(
+        f"Upgrade to {to} or newer, one member at a time.", Act.UPGRADE, release=to.line
+    )
 
 
 def upgrade_command(release: str, evidence: ClusterEvidence) -> Command:
@@ -88,9 +90,11 @@ def unmaintained(evidence: ClusterEvidence) -> Iterator[Finding]:
 def way_to_maintained(version: Version, evidence: ClusterEvidence) -> Advice:
     lines = releases.lines_up_to(version, releases.OLDEST_MAINTAINED)
     if not evidence.managed:
-        return (
+        return instruct(
             f"Upgrade etcd to {', then to '.join(lines)}, one member at a time. Take the newest patch of each minor "
-            "release, and skip none."
+            "release, and skip none.",
+            Act.UPGRADE,
+            release=releases.OLDEST_MAINTAINED,
         )
     first = upgrade_first(evidence)
     by_hand = first.upgrade()[:-1] if first and version.line < releases.OLDEST_TO_UPGRADE else ()
@@ -145,10 +149,12 @@ def way_to_newest(found: dict[Version, list[str]]) -> str:
     oldest, newest = min(found), max(found)
     between = releases.lines_up_to(oldest, newest.line)[:-1] if oldest.major == newest.major else ()
     if not between:
-        return f"Finish the upgrade to {newest}."
-    return (
+        return instruct(f"Finish the upgrade to {newest}.", Act.UPGRADE, release=newest.line)
+    return instruct(
         f"etcd cannot skip a minor release. Upgrade the older members to {', then to '.join(between)}, and only then "
-        f"to {newest}, one member at a time."
+        f"to {newest}, one member at a time.",
+        Act.UPGRADE,
+        release=newest.line,
     )
 
 

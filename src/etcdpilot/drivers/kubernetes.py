@@ -25,7 +25,7 @@ from etcdpilot.hosts.interface import STACK
 from etcdpilot.hosts.stand_in import StandIn
 from etcdpilot.kube.errors import KubeConflict, KubeFailed, KubeNotFound
 from etcdpilot.kube.interface import CONFIG_MAP, POD, SECRET, STATEFUL_SET, KubeKind, KubeObject
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Act, Command, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import plain_name
@@ -142,7 +142,11 @@ class KubernetesDriver(PodData):
         return max(map(int, SAVED_SNAPSHOT.findall(log)), default=0)
 
     async def way_to_stop(self) -> Command | None:
-        return pods.pods_of(self.wanted).kubectl("scale statefulset {} --replicas 0", self.own_name)
+        return (
+            pods.pods_of(self.wanted)
+            .kubectl("scale statefulset {} --replicas 0", self.own_name)
+            .doing(Act.STOP)
+        )
 
     def start_question(self) -> StartQuestion:
         urls = {"initial-advertise-peer-urls": ",".join(self.member.advertise_peer_urls)}

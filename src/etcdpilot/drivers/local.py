@@ -14,7 +14,7 @@ from etcdpilot.hosts.probe_listener import listening_here
 from etcdpilot.hosts.stand_in import StandIn, running_here
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.addresses import MemberUrl
-from etcdpilot.model.advice import Command
+from etcdpilot.model.advice import Act, Command
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known, Unknown
@@ -52,7 +52,7 @@ class LocalDriver(HostDriver):
 
     async def way_to_stop(self) -> Command | None:
         process = (await self.inspect()).process
-        return Command.shell("kill {}", process.pid) if process else None
+        return Command.shell("kill {}", process.pid).doing(Act.STOP) if process else None
 
     def start_question(self) -> StartQuestion:
         log = LogSource(file=f"{self.member.paths.config}/etcd.log")

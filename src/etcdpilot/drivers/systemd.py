@@ -11,7 +11,7 @@ from etcdpilot.hosts.failed_start_scripts import RunScript
 from etcdpilot.hosts.interface import COPY_SECONDS
 from etcdpilot.hosts.stand_in import IN_PLACE_OF_UNIT, StandIn, arguments
 from etcdpilot.model.addresses import MemberUrl
-from etcdpilot.model.advice import Command
+from etcdpilot.model.advice import Act, Command
 from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.spec.files import FileToWrite
 from etcdpilot.model.state.installed import LogSource
@@ -44,7 +44,7 @@ class SystemdDriver(HostDriver):
         return replace(coming, data=b"".join(part + end for part in parts)) if parts else None
 
     async def way_to_stop(self) -> Command | None:
-        return Command.shell("systemctl stop {}", self.member.service.unit)
+        return Command.shell("systemctl stop {}", self.member.service.unit).doing(Act.STOP)
 
     def start_question(self) -> StartQuestion:
         service = self.member.service

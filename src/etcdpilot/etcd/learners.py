@@ -11,10 +11,10 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.errors import EtcdError, Unsupported
 from etcdpilot.etcd.joined_members import LIMIT_SECONDS, endpoints_of
 from etcdpilot.etcd.methods import MEMBER_ADD, MEMBER_LIST_LOCAL, MEMBER_REMOVE, STATUS
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.etcd.learners import ADDS_A_VOTER, without_learners
 
-UPGRADE = "Upgrade all members to etcd 3.4 or newer, then add the member."
+UPGRADE = instruct("Upgrade all members to etcd 3.4 or newer, then add the member.", Act.UPGRADE)
 
 
 async def require_learners(calls: Calls, timeout: float | None) -> None:

@@ -2,7 +2,7 @@
 
 from etcdpilot.hosts.failed_start_scripts import RunScript
 from etcdpilot.hosts.write import STAYS
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.errors import HostFailed
 
 # $1 the process, $2 the data directory, $3 the stamp, $4 "inside" if the copy must stay in $2.
@@ -67,7 +67,10 @@ async def keep_open_files(
     except HostFailed as error:
         what = f"The deleted files of {member} could not be copied, so no member was stopped."
         remedy = Remedy(
-            "Remove the cause, and run this again. If you do not need its keys, stop it yourself first.",
+            instruct(
+                "Remove the cause, and run this again. If you do not need its keys, stop it yourself first.",
+                Act.STOP,
+            ),
             "To save them by hand:",
             Command("doctor"),
         )

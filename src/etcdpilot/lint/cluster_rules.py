@@ -10,6 +10,7 @@ from etcdpilot.lint.releases import Releases, failing, named
 from etcdpilot.lint.settings import EtcdStart, Setting, SettingSource
 from etcdpilot.lint.texts import Correction, Edit, LintFinding
 from etcdpilot.model.addresses import bracketed, is_address
+from etcdpilot.model.advice import Act, instruct
 from etcdpilot.model.etcd.etcd_option_table import LONGEST_ELECTION
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS
 from etcdpilot.model.findings import Severity
@@ -319,8 +320,11 @@ def data_directory(start: EtcdStart, releases: Releases) -> Iterator[LintFinding
             "--data-dir",
             f"is not set, so the data is in {name}.etcd below the directory in which etcd was started",
             "Started in another directory or with another name, etcd begins with an empty cluster.",
-            "Add --data-dir with an absolute path, such as /var/lib/etcd. If the member has data already, stop it "
-            f"and move {name}.etcd/member into that directory first.",
+            instruct(
+                "Add --data-dir with an absolute path, such as /var/lib/etcd. If the member has data already, stop it "
+                f"and move {name}.etcd/member into that directory first.",
+                Act.RESTART,
+            ),
             severity=Severity.WARNING,
         )
 

@@ -12,6 +12,7 @@ from etcdpilot.lint.releases import Releases, named
 from etcdpilot.lint.settings import EtcdStart, Setting, SettingSource
 from etcdpilot.lint.texts import Correction, Edit, LintFinding, Place
 from etcdpilot.lint.value_rules import GO_BOOLEANS
+from etcdpilot.model.advice import Act, instruct
 from etcdpilot.model.etcd.etcd_options import (
     BY_NAME,
     FORMER_NAMES,
@@ -68,7 +69,10 @@ def unknown_options(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
                 "LINT-001",
                 "is not an option of etcd, which keeps its data somewhere else",
                 "Without the option, it is in a directory below the one in which etcd was started.",
-                f"Stop the member, move its data to {setting.value}, and write {meant}.",
+                instruct(
+                    f"Stop the member, move its data to {setting.value}, and write {meant}.",
+                    Act.RESTART,
+                ),
             )
         elif meant or setting.source is SettingSource.CONFIG:
             yield setting.finding(

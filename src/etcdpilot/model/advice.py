@@ -32,6 +32,7 @@ INTRODUCTION = re.compile(r" *(\d\. )?|.*: +")  # what a command without backtic
 MOMENTS = {"--at", "--revision"}  # `restore` takes one of them, or the name of a backup
 IN_BACKTICKS = re.compile(r"`etcdpilot ([^`]+)`")
 UNSELECTED = Selection()
+SOME_MEMBER = ""  # in an action: the reader must find out which
 
 
 class Act(Enum):
@@ -382,7 +383,7 @@ class Remedy:
 
     def on(self, *members: Word) -> Remedy:
         """Name the members of the actions that have none."""
-        names = tuple(each for each in members if isinstance(each, str))
+        names = tuple(each if isinstance(each, str) else SOME_MEMBER for each in members)
         return self.with_actions(lambda each: replace(each, members=each.members or names))
 
     def checked(self) -> Remedy:

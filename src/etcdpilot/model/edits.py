@@ -12,7 +12,7 @@ from dataclasses import field
 from typing import Any, Protocol
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import INDENT, Advice, Command, Remedy
+from etcdpilot.model.advice import INDENT, Act, Advice, Command, Remedy
 
 SECRET_VARIABLE = re.compile(  # of another program, in the same line as an option of etcd
     r"""\b((?!ETCD)\w*(?:SECRET|TOKEN|PASS|KEY|CREDENTIAL)\w*=)("[^"]*"|'[^']*'|[^\s"',]+)"""
@@ -205,7 +205,9 @@ class ServiceEdit:
             f"Start it again{self.target.on_host}:",
             Command.shell("systemctl unmask {}", self.unit) if self.unmasks else None,
             Command.shell("systemctl daemon-reload"),
-            Command.shell("systemctl restart --no-block {}", self.unit),
+            Command.shell("systemctl restart --no-block {}", self.unit).doing(
+                Act.RESTART, on=[self.target.name]
+            ),
         )
 
     @property

@@ -3,7 +3,7 @@
 import posixpath
 from collections.abc import Iterator, Sequence
 
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import Act, Advice, Command, Remedy
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.plans.pod_claims import claim_refusal
@@ -151,10 +151,14 @@ class MemberPods(Platform):
 
     def stop_command(self, member: MemberSpec, host: HostObservation) -> Command:
         kubectl = pods.pods_of(self.wanted).kubectl
-        return kubectl("scale statefulset {} --replicas 0", self.name_of(member))
+        return kubectl("scale statefulset {} --replicas 0", self.name_of(member)).doing(Act.STOP)
 
     def way_to_set_aside(self, member: MemberSpec) -> Remedy:
         own = member_selector(self.wanted.name, member.name)
         aside = f"{DATA_LABEL}={ClaimState.ASIDE.value}"
-        command = pods.pods_of(self.wanted).kubectl("label pvc -l {} {} --overwrite", own, aside)
+        command = (
+            pods.pods_of(self.wanted)
+            .kubectl("label pvc -l {} {} --overwrite", own, aside)
+            .doing(Act.SET_ASIDE)
+        )
         return Remedy("set its volume aside:", command)

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from etcdpilot.model.advice import Command
+from etcdpilot.model.advice import Act, Command
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.files import FileSpec, Text
@@ -46,4 +46,4 @@ class LocalProcesses(HostPlatform):
 
     def stop_command(self, member: MemberSpec, host: HostObservation) -> Command:
         assert host.process is not None
-        return Command.shell("kill {}", host.process.pid)
+        return Command.shell("kill {}", host.process.pid).doing(Act.STOP)

@@ -2,10 +2,11 @@
 
 from collections.abc import Iterator, Sequence
 
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Remedy
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.files import FileSpec, InstalledFile, Text
+from etcdpilot.model.spec.managers import setting_aside
 from etcdpilot.model.spec.plan_phrases import FOR_HOSTS
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
@@ -79,5 +80,5 @@ class HostPlatform(Platform):
         )
 
     def way_to_set_aside(self, member: MemberSpec) -> Remedy:
-        command = Command.shell("mv -T {} {}", member.paths.data, f"{member.paths.data}.old")
+        command = setting_aside(member.paths.data)
         return Remedy(f"rename the directory on {member.host}:", command)

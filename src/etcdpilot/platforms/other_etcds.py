@@ -5,11 +5,12 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import Act, Advice, Command, Remedy
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
+from etcdpilot.model.spec.managers import setting_aside
 from etcdpilot.model.state.observation import HostObservation, InstalledEtcd
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.platforms.ownership import belongs_to
@@ -142,11 +143,11 @@ def removal_of(etcd: InstalledEtcd) -> Command | None:
         return Command("destroy -f FILE", remark=remark)
     if etcd.in_container or etcd.unit.startswith("/"):
         return None
-    stop = Command.shell("kill {}", etcd.pid)
+    stop = Command.shell("kill {}", etcd.pid).doing(Act.STOP)
     if etcd.unit:
-        stop = Command.shell("systemctl disable --now {}", etcd.unit)
+        stop = Command.shell("systemctl disable --now {}", etcd.unit).doing(Act.STOP)
     if etcd.data and etcd.has_data:
-        return stop.plus("&& mv -T {} {}.old", etcd.data, etcd.data)
+        return stop.then(setting_aside(etcd.data))
     return stop
 
 

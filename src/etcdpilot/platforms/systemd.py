@@ -4,7 +4,7 @@ import posixpath
 from collections.abc import Iterator, Sequence
 
 from etcdpilot.libs.systemd_files import ServiceUnit, file_variables
-from etcdpilot.model.advice import Command
+from etcdpilot.model.advice import Act, Command
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
@@ -194,7 +194,7 @@ class SystemdServices(SystemdHosts):
         return Command.shell("journalctl -u {}", member.service.unit)
 
     def stop_command(self, member: MemberSpec, host: HostObservation) -> Command:
-        return Command.shell("systemctl disable --now {}", member.service.unit)
+        return Command.shell("systemctl disable --now {}", member.service.unit).doing(Act.STOP)
 
 
 def executable_of(host: HostObservation) -> str:

@@ -14,6 +14,7 @@ from etcdpilot.console.documents import finding_document
 from etcdpilot.diagnosing.gaps import gaps
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.model.etcd.releases import NEWEST_KNOWN, RECOMMENDED, flaws_of
+from etcdpilot.model.etcd.v2_api import COST_OF_DEFAULT
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.planning.checks.versions import releases_on_the_way, upgrade_refusals
@@ -40,13 +41,18 @@ def findings_for(*releases: str, **changes):
 )
 def test_the_way_from_an_unmaintained_release_leads_through_every_minor(release, way, managed):
     remedy = findings_for(release, managed=managed)["VER-005"].remedy
-    assert re.findall(r"\d\.[\d.]*\d", str(remedy)) == way
+    _, v2_cost, steps = str(remedy).rpartition(COST_OF_DEFAULT)
+    assert bool(v2_cost) == ("3.4" in way and not managed)  # our own upgrade keeps the API
+    assert re.findall(r"\d\.[\d.]*\d", steps) == way
     assert not managed or len(remedy.commands) == 1
 
 
 def test_an_upgrade_that_skipped_a_minor_release_is_not_finished_directly():
     remedy = findings_for("3.2.21", "3.2.21", "3.4.23")["VER-002"].remedy
-    assert re.findall(r"\d\.[\d.]*\d", str(remedy)) == ["3.3", "3.4.23"]
+    assert re.findall(r"\d\.[\d.]*\d", str(remedy).partition(COST_OF_DEFAULT)[2]) == [
+        "3.3",
+        "3.4.23",
+    ]
 
 
 @pytest.mark.parametrize(

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import subprocess
+from datetime import UTC, datetime
 
 import pytest
 
 from etcdpilot.diagnosing import by_hand
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.reports.evidence import MemberEvidence
+from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
 from etcdpilot.model.spec.managers import PLAIN
 from etcdpilot.rendering.stand_in import stand_in_options
 
@@ -30,11 +31,18 @@ def test_the_printed_copy_has_the_data(tmp_path, monkeypatch, spelling):
     member = MemberEvidence("a", "http://127.0.0.1:2379")
     start = by_hand.OneStart(member, {"data-dir": f"{tmp_path}/{spelling}"}, PLAIN)
     monkeypatch.setattr(by_hand.OneStart, "of", lambda *_: start)
-    commands = {x.words[0]: x for x in by_hand.alone_again(member, None, is_saved=False).commands}
+    evidence = ClusterEvidence("c", datetime(2026, 1, 2, tzinfo=UTC), (member,), NOT_ASKED)
+    commands = {
+        x.words[0]: x for x in by_hand.alone_again(member, evidence, is_saved=False).commands
+    }
 
-    subprocess.run(commands["cp"].words, check=True)
+    copy = ["sh", "-c", commands["mkdir"].line()]
+    subprocess.run(copy, check=True)
     (tmp_path / "data/member/db").write_text("after")
+    assert subprocess.run(copy, check=False).returncode
 
-    assert (tmp_path / f"{spelling.rstrip('/')}.copy/member/db").read_text() == "before"
+    assert (
+        tmp_path / f"{spelling.rstrip('/')}.copy-20260102T000000Z/member/db"
+    ).read_text() == "before"
     changed = subprocess.run([*commands["chown"].words, "-v"], check=True, capture_output=True)
     assert b"member/db" in changed.stdout

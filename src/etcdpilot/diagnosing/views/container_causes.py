@@ -13,7 +13,7 @@ from etcdpilot.diagnosing.start_faults import denied_path
 from etcdpilot.diagnosing.views.member import LISTENING, MemberViews, Mistake
 from etcdpilot.lint.compose_service import Files, ServiceKey
 from etcdpilot.lint.member_files import Changes, MemberFiles
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.edits import AccessEdit, SetAside
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import listed
@@ -136,7 +136,10 @@ class ContainerCauses:
         todo = Remedy(
             f"If that is its data, and no client has written since, {task}.",
             *file_edits(self.installed, files, is_guess=True),
-            "Stop all members before you start the first: the two histories must not meet."
+            instruct(
+                "Stop all members before you start the first: the two histories must not meet.",
+                Act.STOP_ALL,
+            )
             if stops
             else "",
             *(stops if self.installed is member.evidence.installed[0] else ()),

@@ -15,7 +15,7 @@ from etcdpilot.diagnosing.options import is_on
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.diagnosing.views import comparisons, surroundings, whole_files
 from etcdpilot.diagnosing.views.member import MemberViews, Mistake
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.edits import MemberEdit, ServiceEdit
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -180,14 +180,17 @@ def remedy_for(member: MemberViews, mistakes: Sequence[Mistake]) -> Remedy:
     if installed.manager.is_outside_systemd:
         return Remedy(remedy, "Restart one member at a time:", installed.manager.with_changes)
     if not installed.log.unit or not (edits or mistakes[0].rule == comparisons.NOT_IN_FORCE):
-        return remedy or Remedy("Correct the file, and restart the member.")
+        return remedy or Remedy(instruct("Correct the file, and restart the member.", Act.RESTART))
     careful = (
-        "Restart one member at a time, and only while the others work."
+        instruct("Restart one member at a time, and only while the others work.", Act.RESTART)
         if member.state.works
         else ""
     )
     if careful and "data-dir" in changes and member.agreed("data-dir") == member.value("data-dir"):
-        careful = "Stop all members before you start the first: the two histories must not meet."
+        careful = instruct(
+            "Stop all members before you start the first: the two histories must not meet.",
+            Act.STOP_ALL,
+        )
     return Remedy(
         remedy, careful, ServiceEdit(target_of(installed), installed.log.unit, is_guess=is_guess)
     )

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from etcdpilot.diagnosing.option_edits import target_of
 from etcdpilot.diagnosing.start_faults import entries_of
 from etcdpilot.diagnosing.views.member import MemberViews, Mistake
+from etcdpilot.model.advice import Act, instruct
 from etcdpilot.model.edits import FileEdit
 from etcdpilot.model.etcd.etcd_options import BY_NAME
 from etcdpilot.model.etcd.peer_urls import urls_in
@@ -51,7 +52,13 @@ def without_options(member: MemberViews) -> Iterator[Mistake]:
     what = f"Its options are missing: {file.path} {state if file.path in texts else 'is missing'}."
     edit = FileEdit(target_of(member.installed), file.path, texts.get(file.path), text)
     edits = (edit,) if text != file.text else ()
-    yield Mistake("CLU-070", what, why, todo="Put its options back, and restart it.", edits=edits)
+    yield Mistake(
+        "CLU-070",
+        what,
+        why,
+        todo=instruct("Put its options back, and restart it.", Act.RESTART),
+        edits=edits,
+    )
 
 
 def lost_options(member: MemberViews) -> tuple[Mapping[str, str | None], str]:

@@ -4,6 +4,7 @@
 backticks is something to type or the name of an option.
 """
 
+from etcdpilot.model.advice import Act
 from etcdpilot.model.codes.diagnosis_codes import DIAGNOSES
 from etcdpilot.model.codes.explanation import Explanation as Explanation
 from etcdpilot.model.codes.lint_codes import LINT_FINDINGS
@@ -49,6 +50,7 @@ PROMISES: dict[str, Explanation] = {
         "The quorum is counted from all voters, including those that do not answer.",
         "Start the members that are down with `etcdpilot apply`, or remove the new member from the cluster file. "
         "Upgrade etcd to 3.4 before you add a member.",
+        does=(Act.UPGRADE,),
     ),
     "I6": Explanation(
         "At most one learner",
@@ -304,12 +306,14 @@ FINDINGS: dict[str, Explanation] = {
         "The member has no leader, and its peer port shows a certificate from another CA than the others show.",
         "Two members connect only if each has the CA of the other in its `peer-trusted-ca-file`.",
         "Issue its certificates with the CA of the others, give it their `peer-trusted-ca-file`, and restart it.",
+        does=(Act.RESTART,),
     ),
     "TLS-021": Explanation(
         "The members do not share one CA",
         "The files of one host are from another CA than those of the others, or a CA file was replaced while etcd ran.",
         "The member cannot join, or loses its peers with the next connection.",
         "Have the CA of the serving members sign its certificates, give it their CA file, and restart it.",
+        does=(Act.RESTART,),
     ),
     "DNS-001": Explanation(
         "A DNS record is missing or wrong",

@@ -1,6 +1,6 @@
 """The codes of `doctor` about the clients of a cluster. Part of diagnosis_codes.py."""
 
-from etcdpilot.model.advice import Command
+from etcdpilot.model.advice import Act, Command
 from etcdpilot.model.codes.explanation import Explanation
 
 CONSUMER_CODES: dict[str, Explanation] = {
@@ -43,6 +43,7 @@ CONSUMER_CODES: dict[str, Explanation] = {
         "Patroni with the section `etcd` uses the v2 API. APISIX needs the gateway at /v3, which is new in etcd 3.4.",
         "The client cannot use the cluster.",
         "For Patroni, rename the section to `etcd3`. For APISIX, upgrade etcd.",
+        does=(Act.UPGRADE,),
     ),
     "CONS-007": Explanation(
         "A client leaks watchers",

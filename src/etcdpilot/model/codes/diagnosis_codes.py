@@ -4,7 +4,7 @@ CLU: members and quorum. DATA: keys and space. DISK, HOST: machines. VER: releas
 TOOL: the cluster file. CONS: programs that use the cluster. AUTH: access.
 """
 
-from etcdpilot.model.advice import Command, mention
+from etcdpilot.model.advice import Act, Command, mention
 from etcdpilot.model.codes.consumer_codes import CONSUMER_CODES
 from etcdpilot.model.codes.explanation import Explanation
 from etcdpilot.model.codes.pod_codes import POD_CODES
@@ -21,6 +21,10 @@ DIAGNOSES: dict[str, Explanation] = {
         "other.",
         "Decide which cluster holds the right data; a quorum does not show that. Save a backup of the other, "
         "stop it, and add its machine to the right cluster as a new member with an empty data directory.",
+        does=(
+            Act.STOP,
+            Act.SET_ASIDE,
+        ),
     ),
     "CLU-002": Explanation(
         "Two clusters have the same identity",
@@ -77,6 +81,10 @@ DIAGNOSES: dict[str, Explanation] = {
         "An etcd answers at this address, but the cluster does not list it as a member.",
         "Clients that still use it get old values.",
         "Stop it, disable its service and rename its data directory. Remove its address from the clients.",
+        does=(
+            Act.STOP,
+            Act.SET_ASIDE,
+        ),
     ),
     "CLU-010": Explanation(
         "Several members can fail together",
@@ -114,6 +122,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "The member runs with `--pre-vote=false`.",
         "When it returns after a network failure, it forces an election, and writes pause.",
         "Remove the option, and restart the member.",
+        does=(Act.RESTART,),
     ),
     "CLU-016": Explanation(
         "A member would start a cluster of its own",
@@ -145,6 +154,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "`heartbeat-interval` or `election-timeout` differ between members.",
         "The member with the shortest timeout starts elections although the leader works.",
         "Set the same values on all members, and restart them one at a time.",
+        does=(Act.RESTART,),
     ),
     "CLU-022": Explanation(
         "No member can be reached",
@@ -173,6 +183,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "Its `advertise-client-urls` name `localhost` or `0.0.0.0`.",
         "Clients that ask the cluster for its members, such as Patroni, then look for etcd on their own machine.",
         "Set `advertise-client-urls` to the address of its host, and restart the member.",
+        does=(Act.RESTART,),
     ),
     "CLU-025": Explanation(
         "The host of a former member is back",
@@ -223,6 +234,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "Members connect to the URLs in the list, so they do not reach each other.",
         "Without a quorum, restart the members with their former peer URLs. Then change one at a time: "
         "`etcdpilot member update NAME URL`, and a restart with the new options.",
+        does=(Act.RESTART,),
     ),
     "DATA-001": Explanation(
         "A member has lost its data",
@@ -286,6 +298,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "The member acknowledges writes before they are on its disk.",
         "A power cut loses acknowledged writes, and can damage the data.",
         "Remove the option, and restart the member.",
+        does=(Act.RESTART,),
     ),
     "DATA-011": Explanation(
         "The quota is larger than recommended",
@@ -374,6 +387,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "The member runs with `--strict-reconfig-check=false`.",
         "etcd then accepts changes that cost the quorum.",
         "Remove the option, and restart the member.",
+        does=(Act.RESTART,),
     ),
     "HOST-007": Explanation(
         "The machine is weaker than etcd recommends",
@@ -524,6 +538,7 @@ DIAGNOSES: dict[str, Explanation] = {
         "The traffic is encrypted, but anyone who reaches the port can read and change all keys, unless etcd's access "
         "control is enabled.",
         "Set `client-cert-auth: true` and `trusted-ca-file`, and restart the members one at a time.",
+        does=(Act.RESTART,),
     ),
     "AUTH-003": Explanation(
         "Members talk to each other without encryption",

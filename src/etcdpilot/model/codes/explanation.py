@@ -1,7 +1,7 @@
 """What a code in a message means."""
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Advice, with_commands
+from etcdpilot.model.advice import Act, Advice, instruct, with_commands
 
 
 @dataclass(frozen=True, slots=True)
@@ -14,7 +14,8 @@ class Explanation:
     matters: str
     todo: Advice
     details: tuple[str, ...] = ()  # the items of a list
+    does: tuple[Act, ...] = ()  # what `todo` asks a person to do by hand
 
     def __post_init__(self) -> None:
         if isinstance(self.todo, str):
-            object.__setattr__(self, "todo", with_commands(self.todo))
+            object.__setattr__(self, "todo", with_commands(instruct(self.todo, *self.does)))

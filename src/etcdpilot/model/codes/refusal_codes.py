@@ -1,5 +1,6 @@
 """The codes of refusals that neither a promise nor a finding describes."""
 
+from etcdpilot.model.advice import Act
 from etcdpilot.model.codes.explanation import Explanation
 
 REFUSALS: dict[str, Explanation] = {
@@ -181,6 +182,7 @@ REFUSALS: dict[str, Explanation] = {
         "A consumer cannot get its login, or this release hides the member list from clients.",
         "They would lose their access.",
         "Start the consumer's host or upgrade etcd, as the message says.",
+        does=(Act.UPGRADE,),
     ),
     "REF-030": Explanation(
         "The cluster has users that the cluster file lacks",
@@ -273,6 +275,7 @@ REFUSALS: dict[str, Explanation] = {
         "A restore, a salvage or the start of a restored cluster needs that member stopped.",
         "It could accept writes that the result would lack.",
         "Stop it, and run the same command again.",
+        does=(Act.STOP,),
     ),
     # This machine and its files
     "REF-045": Explanation(

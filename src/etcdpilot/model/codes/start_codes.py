@@ -1,6 +1,6 @@
 """The codes of `doctor` for members that do not start."""
 
-from etcdpilot.model.advice import Command
+from etcdpilot.model.advice import Act, Command
 from etcdpilot.model.codes.explanation import Explanation
 
 IS_DOWN = "The member stays down, so the cluster tolerates one failure less."
@@ -12,12 +12,14 @@ START_CODES: dict[str, Explanation] = {
         "It is missing, mistyped, or was copied from another member.",
         "The member does not start, is not found, or behaves unlike the others.",
         "Run `etcdpilot repair`, or make the edit that the finding shows and restart the member.",
+        does=(Act.RESTART,),
     ),
     "CLU-071": Explanation(
         "A member has not loaded its changed configuration",
         "They were changed after its process had started.",
         "The change takes effect at the next start, also after a crash.",
         "Restart the members one at a time, or revert the change.",
+        does=(Act.RESTART,),
     ),
     "CLU-072": Explanation(
         "A member has logged a fault in the last hour",
@@ -45,6 +47,7 @@ START_CODES: dict[str, Explanation] = {
         "The ID in its WAL is not in the member list any more. Adding the member again gives it a new ID.",
         "The other members refuse the old ID permanently, and etcd exits.",
         "Rename its data, and let it join as a new member. If it was meant to leave, disable its service.",
+        does=(Act.SET_ASIDE,),
     ),
     "CLU-032": Explanation(
         "A new member does not match the member list",

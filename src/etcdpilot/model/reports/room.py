@@ -6,7 +6,7 @@ import math
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.etcd.space import MIB, NEARLY_FULL, QUOTA_OPTION, is_nearly_full
 from etcdpilot.model.knowledge import Known, Unknown
@@ -88,7 +88,12 @@ def quota_remedy(in_use: int, wanted: ClusterSpec | None) -> Remedy:
     """Advise a quota with room to grow. It is a guess, because it takes disk and memory."""
     quota = math.ceil(1.5 * in_use / MIB)
     if wanted is None or not wanted.has_hosts or wanted.abilities.follows_manager:
-        return Remedy(f"To keep all keys, restart each member with `{QUOTA_OPTION}={quota * MIB}`.")
+        return Remedy(
+            instruct(
+                f"To keep all keys, restart each member with `{QUOTA_OPTION}={quota * MIB}`.",
+                Act.RESTART,
+            )
+        )
     edits = [SpecEdit(f"etcd.options.{QUOTA_OPTION}", f"{quota}MiB", is_guess=True)]
     if len({member.quota for member in wanted.members}) > 1:
         own = replace(edits[0], key=f"options.{QUOTA_OPTION}")

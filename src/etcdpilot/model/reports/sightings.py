@@ -3,11 +3,14 @@
 from dataclasses import field
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Remedy
+from etcdpilot.model.advice import Act, Remedy, instruct
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.sentences import listed
 
-STOP_THEM = "To give up a member that runs, stop its etcd or its machine first, and run this again."
+STOP_THEM = instruct(
+    "To give up a member that runs, stop its etcd or its machine first, and run this again.",
+    Act.STOP,
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,7 @@ from dataclasses import replace
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Command, Placeholder, Remedy, Word
+from etcdpilot.model.advice import Act, Command, Placeholder, Remedy, Word, instruct
 from etcdpilot.model.spec.managers import Manager
 
 # Begins scripts. Variables and contexts could lead to the engine of another machine.
@@ -128,18 +128,20 @@ class Engine(Manager):
 
     @property
     def start(self) -> Command:
-        return self.telling("start")
+        return self.telling("start").doing(Act.START)
 
     @property
     def up(self) -> Command:
-        return self.on_its_image(Command.shell("{} up -d --no-deps {}", self.compose, self.service))
+        return self.on_its_image(
+            Command.shell("{} up -d --no-deps {}", self.compose, self.service).doing(Act.RESTART)
+        )
 
     def on_its_image(self, creation: Command) -> Command:
         """Point a moved tag back first: another release may refuse the data, or change it."""
         if not self.is_tag_moved:
             return creation
         tagging = Command.shell("{} tag {} {}", self.program, self.image_id, self.image)
-        return tagging.plus("&& {}", creation.words)
+        return tagging.then(creation)
 
     @property
     def with_changes(self) -> Remedy:
@@ -149,13 +151,16 @@ class Engine(Manager):
         if self.unit_file:
             restart = Command.shell(
                 "systemctl daemon-reload && systemctl restart {}", self.systemd_unit
-            )
+            ).doing(Act.RESTART)
             files = " or ".join((self.unit_file, *self.env_files))
             return Remedy(f"Make any change in {files}, and run:", self.on_its_image(restart))
         image = f"Keep its image {self.image_id}: the tag has moved." if self.is_tag_moved else ""
         if not self.service:
             return Remedy(
-                f"Create {self.unit} again. It starts empty unless it gets the same volume and `data-dir`.",
+                instruct(
+                    f"Create {self.unit} again. It starts empty unless it gets the same volume and `data-dir`.",
+                    Act.RESTART,
+                ),
                 image,
             )
         if self.is_reproduced:
@@ -163,8 +168,11 @@ class Engine(Manager):
         mounts = " and ".join(dict.fromkeys(x.mount for x in self.folders)) or "its volume"
         risk = f"A new container for {self.unit} starts empty without {mounts} and the same `data-dir`."
         return Remedy(
-            f"{risk} Compose has not confirmed them. Set the variables that it was started with. Only if "
-            f"this shows both, run it with `up -d --no-deps {self.service}` in place of `config`:",
+            instruct(
+                f"{risk} Compose has not confirmed them. Set the variables that it was started with. Only if "
+                f"this shows both, run it with `up -d --no-deps {self.service}` in place of `config`:",
+                Act.RESTART,
+            ),
             self.on_its_image(Command.shell("{} config", self.compose)),
         )
 
@@ -172,22 +180,31 @@ class Engine(Manager):
     def stop(self) -> Command:
         remark = "" if self.is_lasting else "# or stop what creates it; this may remove it"
         remark = "# this deletes its data" if self.stop_deletes_data else remark
-        return self.telling("stop", remark)
+        return self.telling("stop", remark).doing(Act.STOP)
 
     @property
     def restart(self) -> Remedy:
         if self.stop_deletes_data:
             return Remedy(f"Do not restart it: first follow the finding {NO_VOLUME}.")
-        return Remedy(self.telling("restart"))
+        return Remedy(self.telling("restart").doing(Act.RESTART))
 
     @property
     def upgrade(self) -> Remedy:
-        return Remedy("Take a backup. Then give one container after the other a newer image.")
+        return Remedy(
+            instruct(
+                "Take a backup. Then give one container after the other a newer image.", Act.UPGRADE
+            )
+        )
 
     @property
     def restoring(self) -> Remedy:
         repair = Command("repair --data-dir DIR --backup SNAPSHOT", selects=False)
-        return Remedy("DIR is its data directory on the host:", self.stop, repair, self.start)
+        return Remedy(
+            "DIR is its data directory on the host:",
+            self.stop.doing(Act.STOP_ALL),
+            repair,
+            self.start,
+        )
 
     @property
     def recovery(self) -> Remedy:

@@ -5,7 +5,7 @@ import re
 from collections.abc import Mapping
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Command, Placeholder, Remedy, Word
+from etcdpilot.model.advice import Act, Command, Placeholder, Remedy, Word, instruct
 from etcdpilot.model.spec.managers import (
     AS_SNAPSHOT,
     BACKUP_FIRST,
@@ -14,6 +14,7 @@ from etcdpilot.model.spec.managers import (
     Manager,
     copy_first,
     name_of,
+    setting_aside,
 )
 
 SNAPSHOT = Placeholder("SNAPSHOT")
@@ -33,7 +34,7 @@ class Embedded(Manager):
     @property
     def start_without_waiting(self) -> Command:
         """The units of k3s and RKE2 wait for a quorum, without a timeout."""
-        return Command.shell("systemctl start --no-block {}", self.unit)
+        return Command.shell("systemctl start --no-block {}", self.unit).doing(Act.START)
 
     @property
     def folders(self) -> tuple[str, ...]:
@@ -48,7 +49,7 @@ class Embedded(Manager):
     def copying(self) -> Remedy:
         """The server may still run. tar exits with 1 if files change or vanish meanwhile, and with
         2 if it fails. `-h` follows a link to another disk."""
-        archive = Command.shell("tar -chPf $(mktemp /var/lib/etcd-copy.XXXXXX.tar)")
+        archive = Command.shell("tar -chPf $(mktemp /var/lib/etcd-copy.XXXXXX.tar)").doing(Act.COPY)
         return Remedy(
             BACKUP_FIRST,
             "On each host, copy the data and the keys into an archive that only root can read. "
@@ -58,7 +59,9 @@ class Embedded(Manager):
 
     @property
     def _stopping(self) -> Remedy:
-        return Remedy(f"On each host that is left, stop {self.name}:", self.stop)
+        return Remedy(
+            f"On each host that is left, stop {self.name}:", self.stop.doing(Act.STOP_ALL)
+        )
 
     @property
     @copy_first
@@ -113,9 +116,10 @@ class K3s(Embedded):
 
     @property
     def options_place(self) -> str:
-        return (
+        return instruct(
             f"{self.name} writes etcd's configuration at every start. Change {self.etcd_arg_place}, "
-            f"and restart {self.name}."
+            f"and restart {self.name}.",
+            Act.RESTART,
         )
 
     @property
@@ -130,7 +134,12 @@ class K3s(Embedded):
     @property
     @copy_first
     def upgrade(self) -> Remedy:
-        return Remedy(f"etcd is part of {self.name}. Upgrade that, one server after the other.")
+        return Remedy(
+            instruct(
+                f"etcd is part of {self.name}. Upgrade that, one server after the other.",
+                Act.UPGRADE,
+            )
+        )
 
     @property
     @copy_first
@@ -138,7 +147,7 @@ class K3s(Embedded):
         return Remedy(
             f"{self.name} renews certificates when it starts, if they have expired or will soon. On one server "
             "after the other:",
-            Command.shell("systemctl restart --no-block {}", self.unit),
+            Command.shell("systemctl restart --no-block {}", self.unit).doing(Act.RESTART),
             IN_TURN,
         )
 
@@ -174,11 +183,12 @@ class K3s(Embedded):
         Without the old options, the pod of RKE2 cannot start before the server has joined.
         """
         member = f"{self.database}/etcd/member"
+        rename = setting_aside(member)
         notes = [f"{self.database}/etcd/{each}" for each in ("name", "config", "tombstone")]
         return Remedy(
             self.pointing_at(server),
             "Without that, it can start a second, empty cluster. Then rename its data, and start it:",
-            Command.shell("test ! -e {} || mv -T --backup=numbered {} {}.old", *[member] * 3),
+            Command.shell("test ! -e {} || {}", member, rename.words).doing(Act.SET_ASIDE),
             Command.shell("rm --force {}", notes),
             RELOAD,
             self.start,
@@ -186,7 +196,7 @@ class K3s(Embedded):
 
     @copy_first
     def rejoining(self, nodes: tuple[str, ...]) -> Remedy:
-        return Remedy(*(self._rejoin_with_node(node_of(each)) for each in nodes))
+        return Remedy(*(self._rejoin_with_node(node_of(each)).on(each) for each in nodes))
 
     def _rejoin_with_node(self, node: Word) -> Remedy:
         """Keep the Node object, with its labels: the server has no member left to remove."""
@@ -194,7 +204,7 @@ class K3s(Embedded):
             self._stop_of(node),
             self._if_it_returns(node),
             "Only if it stays away, or logs `duplicate node name`, run "
-            + self.kubectl.plus("delete node {}", node)
+            + self.kubectl.plus("delete node {}", node).doing(Act.REMOVE)
             + " on a server that works.",
         )
 
@@ -239,9 +249,9 @@ class K3s(Embedded):
         return Remedy(
             self._stop_of(node),
             f"On a server that works, delete the node. {self.name} then removes its member, if that is left:",
-            self.kubectl.plus("delete node {}", node),
+            self.kubectl.plus("delete node {}", node).doing(Act.REMOVE),
             self._if_it_returns(node),
-        )
+        ).on(member)
 
     def _stop_of(self, node: Word) -> Remedy:
         return Remedy(
@@ -273,7 +283,7 @@ class K3s(Embedded):
         With `etcd-s3` in its configuration, it would look for the file in the bucket."""
         reset = Command.shell(
             "{} server --cluster-reset --etcd-s3=false", self._binary(self.program)
-        )
+        ).doing(Act.FORCE_NEW)
         reset = reset.plus("--cluster-reset-restore-path {}", snapshot)
         elsewhere = (
             f"SNAPSHOT must be an absolute path. A new host needs the old `token` in {self.config_file}. "
@@ -317,7 +327,7 @@ class Rke2(K3s):
             variable,
             self._binary("rke2-killall.sh"),
             remark="# also stops all pods of the node",
-        )
+        ).doing(Act.STOP)
 
     @property
     def kubectl(self) -> Command:
@@ -328,7 +338,7 @@ class Rke2(K3s):
     @property
     @copy_first
     def restart(self) -> Remedy:
-        return Remedy(self.stop, self.start)
+        return Remedy(self.stop.doing(Act.RESTART), self.start)
 
 
 @dataclass(frozen=True, slots=True)
@@ -359,11 +369,13 @@ class Rancher(Embedded):
 
     @property
     def restart(self) -> Remedy:
-        return self.with_caveat(Remedy(self.stop, self.start))
+        return self.with_caveat(Remedy(self.stop.doing(Act.RESTART), self.start))
 
     @property
     def upgrade(self) -> Remedy:
-        return self.with_caveat("etcd is part of Kubernetes here. Upgrade that in Rancher.")
+        return self.with_caveat(
+            instruct("etcd is part of Kubernetes here. Upgrade that in Rancher.", Act.UPGRADE)
+        )
 
     @property
     def renewal(self) -> Remedy:
@@ -377,7 +389,14 @@ class Rancher(Embedded):
         return self.after_removal(member)
 
     def after_removal(self, member: Word) -> Remedy:
-        return self.with_caveat(f"In Rancher, delete the machine of {name_of(member)}.")
+        return self.with_caveat(
+            instruct(
+                f"In Rancher, delete the machine of {name_of(member)}.",
+                Act.REMOVE,
+                Act.STOP,
+                Act.SET_ASIDE,
+            )
+        ).on(member)
 
     @property
     def restoring(self) -> Remedy:
@@ -417,7 +436,9 @@ class K0s(Embedded):
     @property
     def options_place(self) -> str:
         file = self.config or "k0s.yaml"
-        return f"Change `spec.storage.etcd.extraArgs` in {file}, and restart k0s."
+        return instruct(
+            f"Change `spec.storage.etcd.extraArgs` in {file}, and restart k0s.", Act.RESTART
+        )
 
     def command(self, template: str) -> Command:
         program = Command.shell("{}", posixpath.join(self.binaries, "k0s"))
@@ -426,7 +447,11 @@ class K0s(Embedded):
     @property
     @copy_first
     def upgrade(self) -> Remedy:
-        return Remedy("etcd is part of k0s. Upgrade that, one controller after the other.")
+        return Remedy(
+            instruct(
+                "etcd is part of k0s. Upgrade that, one controller after the other.", Act.UPGRADE
+            )
+        )
 
     @property
     @copy_first
@@ -462,12 +487,12 @@ class K0s(Embedded):
     @copy_first
     def after_removal(self, member: Word) -> Remedy:
         where = f"Only if {name_of(member)} itself joins again: on that machine, and on no other,"
-        return self._resetting(where)
+        return self._resetting(where).on(member)
 
     def _resetting(self, where: str) -> Remedy:
         """k0s does not join while it has a database, and installs no unit over an old one."""
         what = f"{where} reset k0s. That deletes the data of the node:"
-        return Remedy(what, self.stop, self.command("reset"))
+        return Remedy(what, self.stop, self.command("reset").doing(Act.SET_ASIDE))
 
     def restore_of(self, snapshot: Word, host: str, *, has_others: bool = True) -> Remedy:
         """k0s has no command that takes a snapshot of etcd."""

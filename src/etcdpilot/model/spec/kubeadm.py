@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Act, Command, Remedy
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
@@ -35,7 +35,9 @@ READS_ALL = (
 
 def moving_out(paths: Iterable[str]) -> Command:
     folder = UNUSED_MANIFESTS
-    return Command.shell("mkdir -p {} && mv --backup=numbered {} {}/", folder, [*paths], folder)
+    return Command.shell(
+        "mkdir -p {} && mv --backup=numbered {} {}/", folder, [*paths], folder
+    ).doing(Act.RESTART)
 
 
 def choosing_manifest(node: str, copies: Iterable[str]) -> Remedy:

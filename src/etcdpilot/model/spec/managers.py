@@ -9,12 +9,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
+from datetime import datetime
 from functools import wraps
 from itertools import takewhile
 from typing import ClassVar, Concatenate, ParamSpec, TypeVar
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Advice, Command, Placeholder, Remedy, Word
+from etcdpilot.model.advice import Act, Advice, Command, Placeholder, Remedy, Word, instruct
 
 MANIFESTS = "/etc/kubernetes/manifests"
 MANIFEST = f"{MANIFESTS}/etcd.yaml"
@@ -139,11 +140,11 @@ class Manager:
 
     @property
     def start(self) -> Command:
-        return Command.shell("systemctl start {}", self.unit)
+        return Command.shell("systemctl start {}", self.unit).doing(Act.START)
 
     @property
     def stop(self) -> Command:
-        return Command.shell("systemctl stop {}", self.unit)
+        return Command.shell("systemctl stop {}", self.unit).doing(Act.STOP)
 
     @property
     def resume(self) -> Command:
@@ -165,14 +166,14 @@ class Manager:
     @property
     @copy_first
     def restart(self) -> Remedy:
-        return Remedy(Command.shell("systemctl restart {}", self.unit))
+        return Remedy(Command.shell("systemctl restart {}", self.unit).doing(Act.RESTART))
 
     @property
     def upgrade(self) -> Remedy:
         return Remedy(
             "Take a backup:",
             Command("backup save before-upgrade.db"),
-            "Then replace etcd's binaries, and restart it:",
+            instruct("Then replace etcd's binaries, and restart it:", Act.UPGRADE),
             self.rolling_restart,
         )
 
@@ -200,9 +201,13 @@ class Manager:
 
     def after_removal(self, member: Word) -> Remedy:
         return Remedy(
-            f"Stop the etcd of {name_of(member)}, and disable its service. Rename its data directory before it "
-            "joins again."
-        )
+            instruct(
+                f"Stop the etcd of {name_of(member)}, and disable its service. Rename its data directory before it "
+                "joins again.",
+                Act.STOP,
+                Act.SET_ASIDE,
+            )
+        ).on(member)
 
     @copy_first
     def replacement(self, member: Word) -> Remedy:
@@ -218,7 +223,7 @@ class Manager:
     def restoring(self) -> Remedy:
         return Remedy(
             "Stop etcd on every host that is left:",
-            self.stop,
+            self.stop.doing(Act.STOP_ALL),
             "On each, rename the data directory, and restore the same snapshot:",
             RESTORE,
             RESTORE_VALUES,
@@ -336,19 +341,19 @@ class Kubeadm(Manager):
         minutes."""
         if self.parked:
             place = Placeholder("MOVED-MANIFEST") if self.parked == self.LOST else self.parked
-            return Command.shell("mv {} {}/etcd.yaml", place, MANIFESTS)
-        return Command.shell("systemctl start {}", self.unit)
+            return Command.shell("mv {} {}/etcd.yaml", place, MANIFESTS).doing(Act.START)
+        return Command.shell("systemctl start {}", self.unit).doing(Act.START)
 
     @property
     def stop(self) -> Command:
         if paths := [each.path for each in self.manifests]:
-            return Command.shell("mv --backup=numbered {} /etc/kubernetes/", paths)
-        return Command.shell("mv {} /etc/kubernetes/", MANIFEST)
+            return Command.shell("mv --backup=numbered {} /etc/kubernetes/", paths).doing(Act.STOP)
+        return Command.shell("mv {} /etc/kubernetes/", MANIFEST).doing(Act.STOP)
 
     @property
     def resume(self) -> Command:
         if paths := [each.path.replace(MANIFESTS, "/etc/kubernetes") for each in self.manifests]:
-            return Command.shell("mv {} {}/", paths, MANIFESTS)
+            return Command.shell("mv {} {}/", paths, MANIFESTS).doing(Act.START)
         return Kubeadm(self.unit, parked=self.parked or "/etc/kubernetes/etcd.yaml").start
 
     @property
@@ -356,7 +361,7 @@ class Kubeadm(Manager):
         if self.parked:
             return Remedy(self.start)
         return Remedy(
-            self.stop,
+            self.stop.doing(Act.RESTART),
             "Wait until the kubelet has stopped etcd, which takes up to a minute. Then:",
             self.resume,
         )
@@ -365,7 +370,7 @@ class Kubeadm(Manager):
     def upgrade(self) -> Remedy:
         return Remedy(
             "kubeadm upgrades etcd together with Kubernetes. On a control plane node:",
-            Command.shell("kubeadm upgrade plan"),
+            Command.shell("kubeadm upgrade plan").doing(Act.UPGRADE),
         )
 
     @property
@@ -398,9 +403,9 @@ class Kubeadm(Manager):
             deletion if self.is_stacked else "",
             f"Only if {name_of(member)} itself joins again: on that machine, and on no other, copy etcd's data "
             "directory, then run "
-            + Command.shell("kubeadm reset")
+            + Command.shell("kubeadm reset").doing(Act.STOP, Act.SET_ASIDE)
             + ". It deletes the data of the node.",
-        )
+        ).on(member)
 
     @property
     def restoring(self) -> Remedy:
@@ -430,9 +435,11 @@ class Kubeadm(Manager):
         return Remedy(
             "On a control plane node that works, delete the nodes that are no longer members:",
             self.deletion(*nodes),
-            "Before one of them joins again, run " + Command.shell("kubeadm reset") + " on it.",
+            "Before one of them joins again, run "
+            + Command.shell("kubeadm reset").doing(Act.STOP, Act.SET_ASIDE)
+            + " on it.",
             self.joining,
-        )
+        ).on(*nodes)
 
 
 @dataclass(frozen=True, slots=True)
@@ -453,6 +460,17 @@ class AdoptedKubeadm(Kubeadm):
     def steps_for(self, command: Command) -> Remedy | None:
         is_left_to_it = command.verb in ("member add", "member replace", "upgrade")
         return Kubeadm.steps_for(self, command) if is_left_to_it else None
+
+
+def setting_aside(folder: str, now: datetime | None = None) -> Command:
+    """Rename data, so that it lies beside its old place, where kept copies are searched.
+
+    No earlier copy is lost: `mv -T` refuses a directory that has files. Without a time, the name
+    may well be taken, and the earlier copy gets a number.
+    """
+    folder = folder.rstrip("/")
+    options, suffix = ((), f"{now:%Y%m%dT%H%M%SZ}") if now else (("--backup=numbered",), "old")
+    return Command.shell("mv -T {} {} {}.{}", options, folder, folder, suffix).doing(Act.SET_ASIDE)
 
 
 def name_of(member: Word) -> str:

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Command, Placeholder, Remedy
+from etcdpilot.model.advice import Act, Command, Placeholder, Remedy
 from etcdpilot.model.spec.managers import Manager
 
 OWN_START = Command.shell("START-COMMAND", remark="# your own, with its usual user")
@@ -35,21 +35,21 @@ class Supervisord(Manager):
 
     @property
     def start(self) -> Command:
-        return self.telling("start")
+        return self.telling("start").doing(Act.START)
 
     @property
     def stop(self) -> Command:
-        return self.telling("stop")
+        return self.telling("stop").doing(Act.STOP)
 
     @property
     def restart(self) -> Remedy:
-        return Remedy(self.telling("restart"))
+        return Remedy(self.telling("restart").doing(Act.RESTART))
 
     @property
     def with_changes(self) -> Remedy:
         """Only `update` reads supervisord's own files again. It takes the name of a group."""
         group = replace(self, unit=self.unit.partition(":")[0])
-        return Remedy(group.telling("update"), self.restart)
+        return Remedy(group.telling("update").doing(Act.RESTART), self.restart)
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,19 +77,24 @@ class Unmanaged(Manager):
 
     @property
     def start(self) -> Command:
-        return self.command or OWN_START
+        return (self.command or OWN_START).doing(Act.START)
 
     @property
     def with_changes(self) -> Remedy:
-        return Remedy(self.stop if self.pid else None, self.start if self.has_script else OWN_START)
+        return Remedy(
+            self.stop.doing(Act.RESTART) if self.pid else None,
+            self.start if self.has_script else OWN_START,
+        )
 
     @property
     def stop(self) -> Command:
         if not self.pid:
-            return Command.shell("kill PID", remark="# only if it runs")
-        return Command.shell("kill {} && tail --pid {} -f /dev/null", self.pid, self.pid)
+            return Command.shell("kill PID", remark="# only if it runs").doing(Act.STOP)
+        return Command.shell("kill {} && tail --pid {} -f /dev/null", self.pid, self.pid).doing(
+            Act.STOP
+        )
 
     @property
     def restart(self) -> Remedy:
         is_down = not self.pid and self.command is not None
-        return Remedy(None if is_down else self.stop, self.start)
+        return Remedy(None if is_down else self.stop.doing(Act.RESTART), self.start)

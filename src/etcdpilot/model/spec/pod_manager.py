@@ -4,7 +4,7 @@ systemctl."""
 from dataclasses import replace
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Command, Placeholder, Remedy, ShellSyntax, Word
+from etcdpilot.model.advice import Act, Command, Placeholder, Remedy, ShellSyntax, Word, instruct
 from etcdpilot.model.spec.managers import BACKUP_FIRST, Manager, copy_first, name_of
 from etcdpilot.model.spec.pods import GROUP
 
@@ -116,12 +116,16 @@ class InPods(Manager):
 
     @property
     def stop(self) -> Command:
-        return self.kubectl.command.plus("scale {} --replicas 0", self.owner)
+        return self.kubectl.command.plus("scale {} --replicas 0", self.owner).doing(Act.STOP_ALL)
 
     @property
     @copy_first
     def restart(self) -> Remedy:
-        return Remedy(self.kubectl.command.plus("delete pod {}", self.unit or Placeholder("POD")))
+        return Remedy(
+            self.kubectl.command.plus("delete pod {}", self.unit or Placeholder("POD")).doing(
+                Act.RESTART
+            )
+        )
 
     @property
     @copy_first
@@ -137,15 +141,21 @@ class InPods(Manager):
     def upgrade(self) -> Remedy:
         return Remedy(
             BACKUP_FIRST,
-            f"Then change the tag of the image in {self.workload or 'its pods'}, or in the values of its chart.",
+            instruct(
+                f"Then change the tag of the image in {self.workload or 'its pods'}, or in the values of its chart.",
+                Act.UPGRADE,
+            ),
         )
 
     @property
     @copy_first
     def renewal(self) -> Remedy:
         return Remedy(
-            "Put the new certificate into the Secret that the pods mount. etcd reads it within two minutes. For a "
-            "new CA, restart one pod after the other."
+            instruct(
+                "Put the new certificate into the Secret that the pods mount. etcd reads it within two minutes. For a "
+                "new CA, restart one pod after the other.",
+                Act.RESTART,
+            )
         )
 
     @property
@@ -185,9 +195,16 @@ class InPods(Manager):
         claim = volume.claim if volume else Placeholder("CLAIM")
         name = kubectl.plus("get pvc {} -o {}", claim, "jsonpath={.spec.volumeName}")
         keep = kubectl.plus("patch pv {} -p {}", ShellSyntax(f'"$({name.line()})"'), RETAIN)
-        release = keep.plus("&& {} delete pvc {} --wait=false", kubectl.words, claim)
+        release = keep.plus("&& {} delete pvc {} --wait=false", kubectl.words, claim).doing(
+            Act.STOP, on=[pod]
+        )
         when = "If its volume is gone for good with its node, delete that node. Then:"
-        return Remedy(when, release, kubectl.plus("delete pod {}", pod), self.refusal or REPAIR)
+        return Remedy(
+            when,
+            release,
+            kubectl.plus("delete pod {}", pod).doing(Act.STOP, Act.SET_ASIDE, on=[pod]),
+            self.refusal or REPAIR,
+        )
 
     def claiming_again(self, volume: MemberVolume) -> Command:
         return self.kubectl.claiming_again(volume.claim, volume.doomed)

@@ -9,7 +9,7 @@ from datetime import datetime
 from functools import partial
 
 from etcdpilot.etcd.auto_tls import IN_DATA_DIRECTORY, is_for_every_address
-from etcdpilot.model.advice import Advice, Remedy
+from etcdpilot.model.advice import Act, Advice, Remedy, instruct
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Unknown
@@ -34,9 +34,10 @@ from etcdpilot.pki.remedies import IssuedBy
 OF_CLIENTS = ("TLS-001", "TLS-016")
 OF_FILES = (*OF_CLIENTS, "TLS-009")
 OF_AUTO_TLS = (LIFETIME, "TLS-003", "TLS-010")
-RENEW_AUTO_TLS = (
+RENEW_AUTO_TLS = instruct(
     "It is from auto-tls. Rename fixtures/client in the data directory, and restart the member. "
-    "It then makes a new one for the hosts of its listen-client-urls."
+    "It then makes a new one for the hosts of its listen-client-urls.",
+    Act.RESTART,
 )
 TRUST_AUTO_TLS = (
     f"It is from auto-tls. Name the member's host with --host, or add {IN_DATA_DIRECTORY} of its "

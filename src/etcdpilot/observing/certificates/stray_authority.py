@@ -10,7 +10,7 @@ from datetime import datetime
 
 from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.hosts.remote_machine import RemoteMachine
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
@@ -91,8 +91,11 @@ async def started_with_another_ca(
             f"It refuses {own.certificate_file} of that CA. etcd reads its CA only at its start, but its "
             "certificate for each connection. So new connections of peers fail too.",
             Remedy(
-                "If the new CA is a mistake, put the earlier files back. To keep it, give it to all clients, "
-                "and restart these members at the same time. Writes pause until a quorum has restarted.",
+                instruct(
+                    "If the new CA is a mistake, put the earlier files back. To keep it, give it to all clients, "
+                    "and restart these members at the same time. Writes pause until a quorum has restarted.",
+                    Act.STOP_ALL,
+                ),
                 *(Remedy(f"On {each.host}:", each.manager.restart) for each in stale),
             ),
         )
@@ -167,7 +170,7 @@ async def reissuing(
     used = [x for x in SIDES if content(stray, f"{x}cert-file") and trusts(sound[0], sound[0], x)]
     leaves = {stray.path(f"{x}cert-file"): x for x in used if not trusts(sound[0], stray, x)}
     signer = next((x for x in sound if all(ca_key(x, side) for side in leaves.values())), None)
-    restart = Remedy(f"Then, on {stray.host}:", stray.manager.restart)
+    restart = Remedy(f"Then, on {stray.host}:", stray.manager.restart).on(stray.name)
     cas = {
         stray.path(SIDES[x]): SIDES[x]
         for x in used

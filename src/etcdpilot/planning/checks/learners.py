@@ -1,6 +1,7 @@
 """Refuses to add a member unless every member is known to support learners."""
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.learners import ADDS_A_VOTER, FIRST_WITH_LEARNERS, without_learners
@@ -9,7 +10,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import plain_name, retired
 from etcdpilot.model.plans.plans import PlannedStep, PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.upgrade_first import UPGRADE_FIRST, UpgradeFirst
+from etcdpilot.model.spec.upgrade_first import START_EMPTY, UPGRADE_FIRST, UpgradeFirst
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember
 from etcdpilot.model.steps.steps import Step
@@ -73,8 +74,13 @@ def too_old(
     removed = {each.step.member for each in steps if isinstance(each.step, RemoveMember)}
     replaced = tuple(name for name in joining if {name, retired(name)} & removed)
     new = tuple(name for name in joining if name not in replaced)
-    advice = UpgradeFirst.of(inputs.wanted, oldest, gone_for_good(inputs))
+    advice = advice_for_release(oldest, inputs)
     remedy = Remedy("Follow these steps:", advice.steps(joining, replaced), UPGRADE_FIRST)
+    if len(joining) == 1 and replaced:
+        name, entry = joining[0], inputs.entries.get(joining[0])
+        (urls,) = (each.step.peer_urls for each in steps if isinstance(each.step, AddLearner))
+        if rejoin := advice.as_voter(name, moves=not (entry and entry.is_at(urls))):
+            remedy = Remedy("Follow these steps:", rejoin, START_EMPTY.on(name))
     if new and inputs.wanted.has_hosts:
         them = "it" if len(new) == 1 else "them"
         remedy = f"If the cluster file lists {listed(new)}, take {them} out. " + remedy
@@ -102,4 +108,9 @@ def upgrade_first(inputs: PlanningInput) -> UpgradeFirst | None:
     """None if the cluster has learners, as far as is known."""
     running = [status.version for status in inputs.observed.etcd.answers.values()]
     oldest = without_learners(running or [str(inputs.wanted.version)])
-    return UpgradeFirst.of(inputs.wanted, oldest, gone_for_good(inputs)) if oldest else None
+    return advice_for_release(oldest, inputs) if oldest else None
+
+
+def advice_for_release(oldest: Version, inputs: PlanningInput) -> UpgradeFirst:
+    advice = UpgradeFirst.of(inputs.wanted, oldest, gone_for_good(inputs))
+    return replace(advice, members=inputs.observed.membership, entries=inputs.entries)

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
@@ -109,8 +109,14 @@ def member_of_others(inputs: PlanningInput, member: MemberSpec) -> Refusal:
         Remedy(
             "To leave it as it is, take it out of the cluster file.",
             "To manage it with etcdpilot, remove it first. The other members keep the data:",
-            Command("ctl -- member remove {}", as_hex(inputs.entries[member.name].id)),
-            f"Stop and disable its service on {member.host}. Then let it rejoin:",
+            Command("ctl -- member remove {}", as_hex(inputs.entries[member.name].id)).doing(
+                Act.REMOVE, on=[member.name]
+            ),
+            instruct(
+                f"Stop and disable its service on {member.host}. Then let it rejoin:",
+                Act.STOP,
+                on=[member.name],
+            ),
             Command("apply"),
         ),
         "I24",

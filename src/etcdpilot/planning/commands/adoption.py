@@ -14,7 +14,7 @@ from itertools import combinations, count
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl, bracketed
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.answers import MemberEntry, MemberStatus
 from etcdpilot.model.knowledge import Known, Unknown
@@ -204,7 +204,10 @@ def require_no_split(readings: Sequence[MemberReading], live: Sequence[MemberEnt
         why="The others were removed, or it was started with --force-new-cluster, or without its data. Since then, "
         f"both sides may have accepted writes: {summary(alone[:1])}; {summary(others)}.",
         remedy=Remedy(
-            "Stop etcd on the side that does not have your data. Then name only the other side:",
+            instruct(
+                "Stop etcd on the side that does not have your data. Then name only the other side:",
+                Act.STOP,
+            ),
             adopt_only(others),
             adopt_only(alone[:1]),
         ),

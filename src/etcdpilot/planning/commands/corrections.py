@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.corrections import CorrectionFacts
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.state.membership import PAUSE, MemberState, Quorum
@@ -133,7 +133,9 @@ def rolling_plan(
             Refusal(
                 "Cannot switch the members to other data in a rolling restart.",
                 "Two histories with the same IDs would meet, and one could overwrite the other.",
-                "Stop all members, make the changes above, and start them again.",
+                instruct(
+                    "Stop all members, make the changes above, and start them again.", Act.STOP_ALL
+                ),
                 "I7",
             )
         )

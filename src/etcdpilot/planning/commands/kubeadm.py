@@ -3,7 +3,7 @@ options, so no plan changes those."""
 
 from collections.abc import Iterator
 
-from etcdpilot.model.advice import Advice, Command, Remedy, mention
+from etcdpilot.model.advice import Act, Advice, Command, Remedy, mention
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.spec import kubeadm
@@ -162,7 +162,10 @@ def left_to_manager(command: str, wanted: ClusterSpec) -> Refusal | None:
             manager.joining,
         ),
         "member promote": manager.joining,
-        "destroy": Remedy("On each node. It deletes the data:", Command.shell("kubeadm reset")),
+        "destroy": Remedy(
+            "On each node. It deletes the data:",
+            Command.shell("kubeadm reset").doing(Act.STOP, Act.SET_ASIDE),
+        ),
         "migrate": Remedy(
             "To move etcd out of kubeadm, let `migrate` write a cluster file of its own. Repeat --to for each new host:",
             moving.plus("{}", hosts),

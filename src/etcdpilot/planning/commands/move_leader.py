@@ -1,6 +1,6 @@
 """Plans a transfer of the leadership."""
 
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.etcd.capabilities import Capability
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.state.member_state import Standing
@@ -18,7 +18,11 @@ def move_leader_plan(inputs: PlanningInput, to: str | None) -> Plan:
     if leader and not can_hand_over(leader, inputs):
         restart = Remedy("Restart the leader:", Command("restart --member {}", leader))
         why = f"{Capability.MOVE_LEADER.lack}."
-        remedy = restart if inputs.wanted.has_hosts else Remedy(f"Restart {leader}.")
+        remedy = (
+            restart
+            if inputs.wanted.has_hosts
+            else Remedy(instruct(f"Restart {leader}.", Act.RESTART, on=[leader]))
+        )
         refusals = [Refusal("The leadership cannot be moved.", why, remedy, "I9")]
         return plan_of(inputs, refusals=refusals, without=NO_HOST_CHANGES)
     new = to or successor(leader, inputs)

@@ -6,7 +6,7 @@ A cell only says whether the command may be planned. Its plan still passes all s
 from collections.abc import Iterable
 from enum import Enum
 
-from etcdpilot.model.advice import Advice, Command, Remedy, mention
+from etcdpilot.model.advice import Act, Advice, Command, Remedy, mention
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.restore_record import Restore
@@ -92,7 +92,8 @@ SECOND_EXITS = {
     OperationKind.RESCUE: "rebuild the cluster with the new CA: " + Command("recover quorum"),
     OperationKind.DESTROY: "give up the hosts that are gone: " + Command("destroy --lost NAME"),
     OperationKind.PAUSE: "take that Patroni out of `consumers`, and run: " + Command("apply"),
-    OperationKind.MOVE_IN: "let a broken new member rejoin: " + Command("ctl -- member remove ID"),
+    OperationKind.MOVE_IN: "let a broken new member rejoin: "
+    + Command("ctl -- member remove ID").doing(Act.REMOVE),
     OperationKind.IMPORT: "begin again with any copy: " + Command("state import FILE"),
     OperationKind.TAKE_OVER: "begin again with another copy: " + Command("state import FILE"),
 }

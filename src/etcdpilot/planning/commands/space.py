@@ -9,7 +9,7 @@ from dataclasses import replace
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Act, Command, Remedy
 from etcdpilot.model.etcd import space
 from etcdpilot.model.etcd.answers import AlarmType, MemberStatus
 from etcdpilot.model.etcd.versions import Version
@@ -219,7 +219,9 @@ def ill_health(observed: Observation) -> Iterator[Refusal]:
     entries = observed.etcd.members.value if isinstance(observed.etcd.members, Known) else ()
     if learners := [entry for entry in entries if entry.is_learner]:
         names = ", ".join(sorted(observed.membership.learners))
-        remove = Command("ctl -- member remove {}", as_hex(learners[0].id))
+        remove = Command("ctl -- member remove {}", as_hex(learners[0].id)).doing(
+            Act.REMOVE, on=[as_hex(learners[0].id)]
+        )
         remedy = Remedy(
             "Promote it first:", Command("apply"), "If that is not possible, remove it:", remove
         )

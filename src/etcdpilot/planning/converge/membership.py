@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import MemberUrl
-from etcdpilot.model.advice import Advice, Command, Remedy, mention
+from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct, mention
 from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import retired
@@ -147,7 +147,7 @@ def unknown_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     for name, entry in inputs.entries.items():
         if is_added_by_others(name, inputs):
             remove = Remedy(
-                Command("ctl -- member remove {}", as_hex(entry.id)),
+                Command("ctl -- member remove {}", as_hex(entry.id)).doing(Act.REMOVE, on=[name]),
                 "" if inputs.observed.membership.quorum.is_complete else START_FIRST,
             )
             if not entry.client_urls and len(inputs.entries) == 2 and not entry.is_learner:
@@ -183,7 +183,10 @@ def moved_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 Remedy(
                     "To replace it, restore its old host in the cluster file, then run:",
                     Command("member replace {} {}", member.name, member.host),
-                    f"To move it, stop it, copy {place} to the new host, and run this again.",
+                    instruct(
+                        f"To move it, stop it, copy {place} to the new host, and run this again.",
+                        Act.STOP,
+                    ),
                     edits=[SpecEdit("host", old_host, member.name, is_guess=True)],
                 ),
                 "I7",

@@ -8,7 +8,7 @@ members, and the others are freed.
 from collections.abc import Iterator
 from dataclasses import replace
 
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Act, Command, Remedy
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
@@ -70,7 +70,7 @@ def returned_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 "It was started by hand, not by systemd.",
                 Remedy(
                     f"Stop it on {inputs.wanted.machine(name).host}, then run this again:",
-                    Command.shell("kill {}", pid),
+                    Command.shell("kill {}", pid).doing(Act.STOP, on=[name]),
                 ),
                 "I1",
                 members=(name,),

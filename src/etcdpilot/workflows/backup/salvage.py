@@ -21,7 +21,7 @@ from etcdpilot.libs.salvage.places import DataPlaces, find_places, unread_wal_no
 from etcdpilot.libs.salvage.results import Salvage, Unsalvageable
 from etcdpilot.libs.snapshot.writer import unfinished_path
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
 
 SHOWN_KEYS = 10
@@ -139,7 +139,10 @@ def not_in_use(places: DataPlaces) -> Iterator[None]:
             raise Refused(
                 f"An etcd is running with {places.database}.",
                 remedy=Remedy(
-                    "Stop that member, then run this command again. If it answers, take a backup instead:",
+                    instruct(
+                        "Stop that member, then run this command again. If it answers, take a backup instead:",
+                        Act.STOP,
+                    ),
                     Command("backup save FILE --endpoints URL"),
                 ),
                 code="REF-044",

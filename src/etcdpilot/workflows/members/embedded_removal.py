@@ -7,12 +7,13 @@ empty cluster, and any other joins again. A controller of k0s keeps its data, an
 from collections.abc import Sequence
 from dataclasses import replace
 
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.spec.embedded_etcd import K3s, Rancher, node_of
 from etcdpilot.model.state.installed import InstalledMember, manager_of
+from etcdpilot.planning.checks.general_checks import with_safe_advice
 
 SHOW_UNIT = 'systemctl show -p Restart -p ActiveState -- "$1"'
 STAYS_DOWN = frozenset({"Restart=no", "ActiveState=inactive", "ActiveState=failed"})
@@ -36,16 +37,25 @@ async def with_restart_check(
         what = f"{name} cannot be removed yet: systemd would restart its server."
         remedy = Remedy("Do this instead:", manager_of(installed, name).leaving(name))
     elif name not in (*inputs.observed.etcd.answers, *inputs.observed.membership.out_of_reach):
-        warning = f"Keep the machine of {name} off, or stop and disable its service. {DANGER}"
-        return replace(plan, warnings=(*plan.warnings, warning))
+        warning = instruct(
+            f"Keep the machine of {name} off, or stop and disable its service. {DANGER}",
+            Act.STOP,
+            on=[name],
+        )
+        return with_safe_advice(replace(plan, warnings=(*plan.warnings, warning)), inputs)
     else:
         what = f"{name} cannot be removed yet: it may run, and {restarts.why}."
         remedy = Remedy(
             "Name the hosts of all members, so that its service can be checked:",
             Command("member remove {} --host HOST…", name, selects=False),
-            "Without SSH or systemd, stop its service first, but only if the others have a quorum without it.",
+            instruct(
+                "Without SSH or systemd, stop its service first, but only if the others have a quorum without it.",
+                Act.STOP,
+                on=[name],
+            ),
         )
-    return replace(plan, refusals=(Refusal(what, DANGER, remedy, "REF-009"),))
+    refusal = Refusal(what, DANGER, remedy, "REF-009")
+    return with_safe_advice(replace(plan, refusals=(refusal,)), inputs)
 
 
 def is_server(name: str, inputs: PlanningInput, installed: Sequence[InstalledMember]) -> bool:

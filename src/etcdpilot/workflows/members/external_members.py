@@ -4,9 +4,10 @@ name, or by its ID as etcdctl shows it."""
 from dataclasses import replace
 
 from etcdpilot.model.addresses import MemberUrl
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError, unknown_member
 from etcdpilot.model.plans.plans import Plan, Refusal
+from etcdpilot.model.reports.judged_advice import judged_advice
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.embedded_etcd import Embedded
 from etcdpilot.model.spec.managers import Manager
@@ -14,6 +15,7 @@ from etcdpilot.model.spec.pod_manager import InPods
 from etcdpilot.model.state.installed import manager_of
 from etcdpilot.model.state.operations import OpenOperation, OperationKind, ReplacedMember
 from etcdpilot.model.steps.member_steps import AddLearner
+from etcdpilot.planning.checks.printed_steps import cluster_of
 from etcdpilot.planning.commands import external_members as planning
 from etcdpilot.workflows.change.planning_input import look
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
@@ -24,7 +26,7 @@ async def join(context: ClusterContext, name: str, host: str | None) -> Plan:
     """A new member, or the next step of one that was added before."""
     known = find(context, name)
     if known is None:
-        require_own_way(context, Command("member add {}", name))
+        await require_own_way(context, Command("member add {}", name))
     if host is None and known is None:
         raise SpecError(
             f"{name} needs a host.",
@@ -52,15 +54,18 @@ async def join(context: ClusterContext, name: str, host: str | None) -> Plan:
     return await joinable(planning.join_plan(await look(context), name, urls), context)
 
 
-def require_own_way(context: ClusterContext, command: Command) -> None:
+async def require_own_way(context: ClusterContext, command: Command) -> None:
     """Refused if members must join through their manager."""
     manager = manager_of(context.installed)
     if (steps := manager.steps_for(command)) is not None:
+        remedy: Advice = Remedy("Do this instead:", steps)
+        if command.verb == "member replace":
+            remedy = judged_advice(remedy, cluster_of(await look(context)))
         raise Refused(
             f"{manager.name} manages the members of this cluster.",
             why=f"It would not start a member that was added from here, and no node could join through {manager.name} "
             "until that member is removed.",
-            remedy=Remedy("Do this instead:", steps),
+            remedy=remedy,
             code="REF-009",
         )
 
@@ -77,10 +82,7 @@ async def substitute(context: ClusterContext, name: str, host: str | None) -> Pl
             )
             raise error
         name = require(context, name).name
-        removal = planning.leave_plan(await look(context), name)  # one of the manager's steps
-        if removal.refusals:
-            return removal
-    require_own_way(context, Command("member replace {}", name))
+    await require_own_way(context, Command("member replace {}", name))
     old = find(context, name)
     if old is None:  # an interrupted run has removed it already
         waiting = [each for each in context.wanted.members if not each.advertise_client_urls]

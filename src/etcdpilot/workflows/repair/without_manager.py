@@ -5,8 +5,11 @@ from collections.abc import Sequence
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.member_pictures import SeenMember
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.diagnosing.printed_steps import advised_cluster
+from etcdpilot.model.advice import Act, Command, Placeholder, Remedy, instruct
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.judged_advice import judged_advice
+from etcdpilot.model.spec.managers import setting_aside
 
 
 def steps_around_data_dir(members: Sequence[SeenMember], evidence: ClusterEvidence) -> Remedy:
@@ -15,23 +18,46 @@ def steps_around_data_dir(members: Sequence[SeenMember], evidence: ClusterEviden
     best = max(read, key=lambda each: progress_of(each, evidence)).installed if read else None
     if best is None:
         return Remedy()
-    installed = (each.installed for each in members if each.installed)
-    stops = (Remedy(f"On {x.machine.name}, stop {x.name}:", x.manager.stop) for x in installed)
+    installed = [each.installed for each in members if each.installed]
+    stops = (
+        Remedy(f"On {x.machine.name}, stop {x.name}:", x.manager.stop.doing(Act.STOP_ALL))
+        for x in installed
+    )
     repair = Command("repair --data-dir {} --rebuild", best.data, selects=False)
-    has_others = len(members) > 1
-    return Remedy(
-        "Start the members that still have their data: that loses nothing. If too few have it, rebuild the cluster.",
+    steps = Remedy(
         *stops,
         f"On {best.machine.name}, which has the newest data that was seen, run as root:",
         repair.option("--wal-dir", best.path("wal-dir")),
         f"Start {best.name}:",
         best.manager.start,
-        Remedy(
-            "Then add each other member, with an empty data directory:",
-            Command("member add NAME HOST"),
-        )
-        if has_others
-        else None,
+        *(joining_again(each, evidence) for each in members if each.installed is not best),
+    )
+    return Remedy(
+        "Start the members that still have their data: that loses nothing. If too few have it, rebuild the cluster.",
+        judged_advice(steps, advised_cluster(evidence)),
+    )
+
+
+def joining_again(member: SeenMember, evidence: ClusterEvidence) -> Remedy:
+    """With its old data, a member would continue the old cluster."""
+    installed, renames = member.installed, []
+    if installed and not installed.is_data_guessed:
+        for folder in filter(None, (f"{installed.data}/member", installed.path("wal-dir"))):
+            rename = setting_aside(folder, evidence.now)
+            renames.append(Command.shell("test ! -e {} || {}", folder, rename.words))
+    entries = (x.entry for x in evidence.members if x.name == member.name and x.entry)
+    urls = [url for entry in entries for url in entry.peer_urls]
+    urls += installed.urls("initial-advertise-peer-urls") if installed else ()
+    there = installed.machine.name if installed else "its host"
+    return Remedy(
+        instruct(
+            f"On {there}, rename any data of {member.name}{':' if renames else '.'}",
+            Act.SET_ASIDE,
+            on=[member.name],
+        ),
+        *renames,
+        f"From here, add {member.name}, and start it as this says:",
+        Command("member add {} {}", member.name, urls[0] if urls else Placeholder("HOST")),
     )
 
 
