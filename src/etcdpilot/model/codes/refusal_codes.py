@@ -259,10 +259,10 @@ REFUSALS: dict[str, Explanation] = {
         "Choose another moment or store. `etcdpilot backup list` shows them.",
     ),
     "REF-042": Explanation(
-        "No member has data left",
-        "No host or volume that can be reached has data of this cluster.",
+        "No member has data in its data directory",
+        "No member that can be reached has the present data of this cluster.",
         "A recovery needs the data of at least one member.",
-        "Run `etcdpilot restore latest`.",
+        "Restore a kept copy that the refusal names, or run `etcdpilot restore latest`.",
     ),
     "REF-043": Explanation(
         "A recovery or a start would lose writes",

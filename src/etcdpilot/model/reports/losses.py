@@ -15,6 +15,7 @@ from etcdpilot.model.units import briefly, plural, time_text
 
 MOST_KEPT_ROWS = 6
 SHOWN_BACKUPS = 6  # in the table of a recovery
+KEYLESS = "Users, roles, leases and v2 keys were not compared."
 COPY_COLUMNS = ("copy", "kind", "age", "revision", "")
 
 
@@ -102,9 +103,11 @@ class KeyLoss:
                 self.command and Remedy("To compare them:", self.command),
             )
         if not counts.prefixes:
-            return Remedy(f"{lead}, no key is lost or changed: the difference is empty.")
+            return Remedy(f"{lead}, no key is lost or changed: the difference is empty.", KEYLESS)
         if not (counts.lost or counts.changed):
-            return Remedy(f"{lead}, no key is lost or changed, and {counts.added} would be added.")
+            return Remedy(
+                f"{lead}, no key is lost or changed, and {counts.added} would be added.", KEYLESS
+            )
         lost = f"{counts.lost} of {plural(counts.keys_before, 'key')}"
         return Remedy(
             f"{lead}, {lost} would be lost, and {counts.changed} changed:",

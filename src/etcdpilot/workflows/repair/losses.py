@@ -14,6 +14,7 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.next_step import Question, Repair, Topic
 from etcdpilot.model.repair_picture import Cure, HostState
 from etcdpilot.model.reports.histories import worth_offering
@@ -33,6 +34,7 @@ from etcdpilot.workflows.repair.interface import RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.own_members import OwnMembers
 
 REBUILDS = (Cure.REBUILD, Cure.FINISH_REBUILD)
+SurveyedPlatform = OwnMembers | ForeignMembers  # those that lead to the members' data
 
 
 def repairs_in(question: Question) -> list[Repair]:
@@ -51,6 +53,18 @@ async def explained(
     """Add the loss to a question about one. `seconds`: for comparing keys."""
     if question.loss is not None or not is_about_loss(question):
         return question
+    if not isinstance(platform, SurveyedPlatform):
+        return question
+    try:
+        return await with_loss(question, platform, run, seconds)
+    except EtcdpilotError as error:
+        run.user.tell(f"The copies of the data cannot be listed. {error.summary}")
+        return question
+
+
+async def with_loss(
+    question: Question, platform: SurveyedPlatform, run: RepairRun, seconds: float
+) -> Question:
     async with surveyed(platform, run) as survey:
         survey.seconds = seconds
         if question.topic is Topic.HISTORY:
@@ -72,6 +86,8 @@ async def kept_for(platform: RepairPlatform, run: RepairRun) -> LossReport | Non
     picture = platform.picture
     if picture.has_quorum or picture.histories or picture.is_rebuilding:
         return None
+    if not isinstance(platform, SurveyedPlatform):
+        return None
     failed = failed_members(platform.diagnosis.evidence)
     if any(each.seen.unmounted for each in failed):
         return None  # that disk has the data
@@ -91,7 +107,7 @@ def way_to_use(platform: RepairPlatform) -> Callable[[str], Command]:
 
 
 @asynccontextmanager
-async def surveyed(platform: RepairPlatform, run: RepairRun) -> AsyncIterator[LossSurvey]:
+async def surveyed(platform: SurveyedPlatform, run: RepairRun) -> AsyncIterator[LossSurvey]:
     """List the copies. Their connections stay open for the comparison."""
     picture = platform.picture
     needs_source = not (picture.has_quorum or picture.histories)
@@ -109,7 +125,6 @@ async def surveyed(platform: RepairPlatform, run: RepairRun) -> AsyncIterator[Lo
                 await survey.add_kept(context.state)
             yield survey
         return
-    assert isinstance(platform, ForeignMembers)
     pods, config = platform.cluster.pods, platform.cluster.config
     sites = chart_sites(pods, run.tools_image) if pods else installed_sites(config.installed)
     survey = LossSurvey(datetime.now(UTC), sites)
@@ -146,7 +161,7 @@ async def about_histories(survey: LossSurvey, platform: RepairPlatform) -> LossR
     pairs = [
         (other[0].name, kept[0].name)
         for kept, other in permutations(histories, 2)
-        if kept in worth_offering(histories)
+        if kept in worth_offering(histories) and kept[0].name != other[0].name
     ]
     loss = await survey.report("", pairs, None)
     return replace(loss, open_ended=tuple(x.name for x in loss.copies if x.accepts_writes))

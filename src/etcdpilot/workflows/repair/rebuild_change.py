@@ -232,7 +232,9 @@ class RebuildChange:
         await survey.add_kept(None)
         if self.is_directory:
             survey.refer_by_paths()
-        return await loss_by_decision(survey, remains, decision, way_to_rebuild)
+        loss = await loss_by_decision(survey, remains, decision, way_to_rebuild)
+        is_limited = self.repair.consent.shown is not None and not decision.rivals
+        return replace(loss, asks_again=is_limited)
 
     def ask_history(self, remains: Remains) -> None:
         """Let a person name the member to keep, who then knows of all writes of the others."""

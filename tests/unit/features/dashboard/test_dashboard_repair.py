@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from unittest.mock import Mock
 
@@ -15,6 +16,13 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.next_step import NEW_HOST, ManualTask, Question, Repair, Topic
+from etcdpilot.model.reports.losses import (
+    CopyOrigin,
+    DataTrouble,
+    ListedCopy,
+    LossCause,
+    LossReport,
+)
 from etcdpilot.pki.authority import CLOCK_TOLERANCE
 from etcdpilot.workflows.commands.table import TABLE
 from tests.support.accessibility import shortcomings
@@ -39,6 +47,19 @@ async def test_a_loss_needs_the_open_question_an_offered_answer_and_the_name(bro
     assert cluster.repair.prompt is prompt and not prompt.answer.done()
     assert [(await browser.post(PAGE, right)).status for _ in range(2)] == [303, 400]
     assert prompt.answer.result().options == (("--new-host", "h"),)
+
+
+async def test_the_cause_and_a_table_of_the_copies_stand_above_the_question(browser, cluster):
+    now = datetime.now(UTC)
+    cause = LossCause("etcd-2", DataTrouble.MISSING, "/var/lib/<etcd>")
+    backup = ListedCopy("prod/old", CopyOrigin.BACKUP, 1, now - timedelta(hours=5), keys=0)
+    question = replace(QUESTION, loss=LossReport(now, (cause,), (backup,), used=backup.name))
+    cluster.repair = repairs.PageRepair(cluster)
+    cluster.repair.introduce(question)
+    cluster.repair.prompt = repairs.RepairPrompt(question)
+    page = (await browser.get(PAGE)).text
+    parts = ("/var/lib/&lt;etcd&gt; is missing", "<table", "5 h", "will be empty", question.text)
+    assert sorted(parts, key=page.index) == list(parts) and shortcomings(page) == []
 
 
 async def test_no_answer_is_a_no(cluster, monkeypatch):

@@ -23,6 +23,7 @@ from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
+from etcdpilot.workflows.context.stored_copies import StoredCopies
 from etcdpilot.workflows.repair import rebuild_change
 from etcdpilot.workflows.repair.rebuild import Rebuild
 from etcdpilot.workflows.repair.rebuild_change import RebuildChange
@@ -75,7 +76,7 @@ class Disks:
         remains.logs |= self.logs
         remains.damage = {"m1": ("its WAL",)} if self.is_damaged else {}
         remains.v2_keys, remains.uncopied = {"m1": self.v2_keys}, self.uncopied
-        remains.stored = Mock(ranked=lambda _: self.stored)
+        remains.stored = StoredCopies(copies={each.name: each for each in self.stored})
         yield "reading"
 
 
@@ -95,7 +96,9 @@ def change_for(monkeypatch, tmp_path, probe):
         run.backup = BACKUP.name if disks.has_backup else None
         run.user.open_backup = lambda name: nullcontext(BackupInput(Path(name), name))
         places = [seen(number + 1).asked for number in range(disks.members)]
-        rebuild = Rebuild({each.name: MemberData(None, each) for each in places}, None)
+        rebuild = Rebuild(
+            {each.name: MemberData(AsyncMock(return_value=b""), each) for each in places}, None
+        )
         repair, is_needed = Repair(fault(), Remedy(), **answer), AsyncMock(return_value=True)
         change = RebuildChange(run, repair, rebuild, is_needed, disks.is_directory)
         change.work, change.stack = tmp_path, AsyncExitStack()
