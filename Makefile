@@ -166,6 +166,7 @@ faults-simulation: $(STAMP)
 	@$(BIN)/python lab/bin/simulate --seed $(SEED) --runs 2000 --half-done
 	@$(BIN)/python lab/bin/simulate --seed $(SEED) --runs 3000 --copies
 	@$(BIN)/python lab/bin/simulate --seed $(SEED) --runs 500 --learner
+	@$(BIN)/python lab/bin/simulate --seed $(SEED) --runs 1000 --regret
 
 faults-parsers: $(STAMP)
 	@$(BIN)/python lab/bin/fuzz --seed $(SEED) --runs 50000
@@ -173,10 +174,12 @@ faults-parsers: $(STAMP)
 faults-sequences: $(STAMP) lab
 	@$(BIN)/python lab/bin/sequences --seed $(SEED) --runs 100
 	@$(BIN)/python lab/bin/sequences --seed $(SEED) --runs 100 --copies
+	@$(BIN)/python lab/bin/sequences --seed $(SEED) --runs 40 --regret
 
 faults-sequences-hosts: $(STAMP) lab
 	@$(BIN)/python lab/bin/sequences --seed $(SEED) --runs 20 --hosts
 	@$(BIN)/python lab/bin/sequences --seed $(SEED) --runs 20 --hosts --copies
+	@$(BIN)/python lab/bin/sequences --seed $(SEED) --runs 20 --hosts --regret
 
 # ONLY="apply up" selects benchmarks, AGAIN=yes ignores their stored results, and OPTIONS are passed to each.
 bench: bench-setup      ## measure speeds into docs/guide/speeds.md; continues an interrupted run. ROUNDS=1 is quicker

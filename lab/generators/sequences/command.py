@@ -16,7 +16,6 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from lab.generators.regret.judge import tally
 from lab.generators.sequences.copies import CopiesRunner, has_releases, is_about_copies
 from lab.generators.sequences.drawing import draw
 from lab.generators.sequences.drawing_copies import draw_copies
@@ -28,6 +27,7 @@ from lab.hosts.etcd_binaries import etcd_folder
 from lab.hosts.laboratory import Lab
 from lab.support import forking
 from lab.support.paths import ROOT
+from lab.support.regret.judge import tally
 
 TIMES = 2  # a shorter sequence counts as good if it succeeds this often
 Attempt = Callable[[Sequence], Run]

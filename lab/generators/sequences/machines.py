@@ -69,7 +69,7 @@ class Machines(ABC):
         return f"{self.data(name)}*"
 
     def move_by_hand(self, name: str, verb: str, place: str) -> None:
-        """Carry out `rename`, `copy` or `put-back` of `lab/generators/regret/stories.py`."""
+        """Carry out `rename`, `copy` or `put-back` of `lab/support/regret/stories.py`."""
         data = self.data(name)
         own, other = f"{data}/member" if place.startswith("/") else data, data + place
         scripts = {

@@ -1,16 +1,16 @@
-"""Tells the stories of `lab/generators/regret` with real etcd."""
+"""Tells the stories of `lab/support/regret` with real etcd."""
 
 from __future__ import annotations
 
 from random import Random
 
-from lab.generators.regret.judge import PREFIX, VERBS, Held, Irreversible, Output, RegretJudge
-from lab.generators.regret.stories import BY_HAND, draw_story
 from lab.generators.sequences.copies import CopiesRunner
 from lab.generators.sequences.drawing_copies import RELEASES
 from lab.generators.sequences.places import BOOT, Place, interrupted_command
 from lab.generators.sequences.running import PATIENCE, Run, Violation
 from lab.generators.sequences.sequence import Command, ExpectedState, Sequence, Variant, Words
+from lab.support.regret.judge import PREFIX, VERBS, Held, Irreversible, Output, RegretJudge
+from lab.support.regret.stories import BY_HAND, draw_story
 from lab.support.waits import until
 
 JOURNAL_LINES_OF_RESTORE = 24

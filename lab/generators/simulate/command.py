@@ -9,7 +9,6 @@ from collections import Counter, defaultdict
 from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 
-from lab.generators.regret.judge import tally
 from lab.generators.simulate import drawing
 from lab.generators.simulate.copies import draw_copies
 from lab.generators.simulate.learners import draw_learner
@@ -19,6 +18,7 @@ from lab.generators.simulate.protecting import protected
 from lab.generators.simulate.regrets import draw_regret
 from lab.generators.simulate.sequence import FAILED, live, shrink, story
 from lab.generators.simulate.site import open_site
+from lab.support.regret.judge import tally
 
 DEAD_END_RATE = 2 / 3000  # any loss fails
 

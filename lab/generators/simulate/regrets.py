@@ -1,14 +1,14 @@
-"""Tells the stories of `lab/generators/regret` on simulated hosts."""
+"""Tells the stories of `lab/support/regret` on simulated hosts."""
 
 import random
 import re
 from dataclasses import replace
 
-from lab.generators.regret.judge import PREFIX, VERBS, Held, Irreversible, Output, RegretJudge
-from lab.generators.regret.stories import BY_HAND, draw_story
 from lab.generators.simulate.copies import ALL_HOSTS, VARIANTS
 from lab.generators.simulate.drawing import Action, Sequence
 from lab.generators.simulate.user import Harm
+from lab.support.regret.judge import PREFIX, VERBS, Held, Irreversible, Output, RegretJudge
+from lab.support.regret.stories import BY_HAND, draw_story
 
 MOMENTS_OF_RESTORE = 80
 OWN_KEY = re.compile(rb"%b\d+" % PREFIX.encode())  # it is written once
