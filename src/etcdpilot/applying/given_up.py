@@ -1,10 +1,11 @@
 """Finds out which members have writes that a restore gives up, at the moment of their stop.
 
 Members that serve are judged by their answers, so that no reading of files prolongs the outage.
+Only beside a member that is down, the WAL of their leader is read too.
 """
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -18,15 +19,15 @@ from etcdpilot.libs.snapshot.tables import read_progress
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.answers import MemberStatus
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.copies import DataCopy
+from etcdpilot.model.reports.copies import DataCopy, compare
 from etcdpilot.model.reports.given_up import as_sides
-from etcdpilot.model.reports.raft_logs import RaftLog
+from etcdpilot.model.reports.raft_logs import RaftLog, Relation
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.model.state.restore_record import KUBERNETES, Restore, RestoreSource
 from etcdpilot.model.steps.restore_steps import RESCUED
 from etcdpilot.observing.keys.key_counts import count_differences
 from etcdpilot.observing.keys.kubernetes_keys import serves_kubernetes
-from etcdpilot.observing.starts.data_files import data_at
+from etcdpilot.observing.starts.data_files import data_at, entries_at
 from etcdpilot.state.given_up import note_given_up, note_place
 from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.state.restores import has_switched, unfinished
@@ -139,8 +140,23 @@ async def judge_old_members(
         status = answers.statuses.get(name)
         has_leader = status and (status.is_leader or leaders[name] != name)
         copies.append(as_answered(name, status) if status and has_leader else ahead[name])
+    copies = [await comparable(x, copies, context) if x.name in ahead else x for x in copies]
     sides = as_sides(copies, is_of_kubernetes=is_of_kubernetes)
     note_given_up(context.state, sides, context.clock.now(), judged=old)
+
+
+async def comparable(copy: DataCopy, copies: Sequence[DataCopy], context: StepContext) -> DataCopy:
+    """Add the entries of its WAL that tell a member that is behind from one of another history."""
+    others = (x for x in copies if x is not copy and compare(copy, x) is Relation.UNKNOWN)
+    indexes = {at for each in others for at in each.log.anchors}
+    if not (indexes and copy.log.last):
+        return copy
+    driver = context.driver(copy.name)
+    with suppress(EtcdpilotError, TimeoutError):
+        async with asyncio.timeout(READING_SECONDS), driver.at_data() as run:
+            read = await entries_at(run, driver.start_question(), copy.cluster_id, indexes)
+        return replace(copy, log=replace(copy.log, marks={**read.marks, **copy.log.marks}))
+    return copy
 
 
 def as_answered(name: str, status: MemberStatus) -> DataCopy:
