@@ -146,6 +146,13 @@ def test_live_data_staging_and_backups_are_no_copies(tmp_path):
         assert [each.path for each in listed(site)] == []
 
 
+def test_a_stopped_member_with_a_separate_wal_is_no_copy_of_its_neighbour(tmp_path):
+    write_data(tmp_path / "etcd")
+    write_data(tmp_path / "b", url="http://127.0.0.1:2382")
+    script = "cp etcd/member/snap/db b/member/snap; mv b/member/wal log-b; mv etcd/member/wal log"
+    assert not listed(site_in(tmp_path, script, "log"))
+
+
 def test_only_requests_that_change_keys_raise_the_revision(tmp_path):
     def update(revision):
         compare = {"key": b"k0", "target": 2, "mod_revision": revision}

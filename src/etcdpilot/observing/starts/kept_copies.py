@@ -85,7 +85,8 @@ async def kept_files(
         return copies
     live = await owner_of(run, layout.live)
     own = []
-    for files, whose in with_separate_logs(copies):
+    copies = [each for each in copies if not may_be_neighbour(each[0], layout)]
+    for files, whose in with_separate_logs(copies, layout):
         if not is_own(files, whose, layout, live):
             continue
         # Whoever renames only the database leaves its last writes in the member's WAL.
@@ -97,16 +98,29 @@ async def kept_files(
     return own
 
 
+def may_be_neighbour(files: KeptFiles, layout: KeptLayout) -> bool:
+    """Tell whether another member may use it, with a WAL elsewhere. All have the same database."""
+    can_be_used = files.snap is not None and files.snap.path.endswith("/member/snap")
+    return can_be_used and not (files.logs or layout.has_old_name(files.path))
+
+
 def with_separate_logs(
-    copies: list[tuple[KeptFiles, DataOwner]],
+    copies: list[tuple[KeptFiles, DataOwner]], layout: KeptLayout
 ) -> list[tuple[KeptFiles, DataOwner]]:
-    """Give each single WAL to a database that lists its member: the one written closest to it."""
+    """Give each single WAL of this member to a database that fits: the one written closest."""
+
+    def fits(whose: DataOwner, log: KeptFiles, writer: DataOwner) -> bool:
+        if layout.has_old_name(log.path):
+            return whose.lists(writer.member_id) or not whose.members  # then it is damaged or new
+        writers = (x for x in whose.members if as_hex(x.id) == writer.member_id)
+        return any(set(each.peer_urls) == set(layout.place.peer_urls) for each in writers)
+
     joined = [each for each in copies if not each[0].is_only_wal]
     for log, writer in (each for each in copies if each[0].is_only_wal):
         fitting = [
             (abs(files.database.written - log.logs[-1].written), at)
             for at, (files, whose) in enumerate(joined)
-            if files.database and not files.logs and whose.lists(writer.member_id)
+            if files.snap and files.database and not files.logs and fits(whose, log, writer)
         ]
         if not fitting:
             joined.append((log, writer))
