@@ -12,13 +12,14 @@ from etcdpilot.lint.option_rules import DESTRUCTIVE
 from etcdpilot.lint.releases import EVERY_LINE, Releases
 from etcdpilot.lint.settings import Setting, SettingSource
 from etcdpilot.lint.start_rules import service_findings
-from etcdpilot.lint.texts import LintFinding
+from etcdpilot.lint.texts import Correction, LintFinding
 from etcdpilot.model.etcd.etcd_options import BY_NAME, available, nearest
 from etcdpilot.model.etcd.etcd_values import meant_value, why_not_meant
 from etcdpilot.model.etcd.versions import PATTERN, Version
 
 UNKNOWN, BAD_VALUE, MISPLACED, MISFIT = "LINT-001", "LINT-002", "LINT-003", "LINT-004"
-RISK = "LINT-006"
+SYNTAX, RISK = "LINT-005", "LINT-006"
+FATAL = (Correction.FLAG_AND_VARIABLE, Correction.LONG_DASH, Correction.BACKSLASH)
 TIMERS = ("heartbeat-interval", "election-timeout")  # each limits the other
 
 
@@ -46,7 +47,8 @@ def lint_mistakes(member: MemberViews) -> Iterator[Mistake]:
         if is_well and place.document.name.startswith(OF_PACKAGES):
             continue
         what = f"{place.document.name}:{place.line}: {finding.option} {finding.what}."
-        is_cause = member.crash is not None and finding.severity.is_bad and finding.rule != RISK
+        has_failed = member.crash is not None or prevents_start(finding, member)
+        is_cause = has_failed and finding.severity.is_bad and finding.rule != RISK
         is_guess = finding.rule == MISFIT and not finding.correction
         mistake = Mistake(finding.rule, what, finding.why, {}, is_cause, is_guess, finding)
         setting = next((each for each in settings if each.place.touches(place)), None)
@@ -61,6 +63,16 @@ def lint_mistakes(member: MemberViews) -> Iterator[Mistake]:
         if finding.rule == UNKNOWN and setting and not finding.edits and is_cause:
             mistake = replace(mistake, changes={setting.option: None, **mistake.changes})
         yield mistake
+
+
+def prevents_start(finding: LintFinding, member: MemberViews) -> bool:
+    """Tell whether the mistake keeps a stopped member down, although no log of etcd shows it."""
+    if member.failed is None or member.failed.seen.runs is not False:
+        return False
+    ending = member.failed.seen.unit.ending
+    if ending is not None and ending.failure == "bad-setting":
+        return finding.rule == SYNTAX
+    return finding.correction in FATAL
 
 
 def of_option(
