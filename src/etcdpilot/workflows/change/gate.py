@@ -70,7 +70,9 @@ async def through_gate(
     if plan.refusals or not stakes.is_any:
         return plan
     effort = effort if stakes.filled else Effort.NONE
-    evidence = await evidence_for_plan(context, stakes, effort, plan)
+    # Only the volume of a history that is given up shows whether it needs a way back.
+    reads_volumes = bool(consent.keeps) and context.lock is not None
+    evidence = await evidence_for_plan(context, stakes, effort, plan, reads_volumes=reads_volumes)
     copies = evidence.copies
 
     # 1. Between histories, only the user chooses.
@@ -243,17 +245,24 @@ def skipped_comparison(stakes: Stakes, evidence: ClusterEvidence) -> list[Remedy
 
 
 async def evidence_for_plan(
-    context: ClusterContext, stakes: Stakes, effort: Effort = Effort.NONE, plan: Plan | None = None
+    context: ClusterContext,
+    stakes: Stakes,
+    effort: Effort = Effort.NONE,
+    plan: Plan | None = None,
+    *,
+    reads_volumes: bool = False,
 ) -> ClusterEvidence:
     """Ask the members, and read the files of the silent ones that matter for these `stakes`."""
     wanted = context.wanted
     evidence = await look_at_members(context.connection, wanted.roster, effort=effort)
     evidence = replace(evidence, managed=wanted.has_hosts, installed=context.installed)
     evidence = replace(evidence, shown_manager=wanted.manager if wanted.has_hosts else None)
-    inventory = Inventory(evidence, context.connection, context, bool(stakes.starting))
+    may_mount = reads_volumes or bool(stakes.starting)
+    inventory = Inventory(evidence, context.connection, context, may_mount)
     steps = [each.step for each in plan.steps] if plan else []
     if wanted.has_hosts:
-        places = inventory.places_of(members_to_read(stakes, evidence, context))
+        names = members_to_read(stakes, evidence, context, reads_volumes=reads_volumes)
+        places = inventory.places_of(names)
         moved = {each.member: each.before for each in steps if isinstance(each, MoveData)}
         places = [replace(each, data=moved.get(each.name, each.data)) for each in places]
         processes = [process_of(each, context) for each in silent(places, evidence)]
@@ -268,11 +277,12 @@ async def evidence_for_plan(
 
 
 def members_to_read(
-    stakes: Stakes, evidence: ClusterEvidence, context: ClusterContext
+    stakes: Stakes, evidence: ClusterEvidence, context: ClusterContext, *, reads_volumes: bool
 ) -> list[str]:
     """Name those at stake. Without a quorum to compare them with, all others are needed too."""
     wanted = context.wanted
-    names = stakes.starting | stakes.set_aside if wanted.abilities.has_shell else stakes.starting
+    reads_all = wanted.abilities.has_shell or reads_volumes
+    names = stakes.starting | stakes.set_aside if reads_all else stakes.starting
     has_quorum = any(isinstance(each.read, Known) for each in evidence.members)
     if names and not has_quorum:
         names = names.union(wanted.names, wanted.former_names)
