@@ -47,7 +47,7 @@ def read_revision(files, _read):
     data = INODES[files.database.inode]
     if data.is_damaged:
         raise ValueError("its database is damaged")
-    return LastRevision(data.store.revision, True)
+    return LastRevision(data.store.revision, True, data.store.auth_revision)
 
 
 async def fetch_kept(world, _run, _member, files, into):

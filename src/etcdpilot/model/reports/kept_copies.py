@@ -42,6 +42,7 @@ class KeptCopy:
     is_estimate: bool = False  # the revision depends on keys that were not read
     wal: str = ""  # its WAL directory, if that is not below `path`
     parts: tuple[str, ...] = ()  # its folders or files, without links; `path` may have other things
+    auth_revision: int | None = None
 
     @property
     def name(self) -> str:

@@ -191,7 +191,8 @@ async def described(
     result = await in_pieces(run, partial(read_revision, files))
     if not isinstance(result, Known):
         return replace(copy, problem=result.why)
-    return replace(copy, revision=result.value.number, is_estimate=not result.value.is_exact)
+    revision, is_exact, of_auth = result.value
+    return replace(copy, revision=revision, is_estimate=not is_exact, auth_revision=of_auth)
 
 
 def read_revision(files: KeptFiles, read: ReadPiece) -> LastRevision:

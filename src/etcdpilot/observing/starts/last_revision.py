@@ -11,7 +11,7 @@ from etcdpilot.libs.replay.machine import StateMachine, UnknownRequest
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.mvcc import KEYS, Revisions, read_revisions, records
 from etcdpilot.libs.snapshot.records import key_value
-from etcdpilot.libs.snapshot.tables import read_progress
+from etcdpilot.libs.snapshot.tables import read_progress, read_tables
 from etcdpilot.libs.wal import frames
 from etcdpilot.libs.wal.entries import RaftEntry
 from etcdpilot.libs.wal.summary import OF_MEMBERS
@@ -25,6 +25,7 @@ RECENT_REVISIONS, RECENT_BYTES = 2000, 2 << 20  # of the database, to decide tra
 class LastRevision(NamedTuple):
     number: int
     is_exact: bool
+    of_auth: int = 1  # grows with each change of users and roles
 
 
 class RecentKeys:
@@ -76,7 +77,7 @@ def last_revision(database: BoltFile, logs: Sequence[ListedFile], read: ReadPiec
     revisions, applied = read_revisions(database), read_progress(database).consistent_index
     entries = entries_after(applied, logs, read)
     if not entries or entries[-1].number != applied + len(entries):
-        return LastRevision(revisions.current, not entries)
+        return LastRevision(revisions.current, not entries, read_tables(database).auth_revision)
     result = replayed(database, entries, RecentKeys(revisions.current))
     if result.is_exact:
         return result
@@ -93,12 +94,12 @@ def replayed(database: BoltFile, entries: Iterable[RaftEntry], keys: RecentKeys)
         try:
             outcome = machine.apply(entry)
         except UnknownRequest:
-            return LastRevision(keys.revision, False)
+            return LastRevision(keys.revision, False, machine.auth.revision)
         if outcome is not None:
             is_exact &= not outcome.may_shift
             keys.revision += bool(outcome.changes or outcome.is_partial)
             keys.last.update((each.key, each) for each in outcome.changes)
-    return LastRevision(keys.revision, is_exact)
+    return LastRevision(keys.revision, is_exact, machine.auth.revision)
 
 
 def entries_after(applied: int, logs: Sequence[ListedFile], read: ReadPiece) -> list[RaftEntry]:
