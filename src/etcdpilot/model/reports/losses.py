@@ -66,6 +66,7 @@ class ListedCopy:
     cluster_id: str = ""
     runs: bool = False
     accepts_writes: bool = False
+    is_cluster: bool = False  # commands reach it without its name
     note: str = ""
     reference: str = ""  # the name that `backup diff` takes
 
@@ -87,7 +88,7 @@ class KeyLoss:
     def command(self) -> Command | None:
         """With one name, `backup diff` compares with the cluster."""
         names = [self.used.reference, self.given_up.reference]
-        if self.given_up.accepts_writes and self.used.origin is not CopyOrigin.MEMBER:
+        if self.given_up.is_cluster and self.used.origin is not CopyOrigin.MEMBER:
             names.pop()
         return Command("backup diff {} --summary", names) if all(names) else None
 

@@ -26,6 +26,7 @@ from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.state.restore_record import Restore, RestoreSource
 from etcdpilot.planning.checks.data import lost_data
+from etcdpilot.planning.commands.recover_quorum import with_former_id
 from etcdpilot.planning.repair.source import SourceDecision
 from etcdpilot.state.places import RECOVERY
 from etcdpilot.workflows.backup.survivors import SurvivorCollector
@@ -54,9 +55,13 @@ async def survey_of(context: ClusterContext, inputs: PlanningInput) -> LossSurve
         if data.has_member:
             survey.add_cause(name, DataTrouble.OUTDATED, f"it is {fault}")
         elif data.lacks_wal:
-            survey.add_cause(name, DataTrouble.DAMAGED, "its WAL is missing")
+            # The volume of a pod is not seen, so nothing says that it has a database.
+            is_seen = context.wanted.abilities.has_shell
+            trouble = DataTrouble.DAMAGED if is_seen else DataTrouble.MISSING
+            survey.add_cause(name, trouble, "there is no WAL")
         else:
             survey.add_cause(name, DataTrouble.MISSING)
+    survey.returned = {x: True for x in with_former_id(inputs) if observed.reachable[x].runs}
     connection = context.connection
     for name, status in observed.etcd.answers.items():
         if name in connection.endpoints and not status.is_learner:
@@ -92,10 +97,10 @@ async def loss_by_restore(
     source, lost, hosts = restore.source, restore.lost, inputs.observed.reachable
     restored = {x for x, host in hosts.items() if host.data.cluster_id == restore.cluster_id}
     survey.copies = {x: copy for x, copy in survey.copies.items() if x not in restored}
-    serving = tuple(sorted(x.name for x in survey.copies.values() if x.accepts_writes))
     survey.add(file_row(source, manifest), Path(source.path))
     silent = hosts.keys() - survey.copies.keys() - restored
     await survey.add_stopped(sorted(name for name in silent if hosts[name].data.has_files))
+    serving = tuple(sorted(x.name for x in survey.copies.values() if x.accepts_writes))
     present = survey.best_of_each_cluster(CopyOrigin.MEMBER)
     is_in_doubt = not serving or (present[0].revision or 0) < source.revision
     if is_in_doubt or split_name(source.name):

@@ -56,6 +56,8 @@ class LossSurvey:
     reads_volumes: bool = False  # temporary pods may be created
     seconds: float = QUESTION_SECONDS  # for all comparisons together
     aliases: dict[str, str] = field(default_factory=dict)  # the name of a member's site
+    # Old members that run, but are not asked, and whether they may have a quorum.
+    returned: dict[str, bool] = field(default_factory=dict)
     causes: dict[str, LossCause] = field(default_factory=dict)
     copies: dict[str, ListedCopy] = field(default_factory=dict)
     openers: dict[str, OpenSide] = field(default_factory=dict)
@@ -77,6 +79,8 @@ class LossSurvey:
     def add(self, copy: ListedCopy, side: Side | None = None) -> None:
         if copy.origin is CopyOrigin.MEMBER and (site := self.site_of(copy.name)):
             copy = replace(copy, reference=kept_name(site.place.name, site.place.data))
+        if copy.name in self.returned:
+            copy = replace(copy, runs=True, accepts_writes=self.returned[copy.name])
         self.copies[copy.name] = copy
         if side is not None:
             self.openers[copy.name] = partial(nullcontext, side)
@@ -85,7 +89,12 @@ class LossSurvey:
         self, name: str, client: CoreClient, revision: int | None, cluster_id: str, *, serves: bool
     ) -> None:
         copy = ListedCopy(name, CopyOrigin.MEMBER, revision, cluster_id=cluster_id, runs=True)
-        self.add(replace(copy, accepts_writes=serves, note="" if serves else "no quorum"), client)
+        self.add(
+            replace(
+                copy, accepts_writes=serves, is_cluster=serves, note="" if serves else "no quorum"
+            ),
+            client,
+        )
 
     async def add_stopped(self, members: Iterable[str]) -> None:
         """Read the files of members that do not answer."""

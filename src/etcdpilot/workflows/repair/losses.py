@@ -145,6 +145,8 @@ async def add_diagnosed(
     survey.aliases = {each.name: each.asked.name for each in failed_members(evidence)}
     for cause in data_faults(evidence):
         survey.causes.setdefault(cause.member, cause)
+    survey.returned = dict.fromkeys(survey.returned, False)
+    survey.returned |= {each.name: True for each in evidence.returned if each.has_leader}
     inventory = Inventory(evidence, connection, None)
     for copy in (*answering_copies(evidence), *evidence.copies):
         if copy.url:

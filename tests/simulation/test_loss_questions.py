@@ -1,0 +1,94 @@
+"""A question shows what its answer loses, and the answer covers no more than that."""
+
+import json
+import re
+
+import pytest
+
+from etcdpilot.observing.keys import key_counts
+from lab.generators.simulate.consent import consent_of
+from lab.generators.simulate.drawing import Action
+from lab.generators.simulate.sequence import act
+from lab.generators.simulate.terminal import Keyboard
+
+
+def after(user, *actions):
+    for action in actions:
+        act(user, action)
+    return user
+
+
+def on_terminal(monkeypatch, prompt, answer):
+    """Pass the screen to `answer` at each such prompt, and agree to all others."""
+    confirm = Keyboard.readline
+
+    def readline(keyboard):
+        shown = keyboard.screen.getvalue()
+        if prompt not in shown.rpartition("\n")[2]:
+            return confirm(keyboard)
+        keyboard.screen.write("\n")
+        return f"{answer(shown)}\n"
+
+    monkeypatch.setattr(Keyboard, "isatty", lambda _: True)
+    monkeypatch.setattr(Keyboard, "readline", readline)
+
+
+@pytest.mark.parametrize("in_pods", [False, True])
+def test_the_question_of_repair_names_the_missing_data_and_the_copies(begin, in_pods):
+    user = begin(tls="off", in_pods=in_pods)
+    after(user, Action("backup save"), Action("write"), Action("wipe", 1), Action("wipe", 2))
+    loss = user.type("repair --yes").error["loss"]
+    causes = {each["member"]: each["data"] for each in loss["causes"] if each["path"]}
+    assert causes == {"etcd-1": "missing", "etcd-2": "missing"}
+    survivor, backup, *_ = loss["copies"]
+    assert survivor["name"] == loss["used"] == "etcd-0"
+    assert survivor["revision"] > backup["revision"] and backup["age_seconds"] > 0
+
+
+def test_a_comparison_that_takes_too_long_is_left_to_a_command(begin, monkeypatch):
+    user = after(begin(tls="off"), Action("backup save"), Action("write"))
+    monkeypatch.setattr(key_counts, "BEST_BYTES_PER_SECOND", 1)
+    loss = json.loads(user.type("restore latest --dry-run -o json").out)["loss"]
+    (comparison,) = loss["comparisons"]
+    assert comparison["counts"] is None and all(each["revision"] for each in loss["copies"])
+    assert loss["accepting_writes"] == ["etcd-0", "etcd-1", "etcd-2"]
+    result = user.type_literally(tuple(comparison["compare"]["argv"][1:]))
+    assert result.code == 0 and "ONLY IN B" in result.text, result.text
+
+
+def test_an_answer_does_not_cover_a_survivor_that_is_lost_while_it_waits(begin, monkeypatch):
+    user = after(begin(tls="off", members=5), *(Action("wipe", each) for each in (2, 3, 4)))
+    screens = []
+
+    def answer(shown):
+        screens.append(shown)
+        act(user, Action("wipe", 1))
+        return "n" if screens[1:] else "y"
+
+    on_terminal(monkeypatch, "Continue with this repair?", answer)
+    result = user.type("repair --yes")
+    assert (result.code, len(screens)) == (3, 2) and not result.events("done"), result.text
+
+
+def test_a_history_can_be_chosen_although_clients_never_stop_writing(begin, monkeypatch):
+    user = after(begin(tls="off"), Action("lose", 1), Action("lose", 2), Action("recover quorum"))
+    after(user, Action("return", 2), Action("write"))
+    unattended = user.type("repair --yes")
+    assert unattended.error["loss"]["accepting_writes"] == ["etcd-0", "etcd-1", "etcd-2"]
+    assert "also covers the loss of all writes" in unattended.text
+    screens = []
+
+    def answer(shown):
+        screens.append(shown)
+        words = ("repair", "--member", "etcd-0")
+        user.world.ledger.consent = consent_of(user.world, "repair", words, ())
+        for leader in user.world.leaders:
+            user.world.write(leader)
+        ways = re.split(r"\n  \d\. ", shown.rpartition("\n? ")[2])
+        return next(at for at, way in enumerate(ways) if "--member etcd-0" in way)
+
+    on_terminal(monkeypatch, "Type a number", answer)
+    result = user.type("repair --yes")
+    assert (result.code, len(screens)) == (0, 2), result.text
+    assert "you are asked again" in screens[0] and "also covers" not in screens[0]
+    assert "also covers the loss of all writes" in screens[1]
