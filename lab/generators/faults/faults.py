@@ -13,7 +13,7 @@ from lab.hosts.site import Site
 from lab.support.waits import until
 
 BOOT = 90.0  # seconds that a host may take to boot on a busy machine
-NEW_DISK = ("/var/lib", 300)  # path and size (MB) of the small disk on the host of a new member
+NEW_DISK = ("/var/lib", 600)  # path and size (MB) of the small disk on the host of a new member
 
 
 @dataclass

@@ -38,6 +38,7 @@ async def move_aside(step: MoveDataAside, context: StepContext) -> None:
     await judge_if_returned(step.member, context)
     kept = await renamed(step.member, step.path, time_suffix(context), context)
     if kept:
+        context.kept_at[step.member] = kept
         note_kept(context.state, step.member, kept)
         note_place(context.state, step.member, kept, holder_of(step.member, context))
 

@@ -213,7 +213,7 @@ def host_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
     match crash.fault:
         case StartFault.PERMISSION:
             return asked.way_to_permit or permitting(crash, member)
-        case StartFault.DISK_FULL if is_full(member.seen):
+        case StartFault.DISK_FULL if is_full(member.seen) or member.seen.free_bytes is None:
             return Remedy(
                 f"{there}, free space on this disk, or enlarge it. Keep {asked.database} and the WAL.",
                 Command.shell("df -h {}", asked.data),

@@ -44,7 +44,10 @@ FOLDER = click.Path(file_okay=False, resolve_path=True)
     help="The cluster from which this one was restored on other hosts is gone for good, so its backups may expire.",
 )
 @flag("--kept-copies", help="Delete kept copies of old data: all, or those with these NAMEs.")
-@flag("--accept-data-loss", help="Also delete a named copy that may be the only data left.")
+@flag(
+    "--accept-data-loss",
+    help="Delete a named copy even if it may be the only data left. That loses writes.",
+)
 @click.option("--data-dir", type=FOLDER, help="Prune the kept copies of this data directory.")
 @click.option("--wal-dir", type=FOLDER, help="With --data-dir: the member's separate WAL.")
 @TOOLS_IMAGE

@@ -29,6 +29,7 @@ class RepairDialog:
     async def ask(self, context: ClusterContext, plan: Plan) -> None:
         """The snapshot stays out of the store: wrong data must not become `latest`."""
         await self.user.ask(context, plan)
+        self.report.kept_at = context.kept_at
         has_own = any(isinstance(each.step, SaveSnapshot) for each in plan.steps)
         if self.saves and self.report.backup is None and not has_own:
             file = context.state.root / f"before-repair-{context.clock.now():%Y%m%dT%H%M%SZ}.db"

@@ -37,6 +37,7 @@ class RepairReport:
     changes: list[str] = field(default_factory=list)
     steps: list[str] = field(default_factory=list)  # those changes that were shown as progress
     kept: list[tuple[str, str]] = field(default_factory=list)  # a host or a member, and a path
+    kept_at: dict[str, str] = field(default_factory=dict)  # as the present change fills it
     unverified: dict[str, WrittenCluster] = field(default_factory=dict)  # by rebuilt member
     edits: tuple[SettingChange, ...] = ()  # of the cluster file, which it has not applied
     unfinished: list[Remedy] = field(default_factory=list)  # the work of other commands
@@ -57,6 +58,8 @@ class RepairReport:
         self.changes.append(step.title)
         self.steps.append(step.title)
         match step:
+            case MoveDataAside() if self.kept_at.get(step.member, "").startswith(f"{step.path}/"):
+                self.kept.append((step.member, self.kept_at[step.member]))  # in a mount point
             case MoveDataAside():
                 self.kept.append((step.member, step.wording.aside_place.format(path=step.path)))
             case KeepCopy() | KeepDeletedFiles(is_repeated=False):
