@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from etcdpilot.console.text import clean, marked, printable, wrapped
 from etcdpilot.libs.salvage.results import DamageKind, LostRevisions, Salvage
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.units import plural
 
 if TYPE_CHECKING:
@@ -40,7 +40,9 @@ def salvaged_file_text(saved: SalvagedFile) -> str:
 def next_step(saved: SalvagedFile) -> Remedy:
     restore = Remedy(
         Command("restore {}", str(saved.out)),
-        "Without a cluster file, stop the member, and put it into its data directory:",
+        instruct(
+            "Without a cluster file, stop the member, and put it into its data directory:", Act.STOP
+        ),
         Command("repair --data-dir DIR --backup {}", str(saved.out), selects=False),
     )
     if saved.result.is_complete:

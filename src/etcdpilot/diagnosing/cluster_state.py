@@ -15,9 +15,9 @@ from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence, MemberMetrics
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.managers import Manager
-from etcdpilot.model.spec.upgrade_first import UpgradeFirst, workable
 from etcdpilot.model.state.member_state import Port, Signs, Standing, standings
 from etcdpilot.model.state.membership import Membership, MemberState, Quorum
+from etcdpilot.model.state.upgrade_first import UpgradeFirst, workable
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.plans.plans import Refusal

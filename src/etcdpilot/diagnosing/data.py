@@ -14,7 +14,7 @@ from etcdpilot.diagnosing.cluster_state import (
 )
 from etcdpilot.diagnosing.option_edits import with_places
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import SOME_MEMBER, Act, Advice, Command, Remedy, instruct
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, MemberStatus
 from etcdpilot.model.etcd.comparison import Difference, Digest, differences
 from etcdpilot.model.etcd.space import is_worth_defragmenting
@@ -104,7 +104,7 @@ def corrupt(evidence: ClusterEvidence) -> Iterator[Finding]:
         "The cluster refuses writes until the alarm is disarmed.",
         "Find the member that differs with "
         + Command("doctor --deep")
-        + ". Remove it, disarm the alarm with "
+        + instruct(". Remove it, disarm the alarm with ", Act.REMOVE, on=[SOME_MEMBER])
         + Command.shell("etcdctl alarm disarm")
         + ", then add the member again",
     )

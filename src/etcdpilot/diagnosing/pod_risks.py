@@ -5,7 +5,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Act, Command, Remedy
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -47,7 +47,7 @@ def patching(pods: PodsEvidence, introduction: str, **container: object) -> Reme
     change = json.dumps({"spec": spec}, separators=(",", ":"))
     return Remedy(
         f"{introduction} While all members work, let the pods restart one after the other:",
-        pods.kubectl.command.plus("patch {} -p {}", pod.workload, change),
+        pods.kubectl.command.plus("patch {} -p {}", pod.workload, change).doing(Act.RESTART),
         "If a chart has made it, change its values too.",
     )
 

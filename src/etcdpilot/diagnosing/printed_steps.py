@@ -24,6 +24,7 @@ LEAVE_RUNNING = Remedy(
     Command("doctor --host HOST…", selects=False),
 )
 SAVE_DELETED = "First follow the finding DATA-021."
+SAVE_VOLUME = "First follow the finding POD-009."
 
 
 def with_judged_steps(findings: Iterable[Finding], evidence: ClusterEvidence) -> list[Finding]:
@@ -94,4 +95,8 @@ def fragile(evidence: ClusterEvidence) -> Iterator[tuple[str, Advice]]:
             yield host.name, SAVE_DELETED
     for pod in evidence.pods.pods if evidence.pods else ():
         if pod.data_volume and pod.member in working:
-            yield pod.member, "First follow the finding POD-009."
+            yield pod.member, SAVE_VOLUME
+    manager = evidence.manager
+    for volume in manager.volumes if isinstance(manager, InPods) else ():
+        if volume.doomed:
+            yield volume.member, SAVE_VOLUME

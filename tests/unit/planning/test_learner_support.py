@@ -10,7 +10,7 @@ from etcdpilot.model.advice import Command, Remedy, rendered
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.selection import Selection
-from etcdpilot.model.spec.upgrade_first import UpgradeFirst
+from etcdpilot.model.state.upgrade_first import UpgradeFirst
 from etcdpilot.planning.commands.external_members import join_plan, replace_plan
 from tests.support.doubles.scenario import Scenario
 

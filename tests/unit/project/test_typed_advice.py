@@ -16,7 +16,7 @@ from tests.unit.project.command_parser import modules
 COMMANDS = re.compile(
     r"(?<![\w-])(stop|restart|kill|pkill|down|reboot|reset|mv|rm -\w*r\w*|member (remove|add))(?![\w-])"
     r"|disable --now|\{\} rm |up -d|killall|--force-new-cluster|--cluster-reset(?!-)|--replicas 0"
-    r"|delete (pod|pvc|node)|label pvc|rollout undo|set (image|resources)|upgrade apply"
+    r"|delete (pod|pvc|node)|label pvc|rollout undo|set (image|resources)|upgrade apply|^patch \{\} -p"
 )
 MEMBER = (
     r"(it|them|that|etcd|k0s|VALUE|its (etcd|service|data|static pods)|the (etcd|data|node)"
@@ -32,6 +32,7 @@ SENTENCES = re.compile(
 EXEMPT = {
     "It is about another program, or about other files": {
         "applying/consumers.py": "systemctl stop",
+        "cli/destroy.py": "mv",
         "diagnosing/client_paths.py": "on the primary first",
         "diagnosing/moved_nodes.py": "mv --backup",
         "model/reports/disk_fillers.py": "rm -r",

@@ -179,10 +179,13 @@ async def test_a_server_that_the_quorum_needs_gets_no_steps_to_replace_it(monkey
         return await substitute(context, name, None)
 
     for states in ("V", "VL", "VD", "VVD"):
-        assert (await replace_first(states)).refusals, states
-    for states in ("VV", "VVV", "DVV"):
-        with pytest.raises(Refused, match="manages the members"):
+        with pytest.raises(Refused) as withheld:
             await replace_first(states)
+        assert [each.verb for each in withheld.value.advice.commands] == ["doctor"], states
+    for states in ("VV", "VVV", "DVV"):
+        with pytest.raises(Refused, match="manages the members") as printed:
+            await replace_first(states)
+        assert printed.value.advice.commands == manager.replacement("a").commands
     with pytest.raises(SpecError) as unknown:
         await replace_first("VV", "removed")
     assert manager.after_removal("removed").commands[-1] in unknown.value.advice.commands

@@ -46,7 +46,7 @@ from etcdpilot.model.state.membership import (
 Line = tuple[Part, ...]
 # These check themselves, but the steps by hand around them depend on what they do.
 OWN_ACTS = {"member remove": Act.REMOVE, "member replace": Act.REMOVE, "backup save": Act.COPY}
-LOOK_AGAIN = "Then this shows the next steps: " + Command("doctor")
+LOOK_AGAIN = "Then check again: " + Command("doctor")
 COMPARE = Remedy(
     "Keep its data. This compares the members, and asks which to keep:", Command("repair")
 )

@@ -13,7 +13,7 @@ from typing import Literal
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
-from etcdpilot.model.spec.upgrade_first import workable
+from etcdpilot.model.state.upgrade_first import workable
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import StartMembers, Step
 from etcdpilot.planning.checks.adopted import program_warnings, static_pod_refusals

@@ -10,8 +10,8 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import plain_name, retired
 from etcdpilot.model.plans.plans import PlannedStep, PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.upgrade_first import START_EMPTY, UPGRADE_FIRST, UpgradeFirst
 from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.state.upgrade_first import START_EMPTY, UPGRADE_FIRST, UpgradeFirst
 from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks.last_runs import last_run_of

@@ -22,10 +22,10 @@ from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec, Directory
-from etcdpilot.model.spec.upgrade_first import UpgradeFirst
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import Observation
+from etcdpilot.model.state.upgrade_first import UpgradeFirst
 from etcdpilot.model.steps.release_steps import (
     CancelDowngrade,
     CheckOldRelease,

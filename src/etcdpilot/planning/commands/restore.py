@@ -35,7 +35,6 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.consumers import Program
 from etcdpilot.model.spec.files import Files
-from etcdpilot.model.spec.upgrade_first import UPGRADE_FIRST
 from etcdpilot.model.state.observation import HostObservation, Observation
 from etcdpilot.model.state.restore_record import (
     DEFAULT_QUOTA,
@@ -44,6 +43,7 @@ from etcdpilot.model.state.restore_record import (
     Programs,
     Restore,
 )
+from etcdpilot.model.state.upgrade_first import UPGRADE_FIRST
 from etcdpilot.model.steps.restore_steps import (
     ActivateRestoredData,
     PrepareData,

@@ -59,7 +59,7 @@ async def require_own_way(context: ClusterContext, command: Command) -> None:
     manager = manager_of(context.installed)
     if (steps := manager.steps_for(command)) is not None:
         remedy: Advice = Remedy("Do this instead:", steps)
-        if command.verb == "member replace":
+        if steps.actions and command.verb == "member replace":
             remedy = judged_advice(remedy, cluster_of(await look(context)))
         raise Refused(
             f"{manager.name} manages the members of this cluster.",

@@ -5,7 +5,7 @@ from dataclasses import dataclass, replace
 from itertools import chain
 
 from etcdpilot.model.addresses import MemberUrl
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.consent import Consent
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.member_refs import retired
@@ -278,7 +278,10 @@ class OwnWays:
             return replace(finishing, remedy=Remedy(finishing.remedy, way_to_cancel(restore)))
         newest = max(later, key=lambda each: each.revision or 0)
         keeping = Remedy(
-            f"To keep them, stop the members, save the data of {newest.name} on its host or volume, and restore that:",
+            instruct(
+                f"To keep them, stop the members, save the data of {newest.name} on its host or volume, and restore that:",
+                Act.STOP_ALL,
+            ),
             Command("recover data {} --out later.db", newest.place.data if newest.place else "DIR"),
             Command("restore later.db"),
         )
