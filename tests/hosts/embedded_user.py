@@ -24,6 +24,7 @@ class User:
     named: Host | None = None
     kept: Host | None = None  # the one that was restored
     typed: list[str] = field(default_factory=list)
+    ways_back: list[dict] = field(default_factory=list)  # of the last repair
 
     @property
     def working(self) -> Host:
@@ -103,6 +104,7 @@ class User:
             assert self.typed.count(self.typed[-1]) == 1, "the steps go in a circle"
             done = self.site.run(*words, "-o", "json", code=None)
             print(done.stderr)
+            self.ways_back = json.loads(done.stdout)["way_back"]
             self.follow(json.loads(done.stdout)["error"]["remedy"])
         else:
             self.run_or_follow([*words, "--yes"])

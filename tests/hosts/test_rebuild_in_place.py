@@ -1,6 +1,8 @@
 """`repair` changes only the data of other people's members, whatever starts them."""
 
 import json
+import re
+import shlex
 import signal
 from itertools import pairwise
 
@@ -13,6 +15,7 @@ from lab.support.waits import until
 from tests.hosts.broken_cluster import USUAL, WIPE, Broken, files_of
 from tests.hosts.host_option import problems, selecting
 from tests.hosts.printed_remedies import SETTINGS
+from tests.support.way_back import printed_way_back
 
 pytestmark = [pytest.mark.timeout(1200), only_long]
 LOST = ("--lost", "etcd-2", "--lost", "etcd-3")
@@ -77,7 +80,8 @@ def test_old_members_that_return_are_stopped_and_rejoin(site, has_late_write):
     if has_late_write:
         assert "--member etcd-1" in site.repair(code=3)
         assert not any(host.runs("etcd") for host in gone)
-        site.repair("--member", "etcd-1")
+        site.run(*printed_way_back(site.repair("--member", "etcd-1")).keys, "--yes")
+        assert site.etcdctl("get late | grep -qx x")
     else:
         site.run("repair", "--yes", *selecting(site.hosts[:1]))
     assert site.etcdctl("get new | grep -qx x", at=gone[1])
@@ -157,4 +161,14 @@ def test_the_printed_steps_rebuild_a_member_under_nohup(three_hosts, tmp_path):
     for before, line in pairwise(steps):
         if before.strip().startswith((f"On {survivor.address}", "Start ")):
             survivor.run(line + " --yes" * ("--rebuild" in line), timeout=200)
+        elif before.strip().startswith(f"On {lost.address}, rename"):
+            lost.run(line)
     until(lambda: site.etcdctl("get /kept/0 | grep -qx x"), 60)
+
+    (add,) = (shlex.split(line)[1:] for line in steps if "member add" in line)
+    old, new = re.findall(r"(?m)^    [-+] (.*)", site.run(*add, "--yes").stdout)
+    script = lost.root / site.layout.unit[1:]
+    script.write_text(script.read_text().replace(old, new))
+    site.start(lost)
+    until(lambda: "2 of 2 voters" in site.run(*add, "--yes", code=None).stdout, 180)
+    site.assert_whole(adopted=False)

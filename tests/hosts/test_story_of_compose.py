@@ -13,6 +13,7 @@ from lab.support.waits import until
 from tests.hosts.etcdctl_ledger import EtcdctlLedger
 from tests.hosts.host_option import problems
 from tests.support.guides import Guide
+from tests.support.way_back import HEADING, WITH_LOSS, printed_way_back
 
 __all__ = ["booted", "site"]
 WHY_NOT = why_no_engines()
@@ -33,6 +34,7 @@ def test_compose_keeps_every_write_through_the_loss_of_a_member_and_of_the_major
     ledger.verify()
     lose_the_majority(site, controller, guide, ledger)
     ledger.verify()
+    regret(site, controller, guide)
     site.down_and_up(*THREE)
     ledger.verify()
 
@@ -88,4 +90,12 @@ def lose_the_majority(site, controller, guide, ledger):
     assert "OK" not in etcdctl(site, "etcd2", "put --command-timeout 1s unacknowledged 1")
 
     rebuild = guide.arguments("etcdpilot repair --host docker-host --rebuild")
-    controller.run(*rebuild, "--yes", timeout=600)
+    assert HEADING not in controller.run(*rebuild, "--yes", timeout=600).stdout
+
+
+def regret(site, controller, guide):
+    """The healthy cluster gets the data from before the rebuild, and then goes back."""
+    rebuild = guide.arguments("etcdpilot repair --host docker-host --rebuild")
+    path = site.run("realpath etcd2/member.aside-*").stdout.split()[-1]
+    wrong = controller.run(*rebuild, "--backup", f"etcd2:{path}", *WITH_LOSS, timeout=600)
+    controller.run(*printed_way_back(wrong.stdout).restore, *WITH_LOSS, timeout=600)

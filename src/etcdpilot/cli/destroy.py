@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from typing import TYPE_CHECKING
 
 import click
@@ -16,8 +16,10 @@ from etcdpilot.console.groups import flag, renamed_option
 from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.options import yes_i_mean
 from etcdpilot.console.text import wrapped
+from etcdpilot.console.way_back import way_back_document
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.reports.way_back import WayBack, by_restore
 from etcdpilot.model.sentences import listed
 
 if TYPE_CHECKING:
@@ -77,9 +79,39 @@ def destroy(
     if call.wants_json:
         data = [asdict(each) for each in destroyed.data]
         state = destroyed.secret or (str(destroyed.state) if destroyed.state else None)
-        click.echo(documents.line({"cluster": destroyed.cluster, "state": state, "data": data}))
+        ways = [way_back_document(each) for each in ways_back(destroyed, gone)]
+        document = {"cluster": destroyed.cluster, "state": state, "data": data, "way_back": ways}
+        click.echo(documents.line(document))
     else:
-        say(Remedy(kept_text(destroyed), schedule_text(destroyed)))
+        ways_text = data_text(ways_back(destroyed, gone))
+        say(Remedy(kept_text(destroyed), ways_text, schedule_text(destroyed)))
+
+
+def state_back(destroyed: Destroyed) -> Remedy:
+    """Give the state its place again. A new cluster's state is never overwritten."""
+    if destroyed.secret:
+        return Remedy(*destroyed.way_back)
+    before = str(destroyed.before)
+    rename = Command.shell("test ! -e {} && mv {} {}", before, str(destroyed.state), before)
+    return Remedy(rename, *destroyed.way_back)
+
+
+def ways_back(destroyed: Destroyed, lost: tuple[str, ...]) -> list[WayBack]:
+    """Data in volumes and in the state directory comes back with the state."""
+    ways = [replace(by_restore(x, lost), before=state_back(destroyed)) for x in destroyed.given_up]
+    if destroyed.secret or destroyed.contained:
+        start = Command("repair") if destroyed.without_data else Command("apply")
+        return [replace(each, restore=start) for each in ways]
+    return ways
+
+
+def data_text(ways: list[WayBack]) -> Remedy:
+    lines: list[Advice | Command | None] = []
+    for way in ways:
+        if way.restore.verb == "restore":
+            lines += ["Or restore it from its best copy:", way.before, way.restore]
+        lines.append("A new cluster in its place can read the old data. " + way.for_keys)
+    return Remedy(*lines)
 
 
 def schedule_text(destroyed: Destroyed) -> Remedy:
@@ -196,6 +228,8 @@ def way_back(destroyed: Destroyed) -> Remedy:
     rename = "give its members' data and its state directory their previous names"
     if destroyed.contained:
         rename = "give this directory its previous name"
+    if destroyed.contained and not destroyed.without_data:
+        return Remedy("To bring the cluster back:", state_back(destroyed), Command("apply"))
     if not destroyed.without_data:
         how = f"To bring the cluster back, {rename}, and run:"
         return Remedy(how, *destroyed.way_back, Command("apply"))

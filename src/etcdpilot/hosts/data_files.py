@@ -57,12 +57,26 @@ for file in "$1"/*"$2"; do
 done
 """
 
+# $1 a file, $2 a block, $3 the bytes from there to its end. Says so if all are zeros.
+ONLY_ZEROS = rf"""
+rest=$(dd if="$1" bs={BLOCK} skip="$2" 2>/dev/null | cksum 2>/dev/null) || exit 0
+[ -z "$rest" ] || [ "$rest" != "$(head -c "$3" /dev/zero | cksum)" ] || echo zeros
+"""
+
 
 async def download(run: RunScript, path: str, size: int, into: Path) -> None:
+    """etcd allocates 64 MB for a WAL file. The part that it has not written is not transferred."""
+    piece, doing = b"", f"reading {path}"
     with writing(into), created(into) as copy:
         for offset in range(0, size, PIECE):
-            blocks = str(offset // BLOCK), str(PIECE // BLOCK)
-            copy.write(await run(f"reading {path}", READ_BLOCKS, path, *blocks))
+            block = str(offset // BLOCK)
+            may_have_ended = path.endswith(".wal") and piece.endswith(bytes(BLOCK))
+            rest = (path, block, str(size - offset))
+            if may_have_ended and await run(doing, ONLY_ZEROS, *rest) == b"zeros\n":
+                copy.truncate(size)
+                return
+            piece = await run(doing, READ_BLOCKS, path, block, str(PIECE // BLOCK))
+            copy.write(piece)
 
 
 def listed_files(output: bytes) -> tuple[ListedFile, ...]:

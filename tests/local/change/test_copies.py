@@ -10,6 +10,7 @@ from etcdpilot import SyncClient
 from lab.support.extent import long_case, only_long
 from lab.support.local import changing
 from lab.support.waits import until
+from tests.support.way_back import printed_way_back
 
 pytestmark = pytest.mark.local
 LOST = ("etcd-1", "etcd-2")
@@ -71,8 +72,10 @@ def test_later_writes_of_a_returned_majority_need_a_new_decision(cluster, chosen
     for command in ("apply", "repair"):
         assert f"--member {chosen}" in cluster.run(command, "--yes", code=3).err
     assert value_at(cluster, 1, "later") == b"write"
-    cluster.run("repair", "--yes", "--member", chosen)
+    repaired = cluster.run("repair", "--yes", "--member", chosen)
     assert [value_at(cluster, number, "later") for number in range(3)] == [later] * 3
+    cluster.run(*printed_way_back(repaired.out).keys, "--yes")
+    assert value_at(cluster, 0, "later") == b"write"
 
 
 @only_long

@@ -11,6 +11,7 @@ from lab.support.extent import only_long
 from lab.support.local import changing
 from lab.support.local.raw_etcd import usual_binaries
 from lab.support.waits import until
+from tests.support.way_back import printed_way_back
 
 pytestmark = pytest.mark.local
 
@@ -44,8 +45,10 @@ def test_the_only_copy_is_not_replaced_and_can_be_chosen(forked):
     cluster, _ = forked
     assert "CLU-002" in repr(cluster.run("member", "replace", "etcd-2", "--yes", code=3))
     split = cluster.run("doctor", "-o", "json", code=1).document["findings"][0]
-    cluster.run(*split["commands"][-1]["argv"][1:], "--yes")
+    chosen = cluster.run(*split["commands"][-1]["argv"][1:], "--yes")
+    cluster.run(*printed_way_back(chosen.out).keys, "--yes")
     assert "chosen" in repr(cluster.run("kv", "get", "/kept"))
+    assert "new" in cluster.run("kv", "get", "/other").out
 
 
 @only_long
@@ -92,7 +95,9 @@ def test_no_command_starts_the_only_copy_of_writes_that_a_compaction_hides(forke
         assert "--member etcd-2" in refused.err
     assert "etcd-2" not in cluster.members()
     serving = cluster.members()
-    cluster.run("repair", "--yes", "--member", "etcd-1")
+    repaired = cluster.run("repair", "--yes", "--member", "etcd-1")
+    cluster.run(*printed_way_back(repaired.out).keys, "--yes")
+    assert "chosen" in cluster.run("kv", "get", "/kept").out
     assert serving.items() < cluster.members().items()
     assert cluster.renamed_data_directories()
 

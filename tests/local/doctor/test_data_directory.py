@@ -18,6 +18,7 @@ from etcdpilot.model.etcd.revisions import BUMP
 from lab.generators.salvage.server import EVERY_KEY, Session, running
 from lab.support.extent import long_case, only_long
 from lab.support.local.raw_etcd import RawMember, free_ports, usual_binaries
+from tests.support.way_back import WITH_LOSS, printed_way_back
 
 
 @pytest.fixture(params=usual_binaries(), ids=lambda each: str(each.version))
@@ -84,6 +85,20 @@ def test_damaged_data_keeps_its_content_its_place_and_its_neighbours(etcd, data)
     assert (after.keys, after.leases, after.roles) == (before.keys, before.leases, before.roles)
     assert after.revision == before.revision + BUMP
     assert b"new" in served(etcd, data).keys
+
+
+def test_a_wrong_backup_is_undone_with_the_printed_command(etcd, data):
+    _, before = filled(etcd, data)
+    wrong = repair(data, "--backup", str(data.parent / "early.db"), "--accept-data-loss")
+    between = served(etcd, data)
+    os.utime(data, (time.time() - 3600,) * 2)
+
+    undone = CliRunner().invoke(main, [*printed_way_back(wrong.output).restore, *WITH_LOSS])
+
+    assert undone.exit_code == 0, undone.exception
+    after = served(etcd, data)
+    assert (after.keys, after.roles) == (before.keys, before.roles)
+    assert list(between.keys) == [b"early"] and after.revision > between.revision
 
 
 def test_a_compressed_snapshot_of_k3s_replaces_older_data_without_a_question(etcd, data):

@@ -3,6 +3,8 @@ tests/hosts/test_ownership.py."""
 
 from __future__ import annotations
 
+import shlex
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -29,6 +31,8 @@ def test_a_local_cluster_is_destroyed_only_by_its_name_and_can_be_brought_back(f
     assert (
         not Path(old.rstrip(")")).exists() and "no cluster file" in folder.run("status", code=2).err
     )
-    Path(new).rename(old.rstrip(")"))
-    folder.run("up")
+    *_, rename, apply, undo = (x for x in said.splitlines() if x.startswith("    "))
+    assert new in rename and Path(folder.path, shlex.split(undo)[-2], "member").is_dir()
+    subprocess.run(["sh", "-c", rename], cwd=folder.path, check=True)
+    folder.run(*shlex.split(apply)[1:], "--yes")
     assert folder.run("ctl", "--", "get", "kept").out == "kept\nvalue\n"

@@ -38,7 +38,7 @@ def as_sides(copies: Sequence[DataCopy], *, is_of_kubernetes: bool = False) -> l
             sides.append([copy])
         else:
             side.append(copy)
-    given_up = []
+    given_up: list[GivenUpCopy] = []
     for side in sides:
         shared = GivenUpCopy("", side[0].cluster_id, tuple(map(owner_of, side)))
         shared = replace(shared, is_of_kubernetes=is_of_kubernetes)

@@ -30,17 +30,21 @@ class WayBack:
         return diff if self.copy.is_of_kubernetes else None
 
     @property
-    def remedy(self) -> Remedy:
-        second = "To bring back only the missing keys, also those that were deleted on purpose:"
+    def for_keys(self) -> Remedy:
         if self.compare:
-            second = "To see which objects differ, so that you can create them again with kubectl:"
+            what = "To see which objects differ, so that you can create them again with kubectl:"
+            return Remedy(what, self.compare)
+        what = "To bring back only the missing keys, also those that were deleted on purpose:"
+        return Remedy(what, self.missing_keys)
+
+    @property
+    def remedy(self) -> Remedy:
         return Remedy(
             f"Writes were given up. They are kept in {self.copy.name}",
             "To return to the data as it was:",
             self.before,
             self.restore,
-            second,
-            self.missing_keys or self.compare,
+            self.for_keys,
         )
 
 

@@ -14,7 +14,7 @@ from etcdpilot.observing.members.membership import membership
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.planning.commands.open_operations import Admission, admissions, operation_refusals
 from etcdpilot.state.directory import LockedState, StateFolder
-from etcdpilot.state.records import IMPORTING, KEPT_DATA
+from etcdpilot.state.records import GIVEN_UP, IMPORTING, KEPT_DATA
 from etcdpilot.state.restores import begun
 
 if TYPE_CHECKING:
@@ -68,6 +68,7 @@ def forget_destruction(state: LockedState) -> None:
     """The cluster may be brought back, and destroyed again."""
     state.write(KEPT_DATA, ())
     if state.is_being_destroyed:
+        state.write(GIVEN_UP, ())
         state.close_operation(OperationKind.DESTROY)
 
 

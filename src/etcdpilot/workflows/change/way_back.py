@@ -41,8 +41,11 @@ async def record_given_up(context: LockedContext) -> None:
 async def ending_with_way_back(
     context: LockedContext, change: Change, dialog: Dialog
 ) -> AsyncIterator[None]:
-    """Show it after the steps, also if one fails. Nobody reads what a timer prints."""
-    if change.origin is Origin.UPKEEP:
+    """Show it after the steps, also if one fails.
+
+    Nobody reads what a timer prints, and `destroy` knows its way back only after its last rename.
+    """
+    if change.origin is Origin.UPKEEP or change.command == "destroy":
         yield
         return
     try:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import shutil
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import datetime
 from pathlib import Path
@@ -18,28 +19,36 @@ from etcdpilot.files.user_files import read_text
 from etcdpilot.libs.durable_files import rename_durably
 from etcdpilot.libs.yaml_text import read_document
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import Busy, HostFailed, Refused
+from etcdpilot.model.errors import Busy, EtcdpilotError, HostFailed, Refused
 from etcdpilot.model.etcd.releases import NEWEST
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.clearance import Clearance
+from etcdpilot.model.reports.given_up import as_sides
+from etcdpilot.model.reports.kept_copies import kept_name
+from etcdpilot.model.reports.way_back import best_of_each_side
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.pods import DATA_LABEL, ClaimState
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
+from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.model.steps.step_facts import DataEffect
 from etcdpilot.observing.clock import SystemClock
+from etcdpilot.observing.keys.kubernetes_keys import serves_kubernetes
 from etcdpilot.observing.recorded_state import remember_identity
+from etcdpilot.planning.checks.copies import Stakes
 from etcdpilot.planning.checks.deleted_data import with_deleted_data
 from etcdpilot.planning.converge.destroy import destroy_plan
 from etcdpilot.rendering.schedule import on_members
 from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.given_up import note_given_up
 from etcdpilot.state.lock import locked
-from etcdpilot.state.records import FORMER, KEPT_DATA, OPERATIONS, SCHEDULES, KeptData
+from etcdpilot.state.records import FORMER, GIVEN_UP, KEPT_DATA, OPERATIONS, SCHEDULES, KeptData
 from etcdpilot.state.schedules import is_installed, timer_name, upkeep_timer
 from etcdpilot.state.store import RecordDirectory, keep_here
 from etcdpilot.state.upkeep import only_run
 from etcdpilot.workflows.backup.restore_plans import require_known
 from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.change.execute import execute
+from etcdpilot.workflows.change.gate import evidence_for_plan
 from etcdpilot.workflows.change.interface import Agreement, Change, Dialog, Goal
 from etcdpilot.workflows.change.open_operations import forget_destruction
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
@@ -74,6 +83,7 @@ class Destroyed:
         Command, ...
     ] = ()  # what gives a shared state and the volumes their places again
     without_data: tuple[str, ...] = ()  # members that ran on deleted files
+    given_up: tuple[GivenUpCopy, ...] = ()  # the best copy of each history
 
 
 @dataclass
@@ -89,6 +99,7 @@ class Destruction:
     still_installed: tuple[str, ...] = ()
     contained: bool = False
     without_data: set[str] = field(default_factory=set)
+    copies: list[GivenUpCopy] | None = None
 
     async def plan(self, context: ClusterContext) -> Plan:
         left = left_machines(context.wanted, context.state)
@@ -120,13 +131,48 @@ class Destruction:
             require_all_reached(
                 self.not_reached, self.only_host
             )  # before a question that would come too early
+        if self.copies is None and context.state.is_being_destroyed:
+            self.copies = [each for each in context.state.read(GIVEN_UP) if not each.name]
+        elif self.copies is None and not found.refusals:
+            names = inputs.observed.reachable.keys() - self.without_data
+            self.copies = await copies_with_writes(context, frozenset(names))
         return found
+
+    def best_copies(self, names: Mapping[str, str]) -> tuple[GivenUpCopy, ...]:
+        """`names`: of the kept copies, by member."""
+        named = (replace(x, name=names.get(x.member, "")) for x in self.copies or ())
+        return tuple(best_of_each_side(named))
 
     def begin(self, context: LockedContext) -> None:
         """A local cluster is one directory, so it can still be started after an interruption."""
         if context.state.identity() is not None and not is_contained(context):
             gone = (word for name in sorted(self.gone) for word in ("--lost", name))
             context.state.open_operation(OpenOperation(OperationKind.DESTROY, ("destroy", *gone)))
+            note_given_up(context.state, self.copies or (), context.clock.now())
+
+
+async def copies_with_writes(context: ClusterContext, names: frozenset[str]) -> list[GivenUpCopy]:
+    """Compare these members. A cluster that cannot be read can still be destroyed."""
+    if context.state.identity() is None:
+        return []
+    try:
+        copies = (await evidence_for_plan(context, Stakes(set_aside=names))).copies
+    except EtcdpilotError:
+        return []
+    written = [x for x in copies if x.name in names and x.revision and not x.has_no_write]
+    is_served = any(x.url for x in written) and await serves_kubernetes(context.connection)
+    return as_sides(written, is_of_kubernetes=is_served)
+
+
+def kept_names(destroyed: Destroyed, wanted: ClusterSpec) -> dict[str, str]:
+    """Name the data of each member, as a cluster of the same file will find it."""
+    if destroyed.contained and destroyed.state:
+        paths = {each.name: Path(each.paths.data).resolve() for each in wanted.members}
+        before, now = destroyed.before.resolve(), destroyed.state
+        inside = (each for each in paths.items() if each[1].is_relative_to(before))
+        return {name: str(now / path.relative_to(before)) for name, path in inside}
+    data = (each for each in destroyed.data if each.before != destroyed.snapshots)
+    return {each.member: kept_name(each.member, each.path) for each in data}
 
 
 async def destroy(
@@ -158,7 +204,10 @@ async def destroy(
     outcome = await execute(path, root, change, dialog)
     require_all_reached(destruction.not_reached, only_host)
     if outcome.wanted.pods is not None:
-        return leave_namespace(outcome.wanted, root, known) if known or outcome.steps else None
+        if not (known or outcome.steps):
+            return None
+        left = leave_namespace(outcome.wanted, root, known)
+        return replace(left, given_up=destruction.best_copies(kept_names(left, outcome.wanted)))
     kept = StateFolder(root).read(KEPT_DATA) if root.exists() else ()
     name, place = outcome.wanted.name, None
     way_back = leave_store(root) if StateFolder(root).places.is_shared and known else ()
@@ -175,7 +224,10 @@ async def destroy(
         name, known, root, place, contained, kept, still_installed, snapshots, timers, cron_line
     )
     return replace(
-        destroyed, way_back=way_back, without_data=tuple(sorted(destruction.without_data))
+        destroyed,
+        way_back=way_back,
+        without_data=tuple(sorted(destruction.without_data)),
+        given_up=destruction.best_copies(kept_names(destroyed, outcome.wanted)),
     )
 
 
@@ -213,7 +265,11 @@ def leave_namespace(wanted: ClusterSpec, root: Path, known: bool) -> Destroyed:
             RecordDirectory(place).make()
             rename_durably(state.backups, place / state.backups.name)
         rest = tuple(each for each in held.operations() if each.kind is not OperationKind.DESTROY)
-        forgotten = {KEPT_DATA.name: None, OPERATIONS.name: OPERATIONS.content_of(rest)}
+        forgotten = {
+            KEPT_DATA.name: None,
+            GIVEN_UP.name: None,
+            OPERATIONS.name: OPERATIONS.content_of(rest),
+        }
         secret = state.store.retire(f"destroyed-{now:%Y%m%dt%H%M%Sz}", forgotten)
     claims = sorted(each.path for each in data)
     current = f"{DATA_LABEL}={ClaimState.CURRENT.value}"

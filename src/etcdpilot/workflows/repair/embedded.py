@@ -113,8 +113,7 @@ class EmbeddedMembers(ForeignMembers):
                 stakes = Stakes(abandoned=frozenset(data))  # by the steps that the user takes
                 if refusal := clearance_refusal(stakes, change.clearance):
                     raise refusal.error
-                self.keep_given_up(change)
-                raise await self.handed_over(new, change.left_out, run)
+                raise await self.handed_over(new, change)
 
     def keep_given_up(self, change: RebuildChange) -> None:
         """Save the best copy of each side on this machine.
@@ -137,10 +136,9 @@ class EmbeddedMembers(ForeignMembers):
         stop = Remedy("On each host, after the restore:", manager.stop, "Then from here:")
         report.way_to = lambda copy: replace(by_repair(copy), before=stop)
 
-    async def handed_over(
-        self, new: NewCluster, left_out: tuple[str, ...], run: RepairRun
-    ) -> LeftUnhealthy:
+    async def handed_over(self, new: NewCluster, change: RebuildChange) -> LeftUnhealthy:
         """Send the snapshot to the host with the best data, and return what is left to do."""
+        run, left_out = change.run, change.left_out
         member = self.hosts[next(iter(new.peer_urls))]
         manager, host, file = member.manager, member.machine.name, new.snapshot
         assert isinstance(manager, Embedded)
@@ -156,6 +154,7 @@ class EmbeddedMembers(ForeignMembers):
         request = RoomRequest(member.machine.run, question_about(member), demand)
         if refusals := await room_refusals([request], run.backup or ""):
             raise refusals[0].error
+        self.keep_given_up(change)
         with file.open("rb") as content:
             await beside.send(name, content)
         await beside.run("writing to", PUBLISH, name)

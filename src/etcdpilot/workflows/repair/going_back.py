@@ -14,6 +14,7 @@ from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import REBUILD
 from etcdpilot.model.repair_picture import Cure, Picture
 from etcdpilot.model.reports.kept_copies import split_name
+from etcdpilot.workflows.context.kept_copies import IN_STATE
 from etcdpilot.workflows.repair.interface import RepairRun
 
 SET_ASIDE_FOLDER = "set-aside"  # in a state directory
@@ -38,8 +39,8 @@ def must_go_back(run: RepairRun | None) -> bool:
 
 def names_kept_copy(backup: str) -> bool:
     path = PurePath(backup)
-    is_own_file = path.parent.name == SET_ASIDE_FOLDER or ".aside-" in path.name
-    return is_own_file or split_name(backup) is not None
+    is_in_state = any(path.match(x) or path.match(f"{x}.age") for x in IN_STATE)
+    return is_in_state or ".aside-" in path.name or split_name(backup) is not None
 
 
 def without_present_data(picture: Picture) -> Picture:

@@ -67,7 +67,7 @@ class RebuildChange:
     decision: SourceDecision = field(default_factory=SourceDecision)
 
     async def carry_out(self, state: LockedState) -> None:
-        context = self.context = context_for_files(state, self.take)
+        context = self.context = context_for_files(state, self.take_and_record)
         self.state, report = state, self.run.report
         async with AsyncExitStack() as self.stack:
             self.work = self.stack.enter_context(scratch_folder())
@@ -107,11 +107,15 @@ class RebuildChange:
         if is_first and not await self.is_needed(self.remains):
             raise StalePlanError("The cluster has a quorum again.")
         self.has_stopped = True
+        await self.make(step.action)
+
+    async def take_and_record(self, step: ChangeVolumes) -> None:
+        """Record what is given up once the stopped data is read, and its place after the swap."""
         if step.action is VolumeAction.STAGE:
             given_up = given_up_by(self.decision, self.remains)
             note_given_up(self.state, given_up, datetime.now(UTC), judged=self.rebuild.members)
         try:
-            await self.make(step.action)
+            await self.take(step)
         finally:
             if step.action is VolumeAction.SWAP:
                 await self.note_places()
@@ -268,6 +272,8 @@ class RebuildChange:
             terms = Terms(manifest=file.manifest, without_checksum=True)
             source = await judged_source(file.path, file.name, terms, remains.floor)
             decision = decision.with_file(source)
+            if self.insists_on_backup:  # each write until the stop would make it a new question
+                decision = replace(decision, lost=decision.lost[:1])
         is_new_loss = decision.loss.writes != self.decision.loss.writes
         self.decision = decision
         if is_new_loss or not self.shown or decision.source is None:

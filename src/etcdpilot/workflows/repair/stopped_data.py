@@ -10,7 +10,7 @@ from pathlib import Path
 
 from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.libs.salvage.places import DataPlaces
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.errors import LeftUnhealthy, Refused
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import REBUILD, Repair
@@ -123,7 +123,9 @@ def way_in_directory(user: StoppedByUser, change: RebuildChange, copy: GivenUpCo
     copy = replace(copy, name=copy.name.removeprefix(f"{copy.member}:"))
     repair = Command("repair --data-dir {}", place.data, selects=False)
     repair = repair.option("--wal-dir", None if installed else place.options.get("wal-dir"))
-    stop = Remedy("Stop the member first.", installed.manager.stop if installed else None)
+    stop = Remedy(
+        instruct("Stop the member first.", Act.STOP), installed.manager.stop if installed else None
+    )
     staying = (each for each in change.stored if each.name not in change.left_out)
     urls = [url for each in staying for url in each.client_urls if url.startswith("http://")]
     # Without endpoints, a command finds the etcd of this machine, and its certificates.

@@ -1,0 +1,85 @@
+"""A command that gives up writes prints the way back to them, and others print none."""
+
+import json
+import shlex
+from pathlib import Path
+
+import pytest
+
+from lab.generators.simulate.terminal import KILLED
+from tests.support.way_back import HEADING
+
+KEY = b"/after-the-backup"
+
+
+def ways_back(result):
+    lines = [each for each in result.out.splitlines() if '"way_back": [{' in each]
+    return [way for each in lines for way in json.loads(each)["way_back"]]
+
+
+def must(user, command):
+    result = user.type(f"{command} -o json")
+    assert result.code == 0, user.transcript[-1]
+    return result
+
+
+def follow(user, command):
+    return must(user, shlex.join(command["argv"][1:]))
+
+
+@pytest.mark.parametrize("killed_at", ["", "rename", "start etcd-0"])
+def test_a_restore_can_be_undone_also_if_a_second_run_has_finished_it(begin, killed_at):
+    user = begin()
+    must(user, f"kv put {KEY.decode()} 1")
+    if killed_at:
+        assert user.type("restore latest", killed_at=killed_at).code == KILLED
+    (way,) = ways_back(must(user, "restore" if killed_at else "restore latest"))
+    assert KEY not in user.world.leader.store.keys
+    revision = user.world.leader.store.revision
+    assert ways_back(must(user, "restart")) == []
+
+    (again,) = ways_back(follow(user, way["restore"]))
+
+    assert KEY in user.world.leader.store.keys and user.world.leader.store.revision > revision
+    assert again["copy"] != way["copy"]
+
+
+def test_objects_of_kubernetes_are_compared_and_not_written(begin):
+    user = begin()
+    must(user, "kv put /registry/pods/default/web 1")
+    (way,) = ways_back(must(user, "restore latest"))
+    assert way["missing_keys"] is None
+    assert "/registry/pods/default/web" in follow(user, way["compare"]).out
+
+
+def test_a_removal_and_a_cancelled_restore_give_up_nothing(begin):
+    user = begin()
+    must(user, f"kv put {KEY.decode()} 1")
+    assert user.type("restore latest", killed_at="configure").code == KILLED
+    for command in ("restore --cancel", "member remove etcd-1"):
+        result = user.type(command)
+        assert result.code == 0 and HEADING not in result.text, result.text
+
+
+def test_a_command_that_fails_after_the_loss_prints_a_way_back_that_works(begin):
+    user = begin()
+    must(user, f"kv put {KEY.decode()} 1")
+    assert user.type("restore latest", killed_at="activate").code == KILLED
+    (way,) = ways_back(user.type("restore --cancel -o json"))
+    follow(user, way["restore"])
+    assert KEY in user.world.leader.store.keys
+
+
+@pytest.mark.parametrize("has_successor", [False, True])
+def test_the_data_of_a_destroyed_cluster_comes_back(begin, has_successor):
+    user = begin()
+    must(user, f"kv put {KEY.decode()} 1")
+    (way,) = ways_back(must(user, "destroy"))
+    if has_successor:
+        must(user, "apply")
+        must(user, shlex.join([*way["missing_keys"]["argv"][1:], "--yes"]))
+    else:
+        *_, archived, place = shlex.split(way["commands"][0]["line"])
+        Path(archived).rename(place)
+        assert ways_back(follow(user, way["restore"])) == []
+    assert KEY in user.world.leader.store.keys
