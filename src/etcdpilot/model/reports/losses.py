@@ -69,6 +69,13 @@ class ListedCopy:
     is_cluster: bool = False  # commands reach it without its name
     note: str = ""
     reference: str = ""  # the name that `backup diff` takes
+    auth_revision: int | None = None
+
+    def has_later_users(self, other: ListedCopy) -> bool:
+        """Changes of users and roles make no revision, so they decide between equal ones."""
+        is_level = (self.cluster_id, self.revision) == (other.cluster_id, other.revision)
+        known = other.auth_revision
+        return is_level and known is not None and (self.auth_revision or 1) > max(known, 1)
 
     @property
     def is_empty(self) -> bool:
@@ -199,6 +206,8 @@ class LossReport:
         what = f"has revision {revision}" if revision else "may have the data"
         if used is not None and revision:
             what = f"goes further, to revision {revision} instead of {used.revision}"
+        if used is not None and revision and revision == used.revision:
+            what = "has later changes of users or roles"
         return Remedy(f"The kept copy {name} {what}. To use it:", self.offers[name])
 
     def paragraphs(self) -> Iterator[Advice]:

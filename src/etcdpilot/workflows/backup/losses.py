@@ -8,6 +8,8 @@ from itertools import permutations
 from pathlib import Path
 
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
+from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError
@@ -125,11 +127,31 @@ async def add_survivors(survey: LossSurvey, gathering: SurvivorCollector) -> Non
         row = survey.copies.get(each.name, ListedCopy(each.name, CopyOrigin.MEMBER))
         keys = None if each.certain is None else each.certain + each.doubtful
         row = replace(row, revision=each.source.revision, keys=keys, runs=each.running)
-        survey.add(replace(row, cluster_id=each.copy.cluster_id, note=""), Path(each.source.path))
+        add_snapshot(survey, replace(row, note=""), each)
     for each in gathering.backups:
-        row = stored_row(gathering.stored, each.name, each.source.revision)
-        survey.add(row, Path(each.source.path))
+        add_snapshot(survey, stored_row(gathering.stored, each.name, each.source.revision), each)
     survey.add_stored(gathering.stored, gathering.old.id, SHOWN_BACKUPS)
+
+
+def add_snapshot(survey: LossSurvey, row: ListedCopy, survivor: Survivor) -> None:
+    path = Path(survivor.source.path)
+    with suppress(OSError, Corrupt), BoltFile.open(path) as database:
+        row = replace(row, auth_revision=read_tables(database).auth_revision)
+    survey.add(replace(row, cluster_id=survivor.copy.cluster_id), path)
+
+
+def with_kept_losses(decision: SourceDecision, loss: LossReport) -> SourceDecision:
+    """Count a kept copy of this cluster that goes further as a loss, like a newer backup.
+
+    It is never chosen unasked, but `--rebuild` alone must not pass it over either.
+    """
+    chosen = decision.chosen
+    if chosen is None or decision.lost or decision.history or not chosen.copy.cluster_id:
+        return decision
+    offered = map(loss.copy, loss.offers)
+    ahead = (x for x in offered if x.revision and x.cluster_id == chosen.copy.cluster_id)
+    lost = (f"The data of {chosen.name} lacks writes of the kept copy {x.name}." for x in ahead)
+    return replace(decision, lost=tuple(lost))
 
 
 def distinct(survivors: Collection[Survivor]) -> list[str]:

@@ -53,7 +53,12 @@ from etcdpilot.state.restores import (
 )
 from etcdpilot.workflows.backup import restore_plans
 from etcdpilot.workflows.backup.given_up import given_up_by
-from etcdpilot.workflows.backup.losses import loss_by_recovery, loss_by_restore, with_offers
+from etcdpilot.workflows.backup.losses import (
+    loss_by_recovery,
+    loss_by_restore,
+    with_kept_losses,
+    with_offers,
+)
 from etcdpilot.workflows.backup.restore_checks import RESTORE, refusal_of_cas, require_newest
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions, present_floor
 from etcdpilot.workflows.backup.survivors import SurvivorCollector
@@ -341,6 +346,7 @@ class QuorumRecovery:
         all_logs = gathering.logs
         decision = decide(gathering.candidates(), wish)
         gathering.loss = await describe(gathering, decision)
+        decision = with_kept_losses(decision, gathering.loss)
         if self.consent.shown is not None:
             gathering.loss = replace(gathering.loss, asks_again=True)
         chosen = self.agreed_source(gathering, decision, wish, inputs, logs)

@@ -151,6 +151,7 @@ class LossSurvey:
                 self.add(replace(known, origin=origin, time=known.time or copy.time))
                 continue
             row = ListedCopy(copy.name, CopyOrigin.KEPT, copy.revision, copy.time)
+            row = replace(row, auth_revision=copy.auth_revision)
             note = copy.problem or copy.reason
             self.add(replace(row, cluster_id=copy.cluster_id, note=note, reference=copy.name))
             self.add_opener(copy)
@@ -198,6 +199,9 @@ class LossSurvey:
         reached = (source.revision if source else None) or 1
         newer = [x for x in self.best_of_each_cluster(CopyOrigin.KEPT) if x.revision]
         newer = [x for x in newer if (x.revision or 0) > reached]
+        if source is not None and not newer:
+            later = (x for x in self.ranked(CopyOrigin.KEPT) if x.has_later_users(source))
+            newer = sorted(later, key=lambda each: each.auth_revision or 0)[-1:]
         unread = [x for x in self.ranked(CopyOrigin.KEPT) if not (x.revision or is_member)]
         return [each.name for each in newer or unread][:MOST_OFFERS]
 
