@@ -4,6 +4,7 @@ import random
 import re
 from dataclasses import replace
 
+from etcdpilot.model.spec.pods import VOLUME_PATH
 from lab.generators.simulate.copies import ALL_HOSTS, VARIANTS
 from lab.generators.simulate.drawing import Action, Sequence
 from lab.generators.simulate.user import Harm
@@ -38,7 +39,9 @@ def actions_of(line):
             return [Action("image")]
         case ["type", group, command, *_]:  # `actions.py` gives it its arguments
             return [Action(f"{group} {command}")]
-        case ["stop" | "start" | "wipe" | "lose" | "roll-back" as fault, *names]:
+        case ["lose", *names]:  # Kubernetes needs minutes to give a node up
+            return [*(Action("lose", number_of(name)) for name in names), Action("wait")]
+        case ["stop" | "start" | "wipe" | "roll-back" as fault, *names]:
             return [Action(fault.replace("-", " "), number_of(name)) for name in names]
         case [verb, place, *names] if verb in BY_HAND:
             return [Action(f"{verb} {place}", number_of(name)) for name in names]
@@ -86,6 +89,14 @@ def move_by_hand(user, verb, place, member):
     world.settle()
 
 
+def place_of(copy):
+    """A copy within a volume has a path in the pod, or below its claim once that is set aside."""
+    volume, _, inner = copy.path.partition("/")
+    if not (volume and inner):
+        return copy.place
+    return f"{copy.place if '.' in volume else VOLUME_PATH}/data/{inner}"
+
+
 def held(store, **more):
     writes = (str(bit) for bit in range(store.writes.bit_length()) if store.writes >> bit & 1)
     keys = (f"{key}={each.value}" for key, each in store.keys.items() if OWN_KEY.fullmatch(key))
@@ -108,7 +119,7 @@ class SimulatedRegret(RegretJudge):
 
     def copies(self):
         return [
-            held(each.store, place=each.place, is_in_use=not each.is_set_aside)
+            held(each.store, place=place_of(each), is_in_use=not each.is_set_aside)
             for each in self.user.world.ledger.within_reach()
         ]
 

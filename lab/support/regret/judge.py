@@ -43,7 +43,7 @@ class Held(NamedTuple):
 
     writes: frozenset[str]
     keys: frozenset[str]  # that clients have created, each with its value
-    place: str = ""  # the path of what contains `snap/db`, or the name of a claim
+    place: str = ""  # the path of what contains `snap/db`, or its claim
     is_in_use: bool = True  # a member runs with it, or would
     revision: int = 0  # of a serving cluster
 
@@ -55,7 +55,6 @@ class Mistake:
     before: list[Held]
     printed: str = ""
     is_interrupted: bool = False
-    must_print: bool = True  # a command that is killed after its last step cannot
 
 
 @dataclass
@@ -190,11 +189,9 @@ class RegretJudge(ABC):
 
     def interrupt(self, words: Words, percent: int) -> None:
         before = self.copies()
-        code, text = self.type_and_kill(words, percent)
+        text = self.type_and_kill(words, percent).text
         self.require_kept(writes_of(before), words)
-        served = self.served()
-        is_past_the_end = code < 0 and served and writes_of(in_use(before)) - writes_of(served)
-        self.last = Mistake(self.story, words, before, text, True, not is_past_the_end)
+        self.last = Mistake(self.story, words, before, text, is_interrupted=True)
 
     def cancel(self, mistake: Mistake) -> None:
         """It must work while each member has its old data. Otherwise the person finishes it."""
@@ -216,14 +213,16 @@ class RegretJudge(ABC):
 
     def regret(self, mistake: Mistake, way: str) -> None:
         self.last = None
-        debt = Debt(way if self.served() else "restore")
-        present = [*in_use(self.copies()), *self.served()]
+        served = self.served()
+        present = [*in_use(self.copies()), *served]
+        lacks_keys = served and keys_of(mistake.before) - keys_of(present)
+        debt = Debt(way if lacks_keys else "restore")  # only that brings back deletions and roles
         given_up = writes_of(in_use(mistake.before)) - writes_of(present)
         of_members = debt.within(in_use(mistake.before))
         owed = (debt.within(mistake.before) - self.returned) | of_members
         debt.left = owed - debt.within(present)
         outcome = UNDONE if debt.left else HARMLESS
-        if given_up and mistake.must_print:
+        if given_up:
             ways = ways_back(mistake.printed)
             if not ways:
                 raise Irreversible(f"`{mistake.words[0]}` gave writes up, and printed no way back.")
@@ -282,7 +281,7 @@ class RegretJudge(ABC):
     def prune_backups(self) -> None:
         """Neither the pruning of backups nor a preview may delete a kept copy."""
         before = len(self.copies())
-        for options in (("--keep-last", "1"), ("--kept-copies", "--dry-run")):
+        for options in (("--keep-last", "1", "--yes"), ("--kept-copies", "--dry-run")):
             self.type_without_loss(("backup", "prune", *options, *self.selection))
         if len(self.copies()) < before:
             raise Irreversible("`backup prune` has deleted a kept copy unasked.")
@@ -304,5 +303,5 @@ class RegretJudge(ABC):
 
 def is_name_of(name: str, place: str) -> bool:
     """A name is MEMBER:PATH. The path may be that of the data directory around `member`."""
-    path = name.partition(":")[2] or name
+    path = name.partition(":")[2].removeprefix("pvc/")
     return path.removesuffix("/member") == place.removesuffix("/member")

@@ -66,7 +66,7 @@ def wrong_backup(cast: Cast) -> Iterator[str]:
             yield from (f"lose {member}", cast.mistake(f"{RESTORE} --lost {member}"))
         case 2:
             yield f"wipe {cast.minority} {cast.one_of(cast.majority)}"
-            yield cast.mistake(RESTORE, f"{RECKLESS} --backup latest")
+            yield cast.mistake(RESTORE)
         case _:
             yield cast.mistake(RESTORE)
 
@@ -89,11 +89,12 @@ def accepted_loss(cast: Cast) -> Iterator[str]:
     """The quorum is lost, and the person insists on the survivor that is behind."""
     ahead, *others = cast.majority.split()
     yield from (f"stop {cast.minority}", "write", f"stop {ahead}", f"wipe {' '.join(others)}")
-    behind = f"--member {cast.one_of(cast.minority)} --accept-data-loss"
+    behind = f"--lost {ahead} --member {cast.one_of(cast.minority)}"
     yield cast.mistake(
-        f"{REPAIR} --rebuild {behind} --lost {ahead}",
-        f"recover quorum {behind} --lost {ahead}",
-        f"recover data {behind}",
+        f"{RECKLESS} {behind}",
+        f"recover quorum {behind}",
+        f"recover quorum --lost {ahead} --accept-data-loss",
+        f"recover data {behind} --accept-data-loss",
     )
 
 
