@@ -4,8 +4,8 @@ from typing import Any
 
 from etcdpilot.console.text import clean, columns, indented, wrapped
 from etcdpilot.model.advice import Command, Remedy, remedy_fields
-from etcdpilot.model.reports.key_counts import KeyCounts
-from etcdpilot.model.reports.losses import COPY_COLUMNS, KeyLoss, ListedCopy, LossReport
+from etcdpilot.model.key_counts import KeyCounts
+from etcdpilot.model.losses import COPY_COLUMNS, KeyLoss, ListedCopy, LossReport
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.units import plural
 

@@ -18,7 +18,7 @@ from etcdpilot.console.options import MEANT
 from etcdpilot.console.restores import CONFIRMED, KEEP_REVISIONS, LOST, after_text, confirm_restore
 from etcdpilot.console.salvage import UNCHECKED
 from etcdpilot.console.text import clean, columns
-from etcdpilot.model.reports.losses import SHOWN_BACKUPS, CopyOrigin, LossReport
+from etcdpilot.model.losses import SHOWN_BACKUPS, CopyOrigin, LossReport
 from etcdpilot.model.reports.survivors import Survivor, has_majority, loses_least, losses
 
 if TYPE_CHECKING:

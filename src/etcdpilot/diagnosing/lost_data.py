@@ -1,8 +1,8 @@
 """Says whose data is missing or damaged, and where: the cause behind a lost quorum."""
 
 from etcdpilot.diagnosing.start_faults import failed_members
+from etcdpilot.model.losses import DataTrouble, LossCause
 from etcdpilot.model.reports.evidence import ClusterEvidence
-from etcdpilot.model.reports.losses import DataTrouble, LossCause
 from etcdpilot.model.reports.starts import DAMAGES
 
 NO_QUORUM = "CLU-003"

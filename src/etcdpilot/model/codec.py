@@ -51,7 +51,7 @@ LAZY_TYPES = {
         ("AuthSpec", "model.spec.users"),
         ("BackupSpec", "model.spec.backups"),
         ("ConsumerSpec", "model.spec.consumers"),
-        ("LossReport", "model.reports.losses"),
+        ("LossReport", "model.losses"),
         ("PodsSpec", "model.spec.pods"),
         ("RetentionPolicy", "libs.snapshot.values"),
         ("SharedStateSpec", "model.spec.shared_state"),

@@ -15,8 +15,8 @@ from etcdpilot.model.advice import Advice, Command, Remedy, cleaned
 from etcdpilot.model.sentences import clean
 
 if TYPE_CHECKING:
+    from etcdpilot.model.losses import LossReport
     from etcdpilot.model.next_step import NextStep
-    from etcdpilot.model.reports.losses import LossReport
 
 
 class EtcdpilotError(Exception):

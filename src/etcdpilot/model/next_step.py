@@ -21,7 +21,7 @@ from etcdpilot.model.findings import Finding
 from etcdpilot.model.repair_picture import Cure, Move
 
 if TYPE_CHECKING:
-    from etcdpilot.model.reports.losses import LossReport
+    from etcdpilot.model.losses import LossReport
 
 RESTORES = ("recover quorum", "recover data", "restore")
 DISCARDING = ("member replace", "member remove")

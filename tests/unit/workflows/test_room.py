@@ -8,6 +8,7 @@ import pytest
 from etcdpilot.hosts.disk_room import disk_use
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.key_counts import KeyCounts, PrefixCount
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.disk_room import (
     MARGIN,
@@ -17,7 +18,6 @@ from etcdpilot.model.reports.disk_room import (
     RoomDemand,
     shortages,
 )
-from etcdpilot.model.reports.key_counts import KeyCounts, PrefixCount
 from etcdpilot.model.reports.pruned_copies import PresentData, may_be_last_data
 from etcdpilot.model.reports.starts import LogSource, StartQuestion
 from etcdpilot.workflows.change.room import RoomRequest, room_refusals

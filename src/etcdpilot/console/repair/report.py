@@ -51,6 +51,8 @@ def report_text(report: RepairReport) -> str:
 
 def report_document(report: RepairReport) -> dict[str, Any]:
     loss = next((each.loss for each in reversed(report.plans) if each.loss), report.loss)
+    if report.error is not None and report.error.loss is not None:
+        loss = report.error.loss
     return {
         "healthy": report.error is None,
         "causes": [finding_document(each) for each in report.causes.values()],

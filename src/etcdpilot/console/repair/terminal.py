@@ -24,10 +24,10 @@ from etcdpilot.console.text import indented, wrapped
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.findings import Finding
+from etcdpilot.model.losses import LossReport
 from etcdpilot.model.next_step import REPAIR, Option, Question, Repair
 from etcdpilot.model.plans.events import Done, Event, Started, Waiting
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.reports.losses import LossReport
 from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.selection import Selection
 from etcdpilot.workflows.backup.restore import completed_restore

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.features.dashboard.html import Html, joined, tag
 from etcdpilot.features.dashboard.pieces import notice, paragraphs, table
-from etcdpilot.model.reports.losses import LossReport
+from etcdpilot.model.losses import LossReport
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster

@@ -29,9 +29,9 @@ from etcdpilot.features.dashboard.html import Html, joined, tag
 from etcdpilot.features.dashboard.losses import loss_view
 from etcdpilot.features.dashboard.pieces import label, notice, paragraphs, with_code
 from etcdpilot.model.errors import ClusterFailed, Refused
+from etcdpilot.model.losses import LossReport
 from etcdpilot.model.next_step import Option, Question, Repair
 from etcdpilot.model.plans.events import Done, Event, Failed, Started, Waiting
-from etcdpilot.model.reports.losses import LossReport
 from etcdpilot.workflows.backup.restore import completed_restore
 from etcdpilot.workflows.context.prompts import ask_in_own_thread
 from etcdpilot.workflows.members.adopt import AdoptionOptions

@@ -17,7 +17,7 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.steps import Step
 
 if TYPE_CHECKING:
-    from etcdpilot.model.reports.losses import LossReport
+    from etcdpilot.model.losses import LossReport
 
 
 @dataclass(frozen=True, slots=True)

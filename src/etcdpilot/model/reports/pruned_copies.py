@@ -5,9 +5,9 @@ from dataclasses import field
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.key_counts import KeyCounts
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.kept_copies import KeptCopy
-from etcdpilot.model.reports.key_counts import KeyCounts
 
 
 class Hold(Enum):

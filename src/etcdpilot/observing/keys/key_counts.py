@@ -13,14 +13,14 @@ from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.mvcc import read_revisions, records
 from etcdpilot.libs.snapshot.records import is_tombstone, key_value
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.key_counts import KeyCounts, PrefixCount
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.reports.key_counts import KeyCounts, PrefixCount
 from etcdpilot.observing.keys.snapshot_comparison import OWN
 
 # A snapshot file, or a member. It needs no quorum, and answers with what it has applied.
 Side = Path | CoreClient | None  # None has no keys
 
-QUESTION_SECONDS = 4.0  # with the work around it, a question waits at most 5 s
+QUESTION_SECONDS = 3.5  # with the work around it, a question waits at most 5 s
 REQUEST_SECONDS = 30.0
 BEST_BYTES_PER_SECOND = 250e6  # what cannot be done even at this speed is not begun
 BYTES_BETWEEN_PAUSES = 256 << 10

@@ -13,17 +13,17 @@ from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.next_step import Topic
-from etcdpilot.model.plans.plans import PlanningInput
-from etcdpilot.model.reports.copies import compare
-from etcdpilot.model.reports.kept_copies import split_name
-from etcdpilot.model.reports.losses import (
+from etcdpilot.model.losses import (
     SHOWN_BACKUPS,
     CopyOrigin,
     DataTrouble,
     ListedCopy,
     LossReport,
 )
+from etcdpilot.model.next_step import Topic
+from etcdpilot.model.plans.plans import PlanningInput
+from etcdpilot.model.reports.copies import compare
+from etcdpilot.model.reports.kept_copies import split_name
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.state.restore_record import Restore, RestoreSource

@@ -19,6 +19,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.consent import NO_CONSENT, Consent
 from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.losses import LossReport
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.plans.plans import Plan, PlanningInput
@@ -26,7 +27,6 @@ from etcdpilot.model.reports.clearance import Clearance, open_topic
 from etcdpilot.model.reports.copies import CopyKind
 from etcdpilot.model.reports.histories import History, contested
 from etcdpilot.model.reports.kept_copies import split_name
-from etcdpilot.model.reports.losses import LossReport
 from etcdpilot.model.reports.survivors import RECOVERIES, Survivor
 from etcdpilot.model.state.old_logs import UNTIL_STOP, OldLogs
 from etcdpilot.model.state.restore_record import Restore, RestoreSource

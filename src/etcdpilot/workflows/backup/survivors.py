@@ -43,9 +43,9 @@ from etcdpilot.libs.snapshot.samples import (
 from etcdpilot.libs.snapshot.tables import read_progress, read_tables
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, VolumeIsEmpty
 from etcdpilot.model.etcd.revisions import RevisionFloor
+from etcdpilot.model.losses import LossReport
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
-from etcdpilot.model.reports.losses import LossReport
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.sources import best_source
 from etcdpilot.model.reports.starts import DataReport

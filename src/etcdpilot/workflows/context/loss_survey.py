@@ -17,11 +17,9 @@ from etcdpilot.backups.verification import snapshot_at
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.key_counts import KeyCounts
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.member_refs import plain_name
-from etcdpilot.model.reports.kept_copies import KeptCopy, kept_name, split_name
-from etcdpilot.model.reports.key_counts import KeyCounts
-from etcdpilot.model.reports.losses import (
+from etcdpilot.model.losses import (
     CopyOrigin,
     DataTrouble,
     KeyLoss,
@@ -29,6 +27,8 @@ from etcdpilot.model.reports.losses import (
     LossCause,
     LossReport,
 )
+from etcdpilot.model.member_refs import plain_name
+from etcdpilot.model.reports.kept_copies import KeptCopy, kept_name, split_name
 from etcdpilot.observing.keys.key_counts import (
     QUESTION_SECONDS,
     TOO_SLOW,
@@ -81,6 +81,8 @@ class LossSurvey:
             copy = replace(copy, reference=kept_name(site.place.name, site.place.data))
         if copy.name in self.returned:
             copy = replace(copy, runs=True, accepts_writes=self.returned[copy.name])
+        if copy.time is None and copy.name in self.copies:
+            copy = replace(copy, time=self.copies[copy.name].time)
         self.copies[copy.name] = copy
         if side is not None:
             self.openers[copy.name] = partial(nullcontext, side)

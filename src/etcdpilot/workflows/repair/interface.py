@@ -14,10 +14,10 @@ from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.findings import Finding
+from etcdpilot.model.losses import LossReport
 from etcdpilot.model.next_step import ACCEPT_LOSS, REPAIR, NextStep, Option, Question, Repair, Topic
 from etcdpilot.model.repair_picture import Cure, Move, Picture
 from etcdpilot.model.reports.diagnosis import Diagnosis
-from etcdpilot.model.reports.losses import LossReport
 from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.workflows.backup.survivors import SurvivorCollector
 from etcdpilot.workflows.change.interface import Change, Dialog

@@ -26,6 +26,7 @@ from etcdpilot.model.errors import (
     StalePlanError,
 )
 from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.losses import LossReport
 from etcdpilot.model.next_step import (
     ACCEPT_LOSS,
     NEW_HOST,
@@ -38,7 +39,6 @@ from etcdpilot.model.next_step import (
 )
 from etcdpilot.model.repair_picture import Cure, HostState, MemberPicture, Seat
 from etcdpilot.model.reports.diagnosis import Diagnosis
-from etcdpilot.model.reports.losses import LossReport
 from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.model.reports.way_back import by_restore
 from etcdpilot.planning.checks.suspects import FAILED_BEFORE

@@ -15,10 +15,10 @@ from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.losses import CopyOrigin, DataTrouble, ListedCopy, LossReport
 from etcdpilot.model.next_step import Question, Repair, Topic
 from etcdpilot.model.repair_picture import Cure, HostState
 from etcdpilot.model.reports.histories import worth_offering
-from etcdpilot.model.reports.losses import CopyOrigin, DataTrouble, ListedCopy, LossReport
 from etcdpilot.observing.keys.key_counts import QUESTION_SECONDS
 from etcdpilot.state.restores import unfinished
 from etcdpilot.workflows.backup.losses import file_row, survey_of, way_to_restore
@@ -221,7 +221,7 @@ def offering_kept(question: Question, loss: LossReport) -> Question:
     if not (isinstance(last, Repair) and restores_backup(last) and loss.offers):
         return replace(question, loss=loss)
     *reasons, last_label = last.label.lines()
-    kept = []
+    kept: list[Repair] = []
     for name in loss.offers:
         revision = loss.copy(name).revision or "unknown"
         label = Remedy(

@@ -15,11 +15,11 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.consent import Consent
 from etcdpilot.model.errors import HostFailed, Refused, StalePlanError
 from etcdpilot.model.etcd.revisions import BUMP, revision_by_clock
+from etcdpilot.model.losses import LossReport
 from etcdpilot.model.next_step import ACCEPT_LOSS, REBUILD, Option, Question, Repair, Topic
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.clearance import Clearance, open_topic
 from etcdpilot.model.reports.copies import as_shown
-from etcdpilot.model.reports.losses import LossReport
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.model.steps.step_facts import DataEffect

@@ -9,10 +9,10 @@ from etcdpilot.model.corrections import MemberCorrection
 from etcdpilot.model.edits import AccessEdit, ServiceEdit
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.findings import Finding
+from etcdpilot.model.losses import LossReport
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Move, Picture
 from etcdpilot.model.reports.evidence import ClusterEvidence
-from etcdpilot.model.reports.losses import LossReport
 from etcdpilot.model.reports.way_back import WayBack, best_of_each_side, by_repair
 from etcdpilot.model.state.generations import SettingChange
 from etcdpilot.model.state.restore_record import GivenUpCopy

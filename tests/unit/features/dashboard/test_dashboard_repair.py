@@ -15,14 +15,14 @@ from etcdpilot.features.dashboard.history_recorder import HistoryWriter
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.next_step import NEW_HOST, ManualTask, Question, Repair, Topic
-from etcdpilot.model.reports.losses import (
+from etcdpilot.model.losses import (
     CopyOrigin,
     DataTrouble,
     ListedCopy,
     LossCause,
     LossReport,
 )
+from etcdpilot.model.next_step import NEW_HOST, ManualTask, Question, Repair, Topic
 from etcdpilot.pki.authority import CLOCK_TOLERANCE
 from etcdpilot.workflows.commands.table import TABLE
 from tests.support.accessibility import shortcomings
