@@ -62,9 +62,22 @@ async def look_at_health(chosen: AnyCluster, external: ExternalCluster) -> Healt
     from etcdpilot.workflows.change.status import health_of_cluster, health_of_external_cluster
 
     if isinstance(chosen, ExternalCluster):
-        return await health_of_external_cluster(chosen.config())
+        config = chosen.config()
+        health = await health_of_external_cluster(config)
+        if not any(each.machine.is_remote for each in config.installed):
+            return health
+        from etcdpilot.workflows.doctor import firewalls
+
+        blocked = await firewalls.firewall_findings(config.installed)
+        return firewalls.with_blocked_ports(health, blocked)
     async with logged_in(chosen, external) as context:
-        return await health_of_cluster(context)
+        health = await health_of_cluster(context)
+        if not context.hosts.routes.around_closed_ports:
+            return health
+        from etcdpilot.workflows.doctor import firewalls
+
+        blocked = await firewalls.hidden_by_tunnels(context.hosts)
+        return firewalls.with_blocked_ports(health, blocked)
 
 
 def find_diagnosis(call: Invocation, *, compare_data: bool = False, deep: bool = False) -> Look:

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from itertools import product
 
@@ -17,6 +18,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.reports.health import Health, Proof
 from etcdpilot.model.sentences import clean, listed
 from etcdpilot.model.state.installed import InstalledMember
 
@@ -71,6 +73,16 @@ async def hidden_by_tunnels(hosts: ClusterHosts) -> list[Finding]:
         urls, run = member.advertise_client_urls, partial(run_on, member.name)
         looks.append(blocked_port(ListeningPort(member.name, "client", urls, run), others))
     return await findings_of(looks)
+
+
+def with_blocked_ports(health: Health, blocked: Sequence[Finding]) -> Health:
+    """Fail a check that has reached the members through SSH, where their clients cannot."""
+    proofs = (
+        Proof(f"a connection to {each.where}", "", False, Remedy(each.what, each.remedy))
+        for each in blocked
+        if each.severity.is_bad
+    )
+    return replace(health, proofs=(*health.proofs, *proofs))
 
 
 async def findings_of(looks: Sequence[Awaitable[Finding | None]]) -> list[Finding]:
