@@ -14,11 +14,14 @@ from typing import Any, Protocol
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import INDENT, Act, Advice, Command, Remedy
 
-SECRET_VARIABLE = re.compile(  # of another program, in the same line as an option of etcd
-    r"""\b((?!ETCD)\w*(?:SECRET|TOKEN|PASS|KEY|CREDENTIAL)\w*=)("[^"]*"|'[^']*'|[^\s"',]+)"""
+# Any variable of another program may be a secret, if it shares a line with an option of etcd.
+VARIABLE = re.compile(
+    r"""((?:^|(?<=[\s"',;])|(?<=nvironment=))(?!ETCD_)[A-Z][A-Z0-9_]*=|\w+_proxy=)"""
+    r"""("[^"]*"|'[^']*'|[^\s"',]+)"""
 )
+SECRET_NAME = re.compile("SECRET|TOKEN|PASS|KEY|CREDENTIAL")
 SECRET = re.compile(
-    r"""(?i)(password["']?[=: ]+|ETCDCTL_USER=[^:]*:|etcdctl .*?--user[= ][^: ]*:)("[^"]*"|'[^']*'|\S+)"""
+    r"""(?i)(password["']?[=: ]+|ETCDCTL_USER=[^:…]*:|etcdctl .*?--user[= ][^: ]*:)("[^"]*"|'[^']*'|\S+)"""
 )
 
 
@@ -155,7 +158,17 @@ def split_lines(text: str) -> tuple[str, ...]:
 
 
 def shown_line(line: str) -> str:
-    return SECRET.sub(r"\1…", SECRET_VARIABLE.sub(r"\1…", line.rstrip("\r\n")))
+    """Hide passwords, and the values of other variables beside those of etcd."""
+    line = line.rstrip("\r\n")
+
+    def hidden(assignment: re.Match[str]) -> str:
+        name, value = assignment.groups()
+        is_beside_etcd = re.search(r"ETCD_|\betcd\b|--\w", line.replace(assignment[0], ""))
+        is_peer = re.fullmatch(r"https?://[\w.:\[\]-]+:\d+", value)  # NAME=URL of `initial-cluster`
+        is_secret = SECRET_NAME.search(name) or (is_beside_etcd and not is_peer)
+        return f"{name}…" if is_secret else assignment[0]
+
+    return SECRET.sub(r"\1…", VARIABLE.sub(hidden, line))
 
 
 @dataclass(frozen=True, slots=True)

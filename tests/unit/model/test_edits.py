@@ -7,7 +7,7 @@ import pytest
 from etcdpilot.clusterfile.edit import with_edit
 from etcdpilot.model.advice import UNSELECTED, Command, Remedy, cleaned, remedy_fields
 from etcdpilot.model.codec import encode
-from etcdpilot.model.edits import AccessEdit, EditTarget, FileEdit, SpecEdit
+from etcdpilot.model.edits import AccessEdit, EditTarget, FileEdit, SpecEdit, shown_line
 
 TARGET = EditTarget("etcd1", "h1", "etcd.service")
 RENAME = FileEdit(TARGET, "/etc/etcd", "TOKEN=hush\nETCD_NAME=a\n", "TOKEN=hush\nETCD_NAME=b\n")
@@ -67,3 +67,16 @@ def test_a_path_stays_one_word():
 )
 def test_an_edit_of_the_cluster_file_changes_nothing_else(edit, old, new):
     assert with_edit(FILE, edit) == FILE.replace(old, new)
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "export SENTRY_DSN=https://hush@example.test ETCD_NAME=shown",
+        'environment=ETCDCTL_USER="root:hush",ETCD_NAME="shown"',
+        "https_proxy=http://me:hush@proxy etcd --initial-cluster N1=http://a:1,N2=http://shown:1",
+        'DAEMON_ARGS="--name shown"',
+    ],
+)
+def test_a_diff_shows_no_variable_of_another_program(line):
+    assert "shown" in shown_line(line) and "hush" not in shown_line(line)
