@@ -153,6 +153,26 @@ def test_a_value_in_the_env_file_of_a_container_gets_no_quotes():
     assert changed.text == "ETCD_NAME=a\nETCD_DATA_DIR=/d\n"
 
 
+@pytest.mark.parametrize(("name", "is_up", "wins"), [("a", 1, 1), ("a", 0, 0), ("b", 1, 0)])
+def test_a_disabled_unit_gives_way_to_the_container_of_its_member(
+    machine, monkeypatch, name, is_up, wins
+):
+    machine.unit("etcd", " ".join(ETCD))
+    container = Mock(engine=Mock(is_up=is_up), machine=machine, process=None, data="/d")
+    container.name = name
+    finder = "etcdpilot.observing.installed.containers.find_containers"
+    monkeypatch.setattr(finder, lambda *_: (container,))
+    assert (only(machine) is container) == wins
+
+
+@pytest.mark.parametrize(("said", "data"), [(b"newer", "/new"), (b"", "/new"), (b"other", "/d")])
+def test_of_a_disabled_unit_and_supervisord_the_newer_data_counts(machine, said, data):
+    machine.unit("etcd", " ".join([*ETCD, "--snapshot-count=9"]))
+    supervised(machine, "command=/bin/etcd --name=a --data-dir=/new")
+    machine.ask = lambda doing, *_: said if doing == "comparing databases" else b""
+    assert only(machine).data == data
+
+
 def test_an_instance_takes_the_place_of_its_template(machine):
     machine.unit("etcd@", "/bin/etcd --data-dir /%i")
     machine.start(ETCD, unit="etcd@d.service")

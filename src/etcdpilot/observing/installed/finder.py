@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from etcdpilot.model.advice import Command, Remedy
@@ -10,7 +10,7 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.installed import InstalledMember, MachineAccess
 from etcdpilot.observing.installed.etcd_processes import running_etcds
-from etcdpilot.observing.installed.installations import ENABLED_UNITS, find_etcds
+from etcdpilot.observing.installed.installations import find_etcds, is_enabled
 
 NONE_THERE = "no etcd was found there."
 
@@ -49,10 +49,7 @@ def find_members(machine: MachineAccess, *, has_engine: bool = True) -> tuple[In
         units = [each for each in members if each.log.unit and may_be_container(each)]
         containers = find_containers(machine, [x.files[0].path for x in units if x.files])
         are_explained = {x.where for x in units if x.program} <= {x.log.unit for x in containers}
-        in_use = {
-            x.name for x in containers if plain and (is_enabled(x) or (x.engine and x.engine.is_up))
-        }
-        if containers and are_explained and all(each.name in in_use for each in plain):
+        if containers and are_explained and all(is_in_container(x, containers) for x in plain):
             return containers
     if members or not machine.is_remote:
         return members
@@ -69,8 +66,10 @@ def next_containers(machine: MachineAccess) -> tuple[InstalledMember, ...]:
     return find_containers(machine, units, as_planned=True)
 
 
-def is_enabled(member: InstalledMember) -> bool:
-    return member.log.unit in member.machine.names(ENABLED_UNITS)
+def is_in_container(unit: InstalledMember, containers: Sequence[InstalledMember]) -> bool:
+    from etcdpilot.observing.installed.twins import replaces_unit
+
+    return any(replaces_unit(each, unit, is_preferred=is_enabled(each)) for each in containers)
 
 
 def is_switched_off(member: InstalledMember) -> bool:

@@ -93,6 +93,8 @@ def find_etcds(machine: MachineAccess) -> tuple[InstalledMember, ...]:
     # Any user can start a process called etcd. It never counts beside a configured member.
     if all(map(is_unused_package, found)):
         found = without_unit(machine, running, found) or found or [*without_manifest(machine)]
+    else:
+        found = [successor_of(each, running) or each for each in found]
     if not found and machine.is_remote:  # here, people mask the package to run their own etcd
         found = [*of_units(machine, units_of(machine, behind_masks=True), ())]
     found.sort(key=lambda each: each.process is None)
@@ -106,6 +108,24 @@ def is_unused_package(member: InstalledMember) -> bool:
     """Tell whether it is a unit that does not run, and that nobody has configured."""
     is_bare = member.options.keys() <= {"name", "data-dir"} and not member.has_unknown_options
     return is_bare and member.program.endswith("etcd") and member.process is None
+
+
+def is_enabled(member: InstalledMember) -> bool:
+    return member.log.unit in member.machine.names(ENABLED_UNITS)
+
+
+def successor_of(unit: InstalledMember, running: Sequence[Process]) -> InstalledMember | None:
+    """Return the member that has taken the place of a stopped unit, as under supervisord."""
+    if unit.process or unit.where != unit.log.unit or not unit.manager.allows_repair:
+        return None
+    from etcdpilot.observing.installed.twins import replaces_unit
+
+    is_disabled = not is_enabled(unit)
+    for twin in without_unit(unit.machine, running, [unit]):
+        may_count = not twin.log.unit and (is_disabled or twin.manager.can_start)
+        if may_count and replaces_unit(twin, unit, is_preferred=is_disabled):
+            return twin
+    return None
 
 
 def without_unit(
