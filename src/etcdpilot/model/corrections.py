@@ -36,6 +36,7 @@ class MemberCorrection:
     was_working: bool = False
     had_data: bool = False
     format: int = 1
+    peer_urls: tuple[str, ...] = ()  # for a `Rejoin`, if `member update` has outdated its option
 
     @property
     def files(self) -> tuple[FileEdit, ...]:

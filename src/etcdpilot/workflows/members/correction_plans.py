@@ -12,6 +12,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.corrections import CorrectionFacts, MemberCorrection, merged_edits
 from etcdpilot.model.edits import MemberEdit
 from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.etcd.peer_urls import may_lead_to, urls_in
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.state.installed import InstalledMember
@@ -63,7 +64,7 @@ async def describe(
     own_edits = begun.edits if begun else merged_edits(x for x in edits if x.target.is_for(member))
     edited = after_edits(member, own_edits)
     place = question_about(edited)
-    name = listed_name(member, edited, inputs, context)
+    name = listed_name(member, edited, inputs, context, begun.peer_urls if begun else ())
     entry = inputs.entries.get(name)
     is_working = inputs.observed.membership.state_of(name) is MemberState.VOTING
     correction = MemberCorrection(
@@ -78,6 +79,12 @@ async def describe(
         was_working=is_working,
         had_data="member" in member.machine.names(place.data),
     )
+    if (
+        entry
+        and correction.rejoins
+        and fit_of(edited, entry.peer_urls) > fit_of(edited, place.peer_urls)
+    ):
+        correction = replace(correction, peer_urls=entry.peer_urls)
     if begun:
         correction = replace(begun, target=target_of(member), name=name)
     if correction.rejoins and not (entry and entry.name):
@@ -90,7 +97,7 @@ async def describe(
     return CorrectionFacts(
         correction,
         dict(edited.options),
-        place.peer_urls,
+        correction.peer_urls or place.peer_urls,
         has_data=has_wal(edited) or (edited.is_data_guessed and not correction.files),
         has_served=has_served or has_wal(member) or bool(entry and entry.client_urls),
         free_bytes=start.free_bytes,
@@ -99,6 +106,15 @@ async def describe(
         switches_data=place.data != question_about(member).data,
         is_static_pod=member.is_static_pod,
     )
+
+
+def fit_of(member: InstalledMember, peer_urls: tuple[str, ...]) -> tuple[bool, bool]:
+    """Tell whether the member listens at these URLs, and whether its host has their address."""
+    urls, listeners = urls_in(*peer_urls), urls_in(*member.urls("listen-peer-urls"))
+    listens = any(
+        may_lead_to(url, each) and not url.is_loopback for url in urls for each in listeners
+    )
+    return listens, any(url.host in member.seen.addresses for url in urls)
 
 
 def begun_correction(member: InstalledMember, context: ClusterContext) -> MemberCorrection | None:
@@ -122,10 +138,14 @@ def label_of(member: InstalledMember, installed: Sequence[InstalledMember]) -> s
 
 
 def listed_name(
-    member: InstalledMember, edited: InstalledMember, inputs: PlanningInput, context: ClusterContext
+    member: InstalledMember,
+    edited: InstalledMember,
+    inputs: PlanningInput,
+    context: ClusterContext,
+    recorded_urls: tuple[str, ...],
 ) -> str:
     """Find its name in the member list. Its files may have the name and URLs of a neighbour."""
-    peer_urls = set(question_about(edited).peer_urls)
+    peer_urls = set(recorded_urls or question_about(edited).peer_urls)
     endpoint = Endpoint.parse(distinct_url(edited, context.installed))
     matches = [name for name, x in inputs.entries.items() if peer_urls & set(x.peer_urls)]
     matches += [name for name, x in inputs.entries.items() if x.name == edited.name]

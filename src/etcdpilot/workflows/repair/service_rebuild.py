@@ -25,12 +25,11 @@ from etcdpilot.model.advice import REPAIR_ON_HOSTS, Command, Remedy
 from etcdpilot.model.corrections import MemberCorrection
 from etcdpilot.model.edits import MemberEdit
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, Refused
-from etcdpilot.model.etcd.peer_urls import may_lead_to, urls_in
+from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.etcd.versions import PATTERN, Version
 from etcdpilot.model.next_step import ACCEPT_LOSS, REBUILD, Option, Topic
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.rebuild_record import rebuild_record_of
 from etcdpilot.model.state.restore_record import Programs, RestoreSource
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
@@ -39,6 +38,7 @@ from etcdpilot.observing.members.member_status import ask
 from etcdpilot.planning.repair.source import SourceCandidates
 from etcdpilot.state.directory import LockedState
 from etcdpilot.workflows.context.external import open_endpoints, open_members
+from etcdpilot.workflows.members.correction_plans import fit_of
 from etcdpilot.workflows.repair.host_rebuild import HostRebuild
 from etcdpilot.workflows.repair.machine_locks import machines_locked
 from etcdpilot.workflows.repair.rebuild import NewCluster
@@ -233,15 +233,6 @@ class ServiceRebuild(HostRebuild):
                 "old members accepts writes. Then run this at once, with the old and the present hosts:",
                 REPAIR_ON_HOSTS,
             )
-
-
-def fit_of(member: InstalledMember, peer_urls: tuple[str, ...]) -> tuple[bool, bool]:
-    """Tell whether the member listens at these URLs, and whether its host has their address."""
-    urls, listeners = urls_in(*peer_urls), urls_in(*member.urls("listen-peer-urls"))
-    listens = any(
-        may_lead_to(url, each) and not url.is_loopback for url in urls for each in listeners
-    )
-    return listens, any(url.host in member.seen.addresses for url in urls)
 
 
 def require_distinct(peer_urls: Mapping[str, tuple[str, ...]], hosts: set[str]) -> None:
