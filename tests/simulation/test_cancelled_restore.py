@@ -7,7 +7,7 @@ from lab.generators.simulate.terminal import KILLED
 
 
 def cluster_id(user):
-    return user.world.leader.store.cluster_id
+    return user.world.promises.cluster_id
 
 
 @pytest.mark.parametrize("moment", ["switch to the restored", "configure", "rename"])

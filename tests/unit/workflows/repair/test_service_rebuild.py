@@ -200,6 +200,7 @@ async def test_a_returned_member_calls_an_interrupted_rebuild_off_until_the_swap
     change.rebuild.members["new"] = stopped_member(tmp_path, "new", 3, [])
     await take_all(change)
     assert (await data.look() == before) is is_called_off
+    assert change.supervisor.notes[-1] == "start control plane"
     assert BLOCKER not in os.listdir(data.place.wal)
 
 
