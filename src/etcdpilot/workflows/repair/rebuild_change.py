@@ -30,7 +30,12 @@ from etcdpilot.state.directory import LockedState
 from etcdpilot.state.given_up import note_given_up, note_place
 from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.workflows.backup.given_up import given_up_by
-from etcdpilot.workflows.backup.losses import add_survivors, loss_by_decision, with_offers
+from etcdpilot.workflows.backup.losses import (
+    add_survivors,
+    loss_by_decision,
+    with_kept_losses,
+    with_offers,
+)
 from etcdpilot.workflows.context.cluster_context import ClusterContext, with_lock
 from etcdpilot.workflows.context.copy_sites import CopySite
 from etcdpilot.workflows.context.loss_survey import LossSurvey
@@ -278,6 +283,7 @@ class RebuildChange:
         self.decision = decision
         if is_new_loss or not self.shown or decision.source is None:
             remains.loss = await self.described(remains, decision)
+            self.decision = with_kept_losses(decision, remains.loss)
             self.run.user.show_copies(remains, None if decision.takes_file else decision.chosen)
         if decision.source is None:
             remedy = Remedy("If its disk is mounted, name a snapshot:", AGAIN.plus("--backup FILE"))
