@@ -76,7 +76,9 @@ def test_old_members_that_return_are_stopped_and_rejoin(site, has_late_write):
     (file,) = site.folder.glob("state/**/cluster.yaml")
     for cluster in (selecting(site.hosts), selecting(site.hosts[:1]), ("-f", str(file))):
         found = problems(site.run("doctor", *cluster, "-o", "json", code=1).stdout)
-        assert (found[0]["rule"], found[0]["severity"]) == ("CLU-027", "critical"), cluster
+        # With a cluster file, the choice between separate histories comes first.
+        first = "CLU-001" if has_late_write and "-f" in cluster else "CLU-027"
+        assert (found[0]["rule"], found[0]["severity"]) == (first, "critical"), cluster
     if has_late_write:
         assert "--member etcd-1" in site.repair(code=3)
         assert not any(host.runs("etcd") for host in gone)
