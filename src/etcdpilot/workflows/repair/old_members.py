@@ -71,7 +71,8 @@ class OldMembers:
             for name in step.members:
                 await self.set_aside(name)
             return
-        await self.keep_deleted_files()
+        if self.may_have_run:
+            await self.keep_deleted_files()
         await self.supervisor.stop_control_planes()
         have_run = [await self.supervisor.stop(name) for name in step.members]
         if any(have_run) and not self.may_have_run:
