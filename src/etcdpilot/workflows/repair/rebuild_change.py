@@ -100,7 +100,7 @@ class RebuildChange:
         consent = replace(
             self.repair.consent, accepts_loss=ACCEPT_LOSS in given or self.run.dry_run
         )
-        return Clearance(DataEffect.ABANDONS, self.decision.loss, consent, unread=self.left_out)
+        return Clearance(DataEffect.ABANDONS, self.decision.loss, consent)
 
     async def steps(self) -> list[ChangeVolumes]:
         self.rebuild.source = self.run.backup or ""
