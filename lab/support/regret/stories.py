@@ -92,7 +92,7 @@ def accepted_loss(cast: Cast) -> Iterator[str]:
     behind = f"--lost {ahead} --member {cast.one_of(cast.minority)}"
     yield cast.mistake(
         f"{RECKLESS} {behind}",
-        f"recover quorum {behind}",
+        f"recover quorum {behind} --accept-data-loss",
         f"recover quorum --lost {ahead} --accept-data-loss",
         f"recover data {behind} --accept-data-loss",
     )

@@ -30,7 +30,7 @@ from etcdpilot.observing.keys.kubernetes_keys import serves_kubernetes
 from etcdpilot.observing.starts.data_files import data_at, entries_at
 from etcdpilot.state.given_up import note_given_up, note_place
 from etcdpilot.state.records import GIVEN_UP
-from etcdpilot.state.restores import has_switched, unfinished
+from etcdpilot.state.restores import has_switched, last_restore
 
 COMPARING_SECONDS = 1.0
 READING_SECONDS = 60.0
@@ -102,9 +102,11 @@ async def note_stopped(
 
 
 async def judge_if_returned(name: str, context: StepContext) -> None:
-    """Judge a lost member that may have come back after the stop of an unfinished restore."""
-    restore = unfinished(context.state)
+    """Judge a lost member that may have come back after the stop of a restore."""
+    restore = last_restore(context.state)
     if restore is None or name in restore.members or not has_switched(context.state, restore):
+        return
+    if restore.done and not await has_unread_volume(name, restore, context):
         return
     if any(each.member == name and not each.name for each in context.state.read(GIVEN_UP)):
         return
@@ -114,6 +116,16 @@ async def judge_if_returned(name: str, context: StepContext) -> None:
         (own,) = as_sides([copy], is_of_kubernetes=source.programs.kubernetes)
         side = restore.lost if name in restore.lost else own.side
         note_given_up(context.state, [replace(own, side=side)], context.clock.now())
+
+
+async def has_unread_volume(name: str, restore: Restore, context: StepContext) -> bool:
+    """Tell whether a lost pod's old volume is within reach. On a host, the gate has read it."""
+    if context.wanted.abilities.has_shell or name not in restore.lost:
+        return False
+    with suppress(EtcdpilotError):
+        host = await context.driver(name).inspect()
+        return not host.silent_node and host.data.cluster_id not in ("", restore.cluster_id)
+    return False
 
 
 async def judge_old_members(
