@@ -244,6 +244,23 @@ def test_one_damaged_member_of_three_rejoins_with_its_options_unchanged(site, mo
 
 
 @only_long
+def test_a_container_on_a_small_volume_is_removed_only_once_it_has_room_to_rejoin(site):
+    site.run("mkdir etcd1; mount -t tmpfs -o size=220m,uid=1001,mode=700 tmpfs etcd1")
+    try:
+        site.compose(CLUSTER, *THREE)
+        site.run("docker stop etcd1; cp -a --sparse=never etcd1/member etcd1/member.bak")
+        site.damage("etcd1")
+        members = site.run("docker exec etcd2 etcdctl member list").stdout
+        refused = site.pilot("repair --yes", code=3).stderr
+        assert site.run("docker exec etcd2 etcdctl member list").stdout == members
+        site.run(next(x for x in refused.splitlines() if "backup prune" in x) + " --yes")
+        site.pilot("repair --yes", code=None)  # the volume is still nearly full
+        site.wait_for_keys(*THREE)
+    finally:
+        site.run("docker rm -f etcd1; umount etcd1")
+
+
+@only_long
 def test_a_backup_in_an_empty_member_of_three_needs_a_choice_and_room(site):
     site.compose(CLUSTER, *THREE)
     site.pilot("backup save saved.db")
