@@ -124,6 +124,7 @@ class ContainerCauses:
         has_failed = self.crash is not None and (
             self.crash.entry == "bootstrapped" or "mkdir" in self.crash.line
         )
+        has_failed |= StartFault.LOST_DATA in member.faults
         mounted = [each for each in member.seen.unused_data if engine.inside(each)]
         candidates = mounted or (member.seen.unused_data if is_blank else ())
         if not (candidates and engine.folders and (is_blank or has_failed)):
