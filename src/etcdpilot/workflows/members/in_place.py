@@ -14,7 +14,7 @@ from etcdpilot.model.etcd.etcd_values import why_not_meant
 from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
 from etcdpilot.model.spec.external import external_cluster
 from etcdpilot.observing.installed.routes import distinct_url
-from etcdpilot.observing.members.member_status import ask
+from etcdpilot.observing.members.member_status import DECIDING_SECONDS, ask
 from etcdpilot.state.directory import StateFolder, state_home
 from etcdpilot.state.lock import locked
 from etcdpilot.state.records import Identity
@@ -84,9 +84,11 @@ async def open_installed(
     urls = {e: distinct_url(x, installed) for x in installed for e in edits if e.target.is_for(x)}
     avoided = {url for edit, url in urls.items() if isinstance(edit, Rejoin)}
     async with open_endpoints(config) as connection:
+        # A rejoin was planned beside a quorum, so a slow answer must not count as none.
+        observed = await (ask(connection, DECIDING_SECONDS) if avoided else ask(connection))
         clusters = {
             config.urls[name]: status.cluster_id
-            for name, status in (await ask(connection)).answers.items()
+            for name, status in observed.answers.items()
             if config.urls[name] not in avoided
         }
         avoided |= strays(clusters, set(urls.values()))
