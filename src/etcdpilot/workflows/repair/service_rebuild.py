@@ -155,8 +155,10 @@ class ServiceRebuild(HostRebuild):
             case VolumeAction.STOP | VolumeAction.STOP_NODES:
                 await self.stop()
             case VolumeAction.CLEAN if self.is_called_off:
-                await self.supervisor.start_control_planes()
                 await super().make(action)
+                for name in self.supervisor.control_planes:  # no other repair moves a manifest back
+                    await self.supervisor.start(name)
+                await self.supervisor.start_control_planes()
             case VolumeAction.START_CONTROL_PLANE:
                 await self.wait_for_new_cluster()
                 await self.supervisor.start_control_planes()
