@@ -29,6 +29,8 @@ def test_k3s_keeps_every_write_through_the_loss_of_its_majority(three_hosts, tmp
     see_that_a_running_server_is_not_rebuilt(user, guide)
     rebuild_and_follow_the_printed_steps(user, guide)
     ledger.verify()
+    regret(user, guide)
+    ledger.verify()
     see_that_doctor_finds_nothing(user, guide)
 
 
@@ -50,6 +52,18 @@ def rebuild_and_follow_the_printed_steps(user, guide):
     user.type(guide.command("systemctl stop k3s"), user.hosts)
     user.type(guide.command("etcdpilot repair --rebuild --host"), [])
     assert user.kept is user.hosts[2]
+    wait_for_voters(user.kept, "k3s", 3)
+
+
+def regret(user, guide):
+    """A snapshot of the data from before the rebuild is built, but the user goes back instead."""
+    assert user.ways_back == []
+    path = user.kept.output_of(f"ls -d {DATABASE}/etcd-old-*").strip()
+    user.type(guide.command("systemctl stop k3s"), user.hosts)
+    rebuild = (*guide.arguments("etcdpilot repair --rebuild --host"), "--accept-data-loss")
+    wrong = user.site.json_output(*rebuild, "--backup", f"{user.kept.address}:{path}")
+    (way,) = wrong["way_back"]
+    user.type(f"{way['restore']['line']} --accept-data-loss", [])
     wait_for_voters(user.kept, "k3s", 3)
 
 

@@ -38,6 +38,7 @@ from tests.kubernetes.repairs import (
 )
 from tests.support.guides import Guide
 from tests.support.redating import redated
+from tests.support.way_back import printed_way_back
 
 
 @pytest.fixture(scope="module")
@@ -185,11 +186,16 @@ def test_a_backup_is_restored_although_the_command_is_killed(
 
     site, _ = adopt(cluster, tmp_path, [node])
     # etcd runs with the restored keys, and the control plane is still stopped.
-    kill_and_repeat(site, "after:15", "restore", "etcd.db", *MEANT)
+    restored = kill_and_repeat(site, "after:15", "restore", "etcd.db", *MEANT)
 
     assert "in-backup" in config_maps(node) and "too-late" not in config_maps(node)
     cluster.kubectl("create configmap too-late")
     assert int(cluster.kubectl(version)) > revision
+
+    way = printed_way_back(restored.stdout)
+    assert "/registry/configmaps/default/too-late" in site.run(*way.keys).stdout
+    site.run(*way.restore, *MEANT, timeout=2 * PATIENCE)
+    assert int(cluster.kubectl(version)) == revision
     assert manifests_of([node]) == before and site.has_nothing_to_do()
     wait_until_well(cluster, node)
 

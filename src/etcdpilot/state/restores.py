@@ -14,7 +14,7 @@ from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.restore_record import Former, Restore
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.places import FETCHED, FETCHING, RECOVERY
-from etcdpilot.state.records import FORMER, RESTORE, REVISION, HighestRevision, Identity
+from etcdpilot.state.records import FORMER, GIVEN_UP, RESTORE, REVISION, HighestRevision, Identity
 
 
 def unfinished(state: StateFolder) -> Restore | None:
@@ -94,6 +94,7 @@ def forget_former_since(state: LockedState, cluster_id: str) -> None:
 
 def forget_restore(state: LockedState) -> None:
     """Drop the record and the files of a cancelled restore."""
+    state.write(GIVEN_UP, ())
     delete_copies(state)
     state.close_operation(OperationKind.RESTORE)
 

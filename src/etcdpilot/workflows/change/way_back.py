@@ -16,7 +16,7 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.way_back import best_of_each_side, by_repair, by_restore
 from etcdpilot.state.given_up import note_given_up, note_place
 from etcdpilot.state.records import GIVEN_UP
-from etcdpilot.state.restores import last_restore, unfinished
+from etcdpilot.state.restores import begun, last_restore
 from etcdpilot.workflows.change.interface import Change, Dialog, Origin
 
 if TYPE_CHECKING:
@@ -57,7 +57,7 @@ async def ending_with_way_back(
     if context.state.read(GIVEN_UP):
         await find_unrecorded_places(context)
         show_way_back(context, dialog)
-        if unfinished(context.state) is None:
+        if begun(context.state) is None:  # or more data is yet to be set aside
             context.state.write(GIVEN_UP, ())
 
 

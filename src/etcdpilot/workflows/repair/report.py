@@ -58,8 +58,8 @@ class RepairReport:
         self.changes.append(step.title)
         self.steps.append(step.title)
         match step:
-            case MoveDataAside() if self.kept_at.get(step.member, "").startswith(f"{step.path}/"):
-                self.kept.append((step.member, self.kept_at[step.member]))  # in a mount point
+            case MoveDataAside() if self.kept_at.get(step.member):
+                self.kept.append((step.member, self.kept_at[step.member]))
             case MoveDataAside():
                 self.kept.append((step.member, step.wording.aside_place.format(path=step.path)))
             case KeepCopy() | KeepDeletedFiles(is_repeated=False):
