@@ -76,7 +76,7 @@ guard() {
     [ "member.$(cat -- "${copy%/*}/member.repair/stamp" 2>/dev/null)" != "${copy##*/}" ] || hold rebuild
     ! open_inodes | has_own || hold open
     for_parts of_kind database require_unlocked || exit
-    fingerprint=$(for_files describe | cksum) || exit
+    fingerprint=files:$(for_files describe) || exit
     [ "${expected:-$fingerprint}" = "$fingerprint" ] || hold changed
     say fingerprint "$fingerprint"
 }
