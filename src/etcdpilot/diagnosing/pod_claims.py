@@ -2,13 +2,15 @@
 
 from collections.abc import Iterator
 from dataclasses import replace
+from urllib.parse import urlsplit
 
-from etcdpilot.diagnosing.cluster_state import CLUSTER, quorum_of
+from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, quorum_of, standing
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.pod_claims import DELETED_CLAIM, KEEP_DISK, check_of_volumes
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.judged_advice import AdvisedCluster
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.managers import BACKUP_FIRST
 from etcdpilot.model.spec.pod_manager import InPods, MemberVolume
@@ -92,3 +94,37 @@ def scaled_down(manager: InPods, evidence: ClusterEvidence) -> Iterator[Finding]
             manager.restoring,
         ),
     )
+
+
+def with_volumes_at_risk(cluster: AdvisedCluster, evidence: ClusterEvidence) -> AdvisedCluster:
+    manager, pods = evidence.manager, evidence.pods.pods if evidence.pods else ()
+    working = {each.name for each in evidence.members if each.signs.reads}
+    fragile = [pod.member for pod in pods if pod.data_volume and pod.member in working]
+    only_copies = dict(cluster.only_copies)
+    if isinstance(manager, InPods):
+        fragile += (each.member for each in manager.volumes if each.doomed)
+        only_copies.update(claims_left_out(manager, evidence))
+    return replace(
+        cluster,
+        aliases={**cluster.aliases, **{pod.name: pod.member for pod in pods}},
+        only_copies=only_copies,
+        fragile={**cluster.fragile, **dict.fromkeys(fragile, FIRST_KEEP)},
+    )
+
+
+def claims_left_out(manager: InPods, evidence: ClusterEvidence) -> Iterator[tuple[str, Remedy]]:
+    """Name the members without whose data the others may have begun again.
+
+    In the list of such a new cluster, the pod with the old volume has never started, and so has
+    no name. Only its peer URL shows which it is.
+    """
+    if not quorum_of(evidence).holds:
+        return
+    for member in members_of(evidence):
+        if not (member.entry and member.is_voter and standing(member, evidence).has_failed):
+            continue
+        pods = ((urlsplit(url).hostname or "").partition(".")[0] for url in member.entry.peer_urls)
+        for volume in filter(None, map(manager.volume_of, (member.name, *pods))):
+            if volume.is_older or not member.entry.client_urls:
+                doubt = f"The claim {volume.claim} may hold the only copy of your keys."
+                yield member.name, Remedy(doubt, manager.replacement(volume.member))

@@ -7,7 +7,7 @@
 Whoever gives advice does not know how the user has selected the cluster. Whoever shows it passes a
 `Selection` to `rendered`. An f-string would turn advice into text too early, so use `+`.
 
-A step by hand that disturbs a member carries its `Action`, through `Command.doing` or `instruct`.
+A step that disturbs a member carries its `HandAction`, through `Command.doing` or `instruct`.
 `model/reports/judged_advice.py` judges these. Any that it has not seen is shown with its condition.
 """
 
@@ -52,7 +52,7 @@ class Act(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Action:
+class HandAction:
     act: Act
     members: tuple[str, ...] = ()  # empty: those that the advice is about, or any
     release: tuple[int, int] | None = None  # the minor release at which an upgrade ends
@@ -74,7 +74,7 @@ class Instruction(str):
     """Text that asks for actions, each with the number of its line. `+` keeps them."""
 
     __slots__ = ("placed",)
-    placed: tuple[tuple[int, Action], ...]
+    placed: tuple[tuple[int, HandAction], ...]
 
     def __add__(self, other: str) -> str:
         return continued(self, other) if isinstance(other, str) else NotImplemented
@@ -88,16 +88,16 @@ def instruct(
 ) -> str:
     """Say what a sentence asks for: `instruct("Restart it.", Act.RESTART, on=[name])`."""
     members = tuple(on)
-    return with_placed(text, ((0, Action(act, members, release)) for act in acts))
+    return with_placed(text, ((0, HandAction(act, members, release)) for act in acts))
 
 
-def with_placed(text: str, placed: Iterable[tuple[int, Action]]) -> str:
+def with_placed(text: str, placed: Iterable[tuple[int, HandAction]]) -> str:
     instruction = Instruction(text)
     instruction.placed = tuple(placed)
     return instruction if instruction.placed else str(text)
 
 
-def placed_in(text: str) -> tuple[tuple[int, Action], ...]:
+def placed_in(text: str) -> tuple[tuple[int, HandAction], ...]:
     return text.placed if isinstance(text, Instruction) else ()
 
 
@@ -164,7 +164,7 @@ class Command:
     selects: bool = True  # False: it needs no cluster, such as for a backup in a file
     final: bool = False  # it fits the release of this cluster: see `model/state/upgrade_first.py`
     resumes: bool = False  # `apply`, or the running command if `apply` would not finish that
-    actions: tuple[Action, ...] = field(default=(), compare=False)
+    actions: tuple[HandAction, ...] = field(default=(), compare=False)
 
     def __init__(self, template: str = "", /, *values: object, **fields: Any) -> None:
         own = {"words": tuple(words_of(template, values)), "actions": ()}
@@ -194,7 +194,7 @@ class Command:
     def doing(self, *acts: Act, on: Iterable[str] = ()) -> Command:
         """Say what it does to members. Our own commands need not: they make a plan."""
         members = tuple(on)
-        return replace(self, actions=tuple(Action(act, members) for act in acts))
+        return replace(self, actions=tuple(HandAction(act, members) for act in acts))
 
     def option(self, name: str, /, *values: object) -> Command:
         """With this option once for each value that is not None or empty."""
@@ -369,10 +369,10 @@ class Remedy:
         return Remedy(parts, edits=self.edits)
 
     @property
-    def actions(self) -> tuple[Action, ...]:
+    def actions(self) -> tuple[HandAction, ...]:
         return tuple(action for part in self.parts for action in actions_in(part))
 
-    def with_actions(self, instead: Callable[[Action], Action | None]) -> Remedy:
+    def with_actions(self, instead: Callable[[HandAction], HandAction | None]) -> Remedy:
         def changed(part: Part) -> Part:
             if isinstance(part, Command):
                 return replace(part, actions=tuple(filter(None, map(instead, part.actions))))
@@ -468,7 +468,7 @@ def cleaned(advice: Advice) -> Remedy:
     return Remedy(advice).reworded(clean)
 
 
-def actions_in(part: Part) -> tuple[Action, ...]:
+def actions_in(part: Part) -> tuple[HandAction, ...]:
     return part.actions if isinstance(part, Command) else tuple(x for _, x in placed_in(part))
 
 

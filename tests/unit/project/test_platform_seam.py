@@ -38,7 +38,7 @@ ABOUT_PODS = {
     "planning/commands/chart_migration.py",
 }
 # The core hands over to those modules with these names, whatever the platform is.
-ENTRY_POINTS = {"RetireOldPod", "with_pod_findings", "with_pod_gaps"}
+ENTRY_POINTS = {"RetireOldPod", "with_pod_findings", "with_pod_gaps", "with_pod_volumes"}
 # Tests for pods are counted outside these packages, and outside modules that are named after pods.
 NOT_COUNTED = (*CORE, "platforms/", "drivers/", "kube/", "libs/")
 TESTS_FOR_PODS = 84  # may only fall

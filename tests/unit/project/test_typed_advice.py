@@ -1,5 +1,5 @@
-"""Advice that stops, restarts, removes or upgrades a member, or renames its data, says so as an
-`Action`. Only then is it judged, or shown with its condition: see `model/reports/judged_advice.py`.
+"""Advice that stops, restarts, removes or upgrades a member, or renames its data, says so as a
+`HandAction`. Only then is it judged, or shown with its condition: see `judged_advice`.
 """
 
 import ast

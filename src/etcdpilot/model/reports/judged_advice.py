@@ -15,9 +15,9 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import (
     SOME_MEMBER,
     Act,
-    Action,
     Advice,
     Command,
+    HandAction,
     Part,
     Remedy,
     actions_in,
@@ -111,12 +111,12 @@ def alternatives(remedy: Remedy) -> list[list[Line]]:
     return ways
 
 
-def actions_of(line: Line, cluster: AdvisedCluster) -> Iterator[Action]:
+def actions_of(line: Line, cluster: AdvisedCluster) -> Iterator[HandAction]:
     for part in line:
         actions = actions_in(part)
         if isinstance(part, Command) and (act := OWN_ACTS.get(part.verb)):
             names = tuple(each for each in part.arguments[:1] if isinstance(each, str))
-            actions = (Action(act, names),) if names or act is Act.COPY else ()
+            actions = (HandAction(act, names),) if names or act is Act.COPY else ()
         for action in actions:
             yield replace(action, members=tuple(map(cluster.name_of, action.members)))
 
@@ -133,7 +133,7 @@ class Rehearsal:
 
     def __init__(self, cluster: AdvisedCluster, *, has_edits: bool) -> None:
         self.cluster, self.members = cluster, cluster.members
-        self.later: list[Action] = []
+        self.later: list[HandAction] = []
         self.costs: list[str] = []
         self.stopped: set[str] = set()
         self.is_rebuild = False  # the reader gives up the cluster as it is, as in a restore
@@ -151,7 +151,7 @@ class Rehearsal:
             printed.insert(number, task)
         return Remedy(*printed, *dict.fromkeys(self.costs))
 
-    def take(self, action: Action) -> Iterator[Advice]:
+    def take(self, action: HandAction) -> Iterator[Advice]:
         act, names = action.act, [each for each in action.members if each != SOME_MEMBER]
         if act is Act.KEEP:
             self.is_rebuild = True
