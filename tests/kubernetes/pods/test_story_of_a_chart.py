@@ -15,6 +15,7 @@ from lab.hosts.kubernetes.playground import Playground
 from tests.hosts.host_option import lines_of
 from tests.kubernetes.nodes import Finding, problems_in
 from tests.support.guides import Guide
+from tests.support.way_back import WITH_LOSS, printed_way_back
 
 pytestmark = [needs_helm, pytest.mark.timeout(1800)]
 
@@ -33,7 +34,7 @@ def release(
 
 def test_a_lost_member_and_a_lost_majority_cost_no_write(release: ChartRelease) -> None:
     ledger = Ledger(release)
-    for stage in (check_health, back_up, lose_a_member, lose_the_majority):
+    for stage in (check_health, back_up, lose_a_member, lose_the_majority, regret):
         ledger.write(stage.__name__)
         stage(release)
         ledger.verify()
@@ -125,6 +126,16 @@ def lose_the_majority(release: ChartRelease) -> None:
     assert namespace.get("statefulset", "etcd")["spec"] == before
     assert list(namespace.volume_of("data-etcd-0").glob("member.aside-*/wal/*.wal"))
     eventually(lambda: len(namespace.list("pods")) == 3)
+
+
+def regret(release: ChartRelease) -> None:
+    """The healthy cluster gets the data from before the rebuild, and then goes back."""
+    run = partial(release.namespace.laptop.run, timeout=2 * PATIENCE)
+    (kept,) = release.namespace.volume_of("data-etcd-0").glob("member.aside-*")
+    rebuild = printed(release, "etcdpilot repair --rebuild --pods")
+    wrong = run(*rebuild, "--backup", f"etcd-0:/bitnami/etcd/{kept.name}", *WITH_LOSS)
+    assert "regret" not in eventually(partial(release.etcdctl, 0, "get", "--prefix", "/ledger/"))
+    run(*printed_way_back(wrong.stdout).restore, *WITH_LOSS)
 
 
 def test_etcdctl_works_as_env_prints_it(release: ChartRelease) -> None:
