@@ -59,11 +59,14 @@ class Machines(ABC):
 
     def databases(self, name: str) -> dict[str, frozenset[str]]:
         """Return the writes of each directory with `snap/db`, in and beside its data directory."""
-        search = f"find {self.surroundings(name)} -path '*/snap/db' 2>/dev/null; true"
-        return {
-            path.removesuffix("/snap/db"): frozenset(self.shell(name, writes_in(path)).split())
-            for path in self.shell(name, search).split()
-        }
+        search = (
+            f"find {self.surroundings(name)} -path '*/snap/db' -exec grep -aoH '{WRITE}' {{}} +"
+        )
+        databases: dict[str, frozenset[str]] = {}
+        for line in self.shell(name, f"{search} 2>/dev/null; true").splitlines():
+            place, _, write = line.partition("/snap/db:")
+            databases[place] = databases.get(place, frozenset()) | {write}
+        return databases
 
     def surroundings(self, name: str) -> str:
         return f"{self.data(name)}*"
