@@ -19,6 +19,7 @@ from tests.hosts.rotated_ca import assert_old_ca_refused
 from tests.hosts.story import Ledger, Reader
 from tests.support.etcd_archive import Release
 from tests.support.guides import Guide
+from tests.support.way_back import HEADING, printed_way_back
 
 FIRST_RELEASE = "3.5.35"
 
@@ -130,16 +131,21 @@ def lose_the_majority(reader: Reader, ledger: Ledger) -> None:
 
 
 def restore(reader: Reader, ledger: Ledger) -> None:
-    """The deleted keys return, and the write after the backup is lost, as the guide warns."""
+    """The deleted keys return, and the write after the backup is lost. Then that is undone."""
     reader.follow("backups", "etcdpilot backup save")
     backed_up = set(ledger.keys)
     ledger.etcdctl(ledger.hosts[0], "del", "/", "--prefix")
     ledger.keys.clear()
     ledger.check("deletion")
-    reader.follow("restore", "etcdpilot restore latest")
-    ledger.keys = backed_up
+    ledger.etcdctl(ledger.hosts[0], "put", "/app/late", "1")  # the ledger has only test keys
+    restored = reader.follow("restore", "etcdpilot restore latest")
+    given_up, ledger.keys = ledger.keys, backed_up
     assert all("etcd.aside-" in host.output_of("ls /var/lib") for host in ledger.hosts)
     reader.follow("restore", "etcdpilot backup save")
+    ledger.check("regret")
+    undone = reader.site.run(*printed_way_back(restored).restore, "--yes-i-mean", reader.site.name)
+    assert HEADING in undone.stdout
+    ledger.keys = given_up
 
 
 def repair_on_new_hosts(reader: Reader, new_hosts: dict[str, Host]) -> None:
