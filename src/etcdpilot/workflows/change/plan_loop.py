@@ -15,7 +15,7 @@ from etcdpilot.model.plans.events import Done, Event, Planned
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.plans.saved_plans import first_difference, without_reason
 from etcdpilot.model.state.installed import manager_of
-from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.step_facts import DataEffect, Trait, affected
 from etcdpilot.planning.commands.external import without_hosts
 from etcdpilot.rendering import first_release
 from etcdpilot.state.runs import RunRecord
@@ -115,7 +115,12 @@ async def plan_if_allowed(
     context.clearance = None
     plan = await change.limit(context, await change.plan(context))
     plan = replace(plan, warnings=(*plan.warnings, *cautions))
-    if plan.steps and is_trial and context.installed:
+    if (
+        is_trial
+        and context.installed
+        and affected((x.step for x in plan.steps), DataEffect.REOPENS)
+    ):
+        # Only for members that work is this one request. Other stops are judged in the real plan.
         from etcdpilot.workflows.change.gate import with_stops_judged
 
         plan = await with_stops_judged(plan, context)
