@@ -14,6 +14,7 @@ from tests.hosts.broken_cluster import files_of
 from tests.hosts.host_option import problems
 from tests.hosts.story import Ledger, Reader
 from tests.hosts.tutorial_cluster import Tutorial
+from tests.support.way_back import HEADING, WITH_LOSS, printed_way_back
 
 CLIENTS = ("Requires", "BindsTo")  # units that depend on etcd in these ways
 DOCTOR = ("existing-clusters", "etcdpilot doctor --host 10.0.1.10")
@@ -25,7 +26,7 @@ def test_a_cluster_of_others_keeps_its_writes_through_two_outages(
     three_hosts: Lab, tmp_path: Path
 ) -> None:
     reader, ledger = build_with_another_tool(three_hosts, tmp_path)
-    for stage in (examine_the_sound_cluster, lose_a_member, lose_the_majority):
+    for stage in (examine_the_sound_cluster, lose_a_member, lose_the_majority, regret):
         stage(reader, ledger)
         ledger.check(stage.__name__)
 
@@ -48,7 +49,8 @@ def examine_the_sound_cluster(reader: Reader, ledger: Ledger) -> None:
     reader.follow("existing-clusters", "etcdpilot backup save etcd.db --host")
     snapshot = reader.site.folder / "etcd.db"
     reader.site.lab.controller([ETCD.directory / "etcdutl", "snapshot", "status", snapshot])
-    assert "Nothing needs a repair" in reader.follow(*REPAIR)
+    needless = "--rebuild --accept-data-loss --backup etcd.db"
+    assert "Nothing needs a repair" in reader.follow(*REPAIR, needless)
     assert [state_of(host) for host in ledger.hosts] == before
 
 
@@ -81,7 +83,7 @@ def lose_the_majority(reader: Reader, ledger: Ledger) -> None:
         survivor.run(
             f"echo '{unit}' >/run/systemd/system/{client}.service; systemctl start {client}"
         )
-    reader.follow(*REPAIR)
+    assert HEADING not in reader.follow(*REPAIR)
     assert [survivor.show(each, "ActiveState") for each in CLIENTS] == ["active"] * 2
     survivor.run(f"systemctl stop {' '.join(CLIENTS)}")
     assert [files_of(host) for host in ledger.hosts] == files
@@ -91,6 +93,20 @@ def lose_the_majority(reader: Reader, ledger: Ledger) -> None:
     )
     reader.site.run("-f", str(cluster_file), "health")
     reader.follow(*DOCTOR)
+
+
+def regret(reader: Reader, ledger: Ledger) -> None:
+    """The healthy cluster gets the data from before the rebuild, and then goes back."""
+    first, site = ledger.hosts[0], reader.site
+    files = [files_of(host) for host in ledger.hosts]
+    repair = (*reader.guide(REPAIR[0]).arguments(REPAIR[1]), "--rebuild", *WITH_LOSS, "--backup")
+    path = first.output_of(f"ls -d {ETCDADM.data}/member.aside-*").split()[-1]
+    wrong = site.run(*repair, f"etcd-1:{path}", timeout=600)
+    assert "lose_the_majority" not in ledger.etcdctl(first, "get", "/", "--prefix", "--keys-only")
+    revision = ledger.status(first)["header"]["revision"]
+    site.run(*printed_way_back(wrong.stdout).restore, *WITH_LOSS, timeout=600)
+    assert ledger.status(first)["header"]["revision"] > revision
+    assert [files_of(host) for host in ledger.hosts] == files
 
 
 def lose_data(host: Host) -> None:

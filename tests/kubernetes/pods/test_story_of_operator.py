@@ -44,9 +44,10 @@ def test_a_cluster_keeps_every_write_from_its_installation_to_its_restore(demo: 
         upgrade_once_that_volume_is_safe(demo)
     with demo.writing():
         lose_a_claim(demo)
-    lose_the_majority(demo)
+    kept_claim = lose_the_majority(demo)
     write_what_only_the_recording_has(demo)
     lose_all_data_and_restore(demo)
+    regret(demo, kept_claim)
 
 
 def install(demo: GuidedCluster) -> None:
@@ -153,7 +154,7 @@ def lose_a_claim(demo: GuidedCluster) -> None:
     assert [name for name, new in demo.member_ids().items() if new != old[name]] == ["etcd-2"]
 
 
-def lose_the_majority(demo: GuidedCluster) -> None:
+def lose_the_majority(demo: GuidedCluster) -> str:
     """One member loses its claim. Another finds its volume empty, and must not start with it."""
     cluster_id, surviving_claim = demo.status["clusterID"], demo.claim_of("etcd-2")
     with demo.paused():  # or the first might be replaced before the second fails
@@ -170,6 +171,7 @@ def lose_the_majority(demo: GuidedCluster) -> None:
     demo.require_every_write()
     assert demo.claim_of("etcd-2") != surviving_claim
     assert list(demo.namespace.volume_of(surviving_claim).glob("*/data/member/wal/*.wal"))
+    return surviving_claim
 
 
 def write_what_only_the_recording_has(demo: GuidedCluster) -> None:
@@ -189,6 +191,23 @@ def lose_all_data_and_restore(demo: GuidedCluster) -> None:
     assert demo.wait_for_plan(besides=proposal["digest"])["request"] == proposal["request"]
     demo.see_through(lambda: approve_with_kubectl(demo))
 
+    demo.require_every_write()
+
+
+def regret(demo: GuidedCluster, kept_claim: str) -> None:
+    """The cluster gets the data from before its recovery, and then goes back as its status says."""
+
+    def carry_out(request: str) -> None:
+        last = demo.status["approval"]["digest"]
+        demo.shell(request)
+        demo.wait_for_plan(besides=last)
+        demo.see_through(lambda: approve_with_kubectl(demo))
+
+    assert "wayBack" not in demo.status
+    annotate = "kubectl annotate --overwrite etcdcluster demo etcdpilot.invalid/request"
+    carry_out(f"{annotate}='restore etcd-2:pvc/{kept_claim}'")
+    (way,) = demo.status["wayBack"]
+    carry_out(next(line for line in way["advice"].splitlines() if "kubectl " in line))
     demo.require_every_write()
 
 

@@ -467,6 +467,8 @@ def test_an_approval_restores_a_backup_only_once(server: Server):
     assert "/plans/" in page
     assert server.ended(page)["error"] is None
     assert keys_below(server, "/restored") == {"/restored": "saved"}
+    (way,) = until(lambda: server.ended(page)["way_back"], PATIENCE)
+    assert "/restored" in server.cluster.run("backup", "diff", way["copy"]).out
     server.cluster.run("kv", "put", "/restored", "newest")
     assert "/plans/" not in server.ask("POST", "/c/dev/plan", form)[1]["location"]
     assert keys_below(server, "/restored") == {"/restored": "newest"}
