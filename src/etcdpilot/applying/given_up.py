@@ -23,7 +23,7 @@ from etcdpilot.model.reports.copies import DataCopy, compare
 from etcdpilot.model.reports.given_up import as_sides
 from etcdpilot.model.reports.raft_logs import RaftLog, Relation
 from etcdpilot.model.reports.starts import DataReport
-from etcdpilot.model.state.restore_record import KUBERNETES, Restore, RestoreSource
+from etcdpilot.model.state.restore_record import REGISTRY_PREFIX, Restore, RestoreSource
 from etcdpilot.model.steps.restore_steps import RESCUED
 from etcdpilot.observing.keys.key_counts import count_differences
 from etcdpilot.observing.keys.kubernetes_keys import serves_kubernetes
@@ -146,7 +146,7 @@ async def judge_old_members(
             continue
         elif goes_beyond(data, source):
             ahead[name] = copy.with_files(data)
-            is_of_kubernetes |= any(each.key.startswith(KUBERNETES) for each in data.writes)
+            is_of_kubernetes |= any(each.key.startswith(REGISTRY_PREFIX) for each in data.writes)
     copies = []
     for name in (each for each in old if leaders[each] in ahead):
         status = answers.statuses.get(name)

@@ -24,7 +24,7 @@ from etcdpilot.model.etcd.answers import Access, Permission
 from etcdpilot.model.etcd.revisions import BUMP, RevisionFloor
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.spec.users import AuthObservation, RoleSpec
-from etcdpilot.model.state.restore_record import KUBERNETES, Programs, RestoreSource
+from etcdpilot.model.state.restore_record import REGISTRY_PREFIX, Programs, RestoreSource
 from etcdpilot.observing.members.users import grant_of
 from etcdpilot.state.places import FETCHED
 
@@ -224,7 +224,7 @@ def find_programs(live: Mapping[bytes, bytes]) -> Programs:
     )
     return Programs(
         patroni=tuple(prefix.decode(errors="replace") for prefix in patroni),
-        kubernetes=any(key.startswith(KUBERNETES) for key in live),
+        kubernetes=any(key.startswith(REGISTRY_PREFIX) for key in live),
     )
 
 

@@ -26,7 +26,7 @@ V2_IS_MISSING = "A snapshot contains only v3 keys, not those of etcd's v2 API."
 V2_ELSEWHERE = f"Only the backups of {mention('backup save')} and of upkeep have the v2 keys."
 V2_IS_NOT_SAVED = f"{V2_IS_MISSING} This cluster serves that API. {V2_ELSEWHERE}"
 
-KUBERNETES = b"/registry/"  # begins its keys
+REGISTRY_PREFIX = b"/registry/"  # begins the keys of an API server
 MiB = 1 << 20
 
 

@@ -4,7 +4,7 @@ from contextlib import suppress
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.model.errors import ClusterFailed
-from etcdpilot.model.state.restore_record import KUBERNETES
+from etcdpilot.model.state.restore_record import REGISTRY_PREFIX
 
 SECONDS = 2.0
 
@@ -14,7 +14,12 @@ async def serves_kubernetes(connection: ClusterConnection) -> bool:
     with suppress(ClusterFailed):
         if connection.endpoints:
             answer = await connection.client().kv.range(
-                KUBERNETES, prefix=True, limit=1, keys_only=True, serializable=True, timeout=SECONDS
+                REGISTRY_PREFIX,
+                prefix=True,
+                limit=1,
+                keys_only=True,
+                serializable=True,
+                timeout=SECONDS,
             )
             return bool(answer.kvs)
     return False
