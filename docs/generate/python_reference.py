@@ -68,7 +68,7 @@ def members_of(kind: type) -> Iterator[tuple[str, Any]]:
         member = inspect.getattr_static(kind, name)
         function = getattr(member, "fget", None) or getattr(member, "__func__", member)
         is_ours = inspect.isfunction(function) and str(function.__module__).startswith("etcdpilot")
-        if is_ours and not name.startswith("_") and name != "kv":
+        if is_ours and not name.startswith("_") and name not in ("kv", "with_loss"):
             yield name, member if isinstance(member, property) else function
 
 

@@ -3,7 +3,6 @@
 from contextlib import suppress
 
 from etcdpilot.applying.context import StepContext
-from etcdpilot.applying.given_up import judge_if_returned
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.data_files import KEEP_COPY
 from etcdpilot.hosts.interface import COPY_SECONDS
@@ -35,6 +34,10 @@ async def renamed(name: str, path: str, suffix: str, context: StepContext) -> st
 
 
 async def move_aside(step: MoveDataAside, context: StepContext) -> None:
+    from etcdpilot.applying.given_up import (
+        judge_if_returned,
+    )  # a first start must not wait for gRPC
+
     await judge_if_returned(step.member, context)
     kept = await renamed(step.member, step.path, time_suffix(context), context)
     if kept:

@@ -29,11 +29,11 @@ from etcdpilot.workflows.context.cluster_context import open_cluster
 from etcdpilot.workflows.context.copy_sites import (
     LOGIN_SECONDS,
     CopySite,
-    chart_sites,
     installed_sites,
     sites_of,
 )
 from etcdpilot.workflows.context.kept_copies import copies_at, copies_in_state, fetched_copy
+from etcdpilot.workflows.context.pod_sites import foreign_sites
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.context.state_places import state_of
 
@@ -60,11 +60,9 @@ async def selected_sites(
         async with open_cluster(cluster.wanted, cluster.state) as context:
             context.hosts.login_seconds = login_seconds
             yield await sites_of(context), context.state
-    elif cluster.in_pods is not None:
-        yield chart_sites(cluster.in_pods, tools_image), None
     else:
-        installed = replace(cluster, user=None).config().installed
-        yield installed_sites(installed), StateFolder(cluster.state) if cluster.state else None
+        sites = foreign_sites(replace(cluster, user=None).config(), cluster.in_pods, tools_image)
+        yield sites, StateFolder(cluster.state) if cluster.state else None
 
 
 def directory_site(path: str, wal_dir: str | None) -> CopySite:

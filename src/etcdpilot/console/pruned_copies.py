@@ -91,9 +91,8 @@ class PruneRequest:
                 installed = cluster.config().installed
                 with suppress(EtcdpilotError):
                     context = await stack.enter_async_context(opened(cluster, cluster))
-                if cluster.in_pods is not None:
-                    namespace = cluster.in_pods.kubectl.namespace
-                else:
+                namespace = next((each.namespace for each in sites), "")
+                if all(each.access.sees_machine for each in sites):
                     machines = [x.machine for x in installed if x.name not in kept.unexamined]
             home = Path(call.state) if call.state and self.data_dir else None
             pruner = CopyPruner(kept, sites, context, self.names, self.accepts_loss)

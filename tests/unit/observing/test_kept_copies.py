@@ -5,6 +5,7 @@ import fcntl
 import os
 import subprocess
 from contextlib import asynccontextmanager
+from dataclasses import replace
 
 import pytest
 
@@ -30,8 +31,7 @@ from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.spec.backups import BackupKeys
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.workflows.context import kept_copies
-from etcdpilot.workflows.context.copy_sites import CopySite
+from etcdpilot.workflows.context.copy_sites import ON_VOLUME, CopySite
 from etcdpilot.workflows.context.kept_copies import copies_at, copies_in_state, opened_at
 
 RUN = LocalMachine().run
@@ -211,9 +211,9 @@ def test_a_silent_host_is_named(tmp_path, monkeypatch):
     async def silent():
         yield await asyncio.Event().wait()
 
-    monkeypatch.setattr(kept_copies, "POD_SECONDS", 0.01)
+    impatient = replace(ON_VOLUME, seconds=0.01)
     write_data(tmp_path / "etcd.old")
-    other = CopySite(StartQuestion("b", {}, "/data", LogSource()), silent, needs_pod=True)
+    other = CopySite(StartQuestion("b", {}, "/data", LogSource()), silent, access=impatient)
     kept = asyncio.run(copies_at([other, site_in(tmp_path)]))
     assert len(kept.copies) == 1 and list(kept.unexamined) == ["b"]
 

@@ -69,7 +69,7 @@ VARIANTS = {
     "recover password": ["--allow-interruption"],
     "recover quorum": RECOVERY,
     "restart": ["--member etcd-1", "--member etcd-0 --member etcd-1"],
-    "restore": ["--lost etcd-1", "--keep-revisions"],
+    "restore": ["--lost etcd-1", "--keep-revisions", "--cancel"],
     "up": [],
     "upgrade 3.6.17": ["--etcd-dir new", "--drop-v2", "--drop-v2 --v2-export keys.json"],
 }

@@ -97,7 +97,9 @@ async def test_a_rebuild_in_place_copies_them_before_the_stop(holder, tmp_path, 
     place = StartQuestion("a", {}, f"{tmp_path}/data", LogSource(container=("docker", "a")))
     engine = Mock(stop=AsyncMock(side_effect=lambda _: holder.kill()))
     rebuild = Rebuild({"a": MemberData(LocalMachine().run, place)}, engine)
-    stop, *_ = await rebuild.steps(AsyncMock(return_value=Mock(peer_urls={"a": ()})))
+    stop, *_ = await rebuild.steps(
+        AsyncMock(return_value=Mock(peer_urls={"a": ()}, snapshot=tmp_path))
+    )
 
     await rebuild.take(stop.action)
 

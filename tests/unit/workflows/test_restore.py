@@ -9,7 +9,7 @@ from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import AsyncMock, MagicMock
+from unittest.mock import AsyncMock, MagicMock, Mock
 
 import pytest
 from hypothesis import given, settings
@@ -282,8 +282,10 @@ def test_a_recovery_looks_at_the_survivors_unless_the_old_cluster_was_stopped(
     recovery = QuorumRecovery(RestoreOptions("recover quorum"), None, nothing, nothing)
     monkeypatch.setattr(recovery, "collect", collected := AsyncMock())
     monkeypatch.setattr(restore_plans, "settle_above_all_revisions", AsyncMock())
+    monkeypatch.setattr(restore_plans, "look_before", AsyncMock())
     monkeypatch.setattr(restore_plans, "plan", AsyncMock())
-    context: Any = SimpleNamespace(state=state)
+    monkeypatch.setattr(recovery, "narrowed", Mock())
+    context: Any = SimpleNamespace(state=state, clearance=Mock())
     asyncio.run(recovery.plan(context))
     assert collected.called is not stopped
 

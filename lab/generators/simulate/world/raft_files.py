@@ -15,7 +15,7 @@ from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog
 from etcdpilot.model.reports.starts import Damage, DataReport, StartFault
 from etcdpilot.model.steps.steps import KEPT_COPY
 from etcdpilot.observing.starts.kept_copies import DataOwner
-from etcdpilot.observing.starts.last_revision import LastRevision
+from etcdpilot.observing.starts.last_revision import RevisionInFiles
 from lab.generators.simulate.world.salvage import DAMAGED
 
 LISTED = {}  # what the script LIST has just found, by the number that it printed
@@ -47,7 +47,7 @@ def read_revision(files, _read):
     data = INODES[files.database.inode]
     if data.is_damaged:
         raise ValueError("its database is damaged")
-    return LastRevision(data.store.revision, True, data.store.auth_revision)
+    return RevisionInFiles(data.store.revision, True, data.store.auth_revision)
 
 
 async def fetch_kept(world, _run, _member, files, into):

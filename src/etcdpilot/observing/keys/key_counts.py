@@ -80,7 +80,7 @@ async def read_side(side: Side, prefix: bytes, into: HashedKeys) -> int:
         return 0
     if isinstance(side, Path):
         return await read_snapshot(side, prefix, into)
-    return await read_member(side, prefix, into)
+    return await read_served(side, prefix, into)
 
 
 async def read_snapshot(path: Path, prefix: bytes, into: HashedKeys) -> int:
@@ -99,7 +99,7 @@ async def read_snapshot(path: Path, prefix: bytes, into: HashedKeys) -> int:
         return read_revisions(database).current
 
 
-async def read_member(member: CoreClient, prefix: bytes, into: HashedKeys) -> int:
+async def read_served(member: CoreClient, prefix: bytes, into: HashedKeys) -> int:
     """Read all keys at one revision. If that is compacted meanwhile, go on at a newer one."""
     is_small = await size_of(member) <= SMALL_DATABASE
     pager = Pager(*key_range(prefix, True, b""), LARGEST_PAGE if is_small else CAUTIOUS_PAGE)

@@ -29,7 +29,7 @@ from etcdpilot.observing.starts.kept_layout import (
     reason_in_name,
     time_in_name,
 )
-from etcdpilot.observing.starts.last_revision import LastRevision, last_revision
+from etcdpilot.observing.starts.last_revision import RevisionInFiles, last_revision
 
 DATABASE = re.compile(r"\.?db($|[._~-])")
 DEFAULT_PEER_URL = "http://localhost:2380"
@@ -195,7 +195,7 @@ async def described(
     return replace(copy, revision=revision, is_estimate=not is_exact, auth_revision=of_auth)
 
 
-def read_revision(files: KeptFiles, read: ReadPiece) -> LastRevision:
+def read_revision(files: KeptFiles, read: ReadPiece) -> RevisionInFiles:
     """Raise ValueError if only a salvage could tell."""
     if files.database is None or not files.database.size:
         raise ValueError("it has no database")

@@ -22,7 +22,7 @@ TAIL = 4 * BLOCK
 RECENT_REVISIONS, RECENT_BYTES = 2000, 2 << 20  # of the database, to decide transactions
 
 
-class LastRevision(NamedTuple):
+class RevisionInFiles(NamedTuple):
     number: int
     is_exact: bool
     of_auth: int = 1  # grows with each change of users and roles
@@ -69,7 +69,9 @@ class RecentKeys:
         ]
 
 
-def last_revision(database: BoltFile, logs: Sequence[ListedFile], read: ReadPiece) -> LastRevision:
+def last_revision(
+    database: BoltFile, logs: Sequence[ListedFile], read: ReadPiece
+) -> RevisionInFiles:
     """Count all entries of the WAL, as a restore does: the last ones may have been acknowledged.
 
     It is not exact if a transaction or a deletion depends on keys that were not read.
@@ -77,7 +79,7 @@ def last_revision(database: BoltFile, logs: Sequence[ListedFile], read: ReadPiec
     revisions, applied = read_revisions(database), read_progress(database).consistent_index
     entries = entries_after(applied, logs, read)
     if not entries or entries[-1].number != applied + len(entries):
-        return LastRevision(revisions.current, not entries, read_tables(database).auth_revision)
+        return RevisionInFiles(revisions.current, not entries, read_tables(database).auth_revision)
     result = replayed(database, entries, RecentKeys(revisions.current))
     if result.is_exact:
         return result
@@ -86,7 +88,7 @@ def last_revision(database: BoltFile, logs: Sequence[ListedFile], read: ReadPiec
     return replayed(database, entries, keys)
 
 
-def replayed(database: BoltFile, entries: Iterable[RaftEntry], keys: RecentKeys) -> LastRevision:
+def replayed(database: BoltFile, entries: Iterable[RaftEntry], keys: RecentKeys) -> RevisionInFiles:
     tables = {x.name: dict(database.items(x)) for x in database.buckets() if x.name != KEYS}
     machine = StateMachine(tables, keys, max(read_revisions(database).compacted, 0))
     is_exact = True
@@ -94,12 +96,12 @@ def replayed(database: BoltFile, entries: Iterable[RaftEntry], keys: RecentKeys)
         try:
             outcome = machine.apply(entry)
         except UnknownRequest:
-            return LastRevision(keys.revision, False, machine.auth.revision)
+            return RevisionInFiles(keys.revision, False, machine.auth.revision)
         if outcome is not None:
             is_exact &= not outcome.may_shift
             keys.revision += bool(outcome.changes or outcome.is_partial)
             keys.last.update((each.key, each) for each in outcome.changes)
-    return LastRevision(keys.revision, is_exact, machine.auth.revision)
+    return RevisionInFiles(keys.revision, is_exact, machine.auth.revision)
 
 
 def entries_after(applied: int, logs: Sequence[ListedFile], read: ReadPiece) -> list[RaftEntry]:

@@ -23,7 +23,8 @@ COMMAND = "restore --cancel"
 
 def cancelling(root: Path) -> Change:
     """Return the change. The restore stays on record until its end, so it can be repeated."""
-    lost = frozenset(interrupted(StateFolder(root)).lost)
+    restore = unfinished(StateFolder(root))
+    lost = frozenset(restore.lost if restore else ())
     return Change(COMMAND, plan, lost=lost, goal=Goal.STOP, then=start_old_members)
 
 
@@ -39,8 +40,9 @@ def interrupted(state: StateFolder) -> Restore:
 
 
 async def plan(context: ClusterContext) -> Plan:
+    restore = interrupted(context.state)
     recorded = planning_input.with_provided(context, remember(context.state, context.identity))
-    return cancel_plan(await restore_plans.look(context, recorded), interrupted(context.state))
+    return cancel_plan(await restore_plans.look(context, recorded), restore)
 
 
 async def start_old_members(context: LockedContext, outcome: ChangeOutcome) -> Change | None:

@@ -90,7 +90,7 @@ class CopyPruner:
     def is_called(self, copy: KeptCopy, name: str) -> bool:
         site, parts = self.site_of(copy), split_name(name)
         if parts is None:
-            is_here = site is None or not (copy.host or site.needs_pod)
+            is_here = site is None or (site.access.sees_machine and not copy.host)
             path = os.path.realpath(name).removesuffix("/member")
             return is_here and path == os.path.realpath(copy.path).removesuffix("/member")
         has_path = copy.path in (parts[1], parts[1].removesuffix("/member"))
@@ -259,9 +259,9 @@ class CopyPruner:
     def members_beside(self, copy: KeptCopy) -> list[StartQuestion]:
         """List every etcd of its machine, also those of other clusters."""
         site = self.site_of(copy)
-        if site is not None and site.needs_pod:
+        if site is not None and not site.access.sees_machine:
             return [site.place]
-        sites = [x for x in self.sites if x.place.host == copy.host and not x.needs_pod]
+        sites = [x for x in self.sites if x.place.host == copy.host and x.access.sees_machine]
         others = (replace(x.place, data=data, options={}) for x in sites for data in x.others)
         return [*(each.place for each in sites), *others]
 

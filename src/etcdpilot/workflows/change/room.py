@@ -35,7 +35,7 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.correction_steps import EmptyMembers
 from etcdpilot.model.steps.member_steps import AddLearner, StartLearner
 from etcdpilot.model.steps.restore_steps import PrepareData, SwitchToRestoredCluster
-from etcdpilot.model.steps.steps import MoveDataAside
+from etcdpilot.model.steps.step_facts import DataEffect
 from etcdpilot.model.units import size
 from etcdpilot.observing.members.member_status import ask_only
 
@@ -161,7 +161,8 @@ async def with_room_to_restore(plan: Plan, context: ClusterContext, source: Rest
 async def with_room_to_join(plan: Plan, context: ClusterContext) -> Plan:
     """Check the members that the plan starts empty, be they ours or corrected in place."""
     steps = [each.step for each in plan.steps]
-    empty = {x.member for x in steps if isinstance(x, AddLearner | MoveDataAside)}
+    empty = {x.member for x in steps if isinstance(x, AddLearner)}
+    empty.update(name for x in steps for name in x.effects.get(DataEffect.SETS_ASIDE, ()))
     own = [x.member for x in steps if isinstance(x, StartLearner) and x.member in empty]
     corrections = [each for x in steps if isinstance(x, EmptyMembers) for each in x.corrections]
     if plan.refusals or not (corrections or (own and context.wanted.has_hosts)):

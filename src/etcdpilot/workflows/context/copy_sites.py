@@ -13,7 +13,7 @@ from etcdpilot.drivers.registry import driver_of
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.hosts.failed_start_scripts import RunScript
-from etcdpilot.model.member_refs import MemberRef, MemberRole, plain_name, read_member
+from etcdpilot.model.member_refs import MemberRef, MemberRole, plain_name, retired
 from etcdpilot.model.reports.kept_copies import CLAIM_PREFIX
 from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
@@ -24,10 +24,23 @@ from etcdpilot.workflows.context.machines import machines_in
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.context.cluster_context import ClusterContext
-    from etcdpilot.workflows.context.over_pods import FoundPods
 
 OpenShell = Callable[..., AbstractAsyncContextManager[RunScript]]  # takes `changes=True` to write
 LOGIN_SECONDS = 3.0
+
+
+@dataclass(frozen=True, slots=True)
+class SiteAccess:
+    """Says how a kind of site is reached, and what its shell sees."""
+
+    seconds: float  # for each answer, and not for the whole search
+    silence: str  # says that none came
+    is_free: bool  # opening the shell creates nothing, so it can be given up at any moment
+    sees_machine: bool  # with the data of other members, and not only its own volume
+
+
+ON_HOST = SiteAccess(10.0, "Its host did not answer", is_free=True, sees_machine=True)
+ON_VOLUME = SiteAccess(45.0, "No pod could read its volume", is_free=False, sees_machine=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +50,8 @@ class CopySite:
     place: StartQuestion
     shell: OpenShell
     others: tuple[str, ...] = ()  # the data directories of other etcds there
-    needs_pod: bool = False
+    access: SiteAccess = ON_HOST
+    namespace: str = ""  # of somebody else's volume
     claim: str = ""  # that is set aside: the data directory itself is a copy then
     stamp: str = ""  # with which that was set aside
     capacity: int | None = None  # of that claim
@@ -59,7 +73,7 @@ class CopySite:
         claim = path.removeprefix(CLAIM_PREFIX).partition("/")[0]
         names = (name, host, f"{name}@{host}", MemberRef(name, MemberRole.LEFT, host))
         may_have_moved = path.startswith(f"{self.place.data}/")  # with its claim
-        return plain_name(read_member(member)) in names and (claim == self.claim or may_have_moved)
+        return member in (*names, *map(retired, names)) and (claim == self.claim or may_have_moved)
 
 
 async def sites_of(context: ClusterContext, *, former: bool = True) -> list[CopySite]:
@@ -67,7 +81,7 @@ async def sites_of(context: ClusterContext, *, former: bool = True) -> list[Copy
     wanted = context.wanted
     if not wanted.has_hosts:
         return installed_sites(context.installed)
-    if wanted.pods is not None:
+    if wanted.abilities.provisions_volumes:
         return await claim_sites(context)
     sites: dict[tuple[str, str], CopySite] = {}
     hosts = {each.name: each.host for each in wanted.members}
@@ -93,7 +107,7 @@ def left_behind(context: ClusterContext) -> list[MemberSpec]:
     machines = [*reversed(machines_in(FORMER_MACHINES, state)), *machines_in(LEFT, state)]
     for kept in state.read(KEPT_DATA):
         paths = replace(model.paths, data=kept.before.removesuffix("/member"))
-        machine = replace(model, name=plain_name(read_member(kept.member)), host=kept.host)
+        machine = replace(model, name=plain_name(kept.member), host=kept.host)
         machines.append(replace(machine, paths=paths, advertise_peer_urls=("unknown",)))
     return machines
 
@@ -128,7 +142,7 @@ async def claim_sites(context: ClusterContext) -> list[CopySite]:
         member = wanted.member(name) if name in wanted.names else wanted.members[0]
         driver = KubernetesDriver(wanted, replace(member, name=name), name, context.hosts)
         place = replace(driver.start_question(), host="")
-        site = CopySite(place, partial(driver.at_data, claim=claim), needs_pod=True)
+        site = CopySite(place, partial(driver.at_data, claim=claim), access=ON_VOLUME)
         if claim.state is ClaimState.ASIDE:
             stamp, capacity = claim.noted(ASIDE_ANNOTATION), amount(claim.capacity or claim.size)
             site = replace(site, claim=claim.name, stamp=stamp, capacity=int(capacity))
@@ -150,36 +164,3 @@ def place_of(member: InstalledMember) -> StartQuestion:
     if "wal-dir" in options:
         options["wal-dir"] = member.path("wal-dir").rstrip("/")
     return StartQuestion(member.name, options, member.data.rstrip("/"), member.log, member.host)
-
-
-def chart_sites(found: FoundPods, tools_image: str = "") -> list[CopySite]:
-    """List the sites of somebody else's pods."""
-    return [
-        CopySite(place_of(member), partial(chart_shell, found, at, tools_image), needs_pod=True)
-        for at, member in enumerate(found.config.installed)
-    ]
-
-
-@asynccontextmanager
-async def chart_shell(
-    found: FoundPods, at: int, tools_image: str, *, changes: bool = False
-) -> AsyncIterator[RunScript]:
-    """Use the member's container if it runs and has a shell. Otherwise start a temporary pod."""
-    from etcdpilot.drivers.chart_pods import ChartPods
-    from etcdpilot.model.errors import EtcdpilotError
-    from etcdpilot.observing.pods.pod_volumes import claim_of, helper_spec
-
-    pod = found.pods[at]
-    chart = ChartPods(found.api, found.kubectl, found.group.stateful_set or pod.pod, 0)
-    run: RunScript = partial(chart.run_in, pod.name, pod.container["name"], pod.name)
-    try:
-        await run("looking for a shell", "command -v stat && command -v dd")
-    except EtcdpilotError:
-        if not claim_of(pod):
-            raise
-        run = partial(chart.run_script, pod.name, helper_spec(pod, tools_image))
-    try:
-        yield run
-    finally:
-        for helper in chart.helpers.values():
-            await chart.delete(helper)

@@ -38,7 +38,6 @@ from etcdpilot.workflows.context.copy_sites import CopySite, sites_of
 if TYPE_CHECKING:
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
-HOST_SECONDS, POD_SECONDS = 10.0, 45.0  # for each answer, and not for the whole search
 IN_STATE = {
     "set-aside/*.db": "given up by a recovery",
     "before-repair-*.db": "snapshot before a repair",
@@ -75,7 +74,7 @@ async def copies_at(
     async def search(site: CopySite) -> list[KeptCopy]:
         why = "Its volume was not read."
         try:
-            if reads_volumes or not site.needs_pod:
+            if reads_volumes or site.access.is_free:
                 return await copies_of(site)
         except EtcdpilotError as error:
             why = error.summary
@@ -87,7 +86,9 @@ async def copies_at(
     copies: dict[tuple[str, str], KeptCopy] = {}
     for site, listed in zip(sites, await asyncio.gather(*map(search, sites)), strict=True):
         for copy in listed:  # members on one host may have the same surroundings
-            copies.setdefault((copy.member if site.needs_pod else copy.host, copy.path), copy)
+            copies.setdefault(
+                (copy.host if site.access.sees_machine else copy.member, copy.path), copy
+            )
     everything = list(copies.values())
     if state is not None:
         everything = [*with_commands(everything, state), *copies_in_state(state.root)]
@@ -107,7 +108,7 @@ async def copies_of(site: CopySite) -> list[KeptCopy]:
 @asynccontextmanager
 async def impatient_shell(site: CopySite) -> AsyncIterator[RunScript]:
     """Yield the shell of a site. Raise HostFailed as soon as it stays silent for too long."""
-    seconds = scaled(POD_SECONDS if site.needs_pod else HOST_SECONDS)
+    seconds = scaled(site.access.seconds)
     try:
         async with AsyncExitStack() as stack, asyncio.timeout(seconds) as limit:
             run = await stack.enter_async_context(site.shell())
@@ -118,7 +119,7 @@ async def impatient_shell(site: CopySite) -> AsyncIterator[RunScript]:
 
             yield watched
     except TimeoutError:
-        what = "No pod could read its volume" if site.needs_pod else "Its host did not answer"
+        what = site.access.silence
         raise HostFailed(site.place.name, f"{what} within {seconds:.0f} s.") from None
 
 
@@ -249,7 +250,7 @@ async def behind_link(
     run: RunScript, path: str, copies: dict[str, KeptFiles], site: CopySite
 ) -> KeptFiles | None:
     """Find a copy that is listed under another path to the same directory."""
-    if site.needs_pod or not copies:
+    if not (site.access.sees_machine and copies):
         return None
     folder = (await layout_at(run, replace(site.place, data=path))).folders.get(path)
     parts = {f"{folder.real}/snap", f"{folder.real}/member/snap"} if folder else set()

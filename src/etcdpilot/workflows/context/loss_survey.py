@@ -106,7 +106,7 @@ class LossSurvey:
         site = self.site_of(name)
         if site is None or site not in self.reachable_sites():
             return
-        if site.needs_pod and not self.reads_volumes:
+        if not (site.access.is_free or self.reads_volumes):
             if name not in self.causes and name not in self.copies:
                 self.add(ListedCopy(name, CopyOrigin.MEMBER, note="volume not read"))
             return
@@ -165,7 +165,7 @@ class LossSurvey:
         if site is None:
             opener = partial(snapshot_at, Path(copy.path), copy.name, Keyring)
             self.openers[copy.name] = partial(path_from, opener)
-        elif not site.needs_pod:  # one that is given up while it starts would stay behind
+        elif site.access.is_free:  # one that is given up while it starts would stay behind
             self.openers[copy.name] = partial(opened_quickly, site, copy)
 
     def refer_by_paths(self) -> None:

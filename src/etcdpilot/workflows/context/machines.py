@@ -116,7 +116,7 @@ def note_machines(wanted: ClusterSpec, state: LockedState, not_reached: Containe
 
 def note_former_machines(wanted: ClusterSpec, state: LockedState) -> None:
     """Remember the hosts and the paths that members leave, where their kept copies stay."""
-    if wanted.pods is not None:  # claims have labels
+    if wanted.abilities.provisions_volumes:  # claims have labels
         return
     before = machines_in(FORMER_MACHINES, state)
     leaving = (replace(each, name=plain_name(each.name)) for each in wanted.former)

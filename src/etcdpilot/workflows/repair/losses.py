@@ -24,9 +24,9 @@ from etcdpilot.state.restores import unfinished
 from etcdpilot.workflows.backup.losses import file_row, survey_of, way_to_restore
 from etcdpilot.workflows.change.gate import STORE_SECONDS
 from etcdpilot.workflows.change.inventory import Inventory
-from etcdpilot.workflows.context.copy_sites import chart_sites, installed_sites
 from etcdpilot.workflows.context.external import open_endpoints
 from etcdpilot.workflows.context.loss_survey import LossSurvey
+from etcdpilot.workflows.context.pod_sites import foreign_sites
 from etcdpilot.workflows.context.stored_copies import stored_copies
 from etcdpilot.workflows.repair.backups import LATEST
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
@@ -126,7 +126,7 @@ async def surveyed(platform: SurveyedPlatform, run: RepairRun) -> AsyncIterator[
             yield survey
         return
     pods, config = platform.cluster.pods, platform.cluster.config
-    sites = chart_sites(pods, run.tools_image) if pods else installed_sites(config.installed)
+    sites = foreign_sites(config, pods, run.tools_image)
     survey = LossSurvey(datetime.now(UTC), sites)
     async with open_endpoints(config) as connection:
         await add_diagnosed(survey, platform, connection)
