@@ -19,7 +19,7 @@ from etcdpilot.model.errors import EtcdpilotError, HostFailed, Refused
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.disk_fillers import pruning as command_for
 from etcdpilot.model.reports.pruned_copies import CopyPruning, Hold, JudgedCopy
-from etcdpilot.model.units import size
+from etcdpilot.model.units import plural, size
 from etcdpilot.workflows.backup.prune_copies import CopyPruner, claim_name
 from etcdpilot.workflows.context.copy_sites import sites_of
 from etcdpilot.workflows.context.kept_copies import copies_at
@@ -35,8 +35,8 @@ REASONS = {
     Hold.NESTED: "It contains another copy, which stays.",
     Hold.RESTORE: "It is the source of an unfinished restore.",
     Hold.REBUILD: "An unfinished rebuild needs it.",
-    Hold.CHANGED: "It has changed since it was compared.",
-    Hold.UNIDENTIFIED: "Somebody else has put it there, and it cannot be read.",
+    Hold.CHANGED: "It or the cluster has changed since they were compared.",
+    Hold.UNIDENTIFIED: "It was not compared, or it may belong to another etcd.",
     Hold.LAST_DATA: "It may be the only data left, or the newest.",
     Hold.FAILED: "It could not be deleted.",
 }
@@ -63,10 +63,12 @@ class PruneRequest:
             say(self.preview_text(pruning))
             if not pruning.going:
                 return pruning
+            agreed = pruning
             if not call.yes:
                 question = f"Delete {amount_of(pruning.going)}? This cannot be undone."
                 await wait_for_answer(lambda: confirm(question))
-            result = await pruner.delete(pruning, confirm_locks)
+                agreed = await pruner.judge_again(pruning)
+            result = await pruner.delete(agreed, confirm_locks)
         say(result_text(pruning, result))
         return result
 
@@ -117,7 +119,9 @@ class PruneRequest:
         prune = prune.option("--data-dir", self.data_dir).option("--wal-dir", self.wal_dir)
         prune = prune.option("--tools-image", self.tools_image)
         if copies := tuple(each.copy for each in pruning.held_by(Hold.UNIDENTIFIED)):
-            yield Remedy("To delete what cannot be read, name it:", command_for(copies, prune))
+            yield Remedy(
+                "To delete those that were not identified, name them:", command_for(copies, prune)
+            )
         if copies := tuple(each.copy for each in pruning.held_by(Hold.LAST_DATA)):
             yield Remedy(
                 "If you are sure that you do not need the data that may be the only one left:",
@@ -156,10 +160,14 @@ def copy_lines(judged: JudgedCopy) -> Iterator[str]:
         details += (f"It includes {each}" for each in outside)
     if isinstance(judged.counts, Known):
         lines = judged.counts.value.lines(("only here", "with another value", ""))
-        is_empty = not judged.counts.value.keys_before
-        details += lines or ["It is empty." if is_empty else "No key or value is only here."]
+        is_empty = not (judged.counts.value.keys_before or judged.v2_keys)
+        details += lines
+        if not (lines or judged.v2_keys):
+            details.append("It is empty." if is_empty else "No key or value is only here.")
     elif judged.fingerprint:
         details.append(f"! Not compared: {judged.counts.why}.")
+    if judged.v2_keys:
+        details.append(f"It has {plural(judged.v2_keys, 'v2 key')}, which the cluster may lack.")
     details += [REASONS[judged.hold]] if judged.hold else []
     details += (f"! {each}" for each in judged.notes)
     yield from (f"        {each}" for each in details)
@@ -196,6 +204,7 @@ def judged_document(judged: JudgedCopy) -> dict[str, Any]:
         "held_by": judged.hold.value if judged.hold else None,
         "keys": counts.value.document() if isinstance(counts, Known) else None,
         "not_compared": counts.why if isinstance(counts, Unknown) else None,
+        "v2_keys": judged.v2_keys,
         "notes": list(judged.notes),
         "left": list(judged.left),
     }

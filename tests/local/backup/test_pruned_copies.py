@@ -77,3 +77,11 @@ def test_an_unfinished_restore_keeps_its_source_and_lets_other_copies_go(cluster
     holds = {each["path"]: each["held_by"] for each in pruned(cluster, "--yes")}
     assert holds == {str(source): "restore", str(other): None}
     cluster.run_slow_command("restore", "--yes")
+
+
+def test_a_member_on_deleted_files_does_not_stand_in_for_a_copy(cluster):
+    member = data_of(cluster) / "member"
+    shutil.copytree(member, member.with_suffix(".bak"))
+    for file in member.glob("*/*"):
+        file.unlink()
+    assert [each["held_by"] for each in pruned(cluster, "--yes")] == ["last-data"]

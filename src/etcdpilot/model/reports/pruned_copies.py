@@ -30,6 +30,7 @@ class PresentData:
 
     member: str
     serves: bool  # it has a leader, and keys
+    revision: int = 0  # by its own answer
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +42,7 @@ class JudgedCopy:
     fingerprint: str = ""
     is_deleted: bool = False
     left: tuple[str, ...] = ()  # directories with files that are not etcd's
+    v2_keys: int = 0  # no restore or rejoin is known to have kept them
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,3 +74,20 @@ def may_be_last_data(counts: Known[KeyCounts] | Unknown, present: PresentData | 
         return False
     is_newer = keys.revision_before > keys.revision_after
     return keys.lost == keys.keys_before or is_newer
+
+
+def has_unique_data(judged: JudgedCopy, present: PresentData | None) -> bool:
+    """Tell whether it may be the last data, also by what no comparison of keys has shown."""
+    if present is None or judged.v2_keys:
+        return True
+    is_newer = (judged.copy.revision or 0) > present.revision
+    return (isinstance(judged.counts, Unknown) and is_newer) or may_be_last_data(
+        judged.counts, present
+    )
+
+
+def is_covered(now: JudgedCopy, shown: JudgedCopy) -> bool:
+    """Tell whether the answer to what was `shown` still holds: no further key is only there."""
+    if isinstance(now.counts, Known) and isinstance(shown.counts, Known):
+        return now.hold is None and now.counts.value.lost <= shown.counts.value.lost
+    return now.hold is None and isinstance(shown.counts, Unknown)

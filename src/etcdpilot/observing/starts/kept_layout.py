@@ -11,7 +11,8 @@ from etcdpilot.hosts.kept_folders import DiskEntry, DiskFolder, DiskSurvey
 from etcdpilot.model.reports.starts import StartQuestion
 
 STAMP = re.compile(r"(\d{8}T\d{6})(\.\d{1,6})?Z")
-OLD_NAME = re.compile(r"[._-](.*(old|bak|back|orig|save|copy|broken|corrupt|\d{6}).*)|~", re.I)
+OLD_WORDS = "old|bak|back(up)?|orig(inal)?|saved?|copy|broken|corrupt(ed)?"
+OLD_NAME = re.compile(rf"[._-](.*((?<![a-z])({OLD_WORDS})(?![a-z])|\d{{6}}).*)|~", re.I)
 WORKING_FILE = re.compile(r"db\.tmp.*|tmp\d+|.*\.(wal|tmp|snap|snap\.db|part|wal\.broken)")
 PAGE = 4096  # a snapshot has 32 bytes more: it is somebody's backup, and no kept copy
 SET_ASIDE, BY_HAND = "set aside by etcdpilot", "renamed or copied by hand"

@@ -1,6 +1,6 @@
 """Finds the data that a cluster has now, also in an outage, to compare kept copies with it."""
 
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Collection, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from typing import NamedTuple
 
@@ -28,7 +28,9 @@ async def present_side(
     context: ClusterContext | None, sites: Sequence[CopySite]
 ) -> AsyncIterator[PresentSide | None]:
     """Yield a member that answers, or else the newest data directory that can be read."""
-    present = await answering_member(context) if context else None
+    perishable = perishable_members(context, sites) if context else set()
+    sites = [each for each in sites if each.place.name not in perishable]
+    present = await answering_member(context, sites, perishable) if context else None
     async with AsyncExitStack() as stack:
         for site in () if present else await newest_first(sites):
             with suppress(EtcdpilotError):
@@ -39,8 +41,27 @@ async def present_side(
         yield present
 
 
-async def answering_member(context: ClusterContext) -> PresentSide | None:
-    """Return the member that has got furthest, if we may read its keys."""
+def perishable_members(context: ClusterContext, sites: Sequence[CopySite]) -> set[str]:
+    """Name those in a container without a volume, or on a claim that is deleted or was not read."""
+    names = {x.name for x in context.installed if x.engine and x.engine.stop_deletes_data}
+    if context.wanted.abilities.provisions_volumes:
+        names |= context.wanted.names - {each.place.name for each in sites if not each.claim}
+    return names
+
+
+async def lacks_files(name: str, sites: Sequence[CopySite]) -> bool:
+    """Tell whether its site shows that a running member has lost its database or its WAL."""
+    for site in (each for each in sites if each.place.name == name and not each.claim):
+        async with impatient_shell(site) as run:
+            live = (await layout_at(run, site.place)).live
+        return not (live.database and live.logs)
+    return False
+
+
+async def answering_member(
+    context: ClusterContext, sites: Sequence[CopySite], perishable: Collection[str]
+) -> PresentSide | None:
+    """Return the member that has got furthest, if we may read its keys, and they outlast it."""
     connection = context.connection
     if not await connection.listening():
         return None
@@ -49,8 +70,10 @@ async def answering_member(context: ClusterContext) -> PresentSide | None:
     for name in sorted(ranks, key=ranks.__getitem__, reverse=True):
         member = connection.client().at(connection.endpoints[name])
         with suppress(EtcdpilotError):
+            if name in perishable or await lacks_files(name, sites):
+                continue
             serves = await has_keys(member) and bool(statuses[name].leader)
-            return PresentSide(PresentData(name, serves), member)
+            return PresentSide(PresentData(name, serves, statuses[name].revision), member)
     return None
 
 

@@ -4,6 +4,7 @@ The caller holds the locks. The guards are asked before the question, and again 
 deletes, because people work on the hosts without a lock.
 """
 
+import asyncio
 import os
 import posixpath
 from collections.abc import Awaitable, Callable, Sequence
@@ -14,20 +15,27 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.backups.keyring import Keyring
-from etcdpilot.backups.plain_snapshot import BackupInput
+from etcdpilot.backups.plain_snapshot import BackupInput, readable
 from etcdpilot.backups.save import files_of_backup
 from etcdpilot.backups.verification import snapshot_at
 from etcdpilot.hosts.failed_start_scripts import RunScript
 from etcdpilot.hosts.kept_deletion import GuardAnswer, delete_files, inspect_files
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import EtcdpilotError, HostFailed, SpecError, StalePlanError
+from etcdpilot.model.errors import EtcdpilotError, HostFailed, SpecError
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.kept_copies import CLAIM_PREFIX, KeptCopies, KeptCopy, split_name
-from etcdpilot.model.reports.pruned_copies import CopyPruning, Hold, JudgedCopy, may_be_last_data
+from etcdpilot.model.reports.pruned_copies import (
+    CopyPruning,
+    Hold,
+    JudgedCopy,
+    has_unique_data,
+    is_covered,
+)
 from etcdpilot.model.reports.starts import StartQuestion
 from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.observing.keys.key_counts import count_differences
+from etcdpilot.observing.starts.data_copies import v2_keys_of_copy
 from etcdpilot.observing.starts.kept_layout import BY_HAND, is_below
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.journal import ABOUT_STATE, Journal
@@ -35,14 +43,12 @@ from etcdpilot.state.lock import user
 from etcdpilot.state.restores import unfinished
 from etcdpilot.workflows.backup.present_data import (
     PresentSide,
-    answering_member,
-    newest_first,
     present_side,
 )
 from etcdpilot.workflows.context.backup_stores import keyring_of
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.copy_sites import CopySite
-from etcdpilot.workflows.context.kept_copies import opened_at
+from etcdpilot.workflows.context.kept_copies import fetched_copy
 
 if TYPE_CHECKING:
     from etcdpilot.drivers.kept_claims import KeptClaim
@@ -111,12 +117,23 @@ class CopyPruner:
         # The new data of an unfinished restore is not proved yet, so the old may be needed.
         old_data = restore.kept if restore else ()
         is_needed = any(self.is_called(copy, f"{member}:{path}") for member, path in old_data)
-        is_needed |= may_be_last_data(judged.counts, present.data if present else None)
+        is_needed |= has_unique_data(judged, present.data if present else None)
         if is_needed and not (self.names and self.accepts_loss):
             return replace(judged, hold=Hold.LAST_DATA)
-        if copy.reason == BY_HAND and isinstance(judged.counts, Unknown) and not self.names:
+        if not self.names and self.needs_name(judged):
             return replace(judged, hold=Hold.UNIDENTIFIED)
         return judged
+
+    def needs_name(self, judged: JudgedCopy) -> bool:
+        """Tell whether it was not compared, or may be the data of a stopped neighbour.
+
+        Data that we have set aside, and that is known to be damaged, needs no comparison.
+        """
+        copy, site = judged.copy, self.site_of(judged.copy)
+        if isinstance(judged.counts, Unknown):
+            return copy.reason == BY_HAND or not copy.problem
+        is_beside = site and site.access.sees_machine and not is_below(copy.path, site.place.data)
+        return bool(copy.reason == BY_HAND and is_beside and judged.counts.value.lost)
 
     def is_source(self, copy: KeptCopy, restore: Restore) -> bool:
         """A copy inside the data directory has moved with it, and is known by its last name."""
@@ -129,18 +146,22 @@ class CopyPruner:
         return posixpath.basename(parts[1]) == posixpath.basename(copy.path)
 
     async def compared(self, copy: KeptCopy, present: PresentSide | None) -> JudgedCopy:
+        v2_keys, other = 0, present.keys if present else None
         try:
-            async with self.opened(copy) as snapshot:
-                other = present.keys if present else None
-                counts = await count_differences(snapshot.path, other, seconds=None)
+            async with self.opened(copy) as fetched:
+                if fetched.path.is_dir():
+                    v2_keys = await asyncio.to_thread(v2_keys_of_copy, fetched.path)
+                async with readable(fetched) as snapshot:
+                    counts = await count_differences(snapshot.path, other, seconds=None)
         except EtcdpilotError as error:
-            return JudgedCopy(copy, Unknown(copy.problem or error.summary.removesuffix(".")))
+            why = Unknown(copy.problem or error.summary.removesuffix("."))
+            return JudgedCopy(copy, why, v2_keys=v2_keys)
         partly = f"Only what could be salvaged was compared: {copy.problem}."
-        return JudgedCopy(copy, counts, notes=(partly,) if copy.problem else ())
+        return JudgedCopy(copy, counts, notes=(partly,) if copy.problem else (), v2_keys=v2_keys)
 
     def opened(self, copy: KeptCopy) -> AbstractAsyncContextManager[BackupInput]:
         if site := self.site_of(copy):
-            return opened_at([site], copy.name)
+            return fetched_copy([site], copy.name)
         return snapshot_at(Path(copy.path), copy.name, self.keyring)
 
     def keyring(self) -> Keyring:
@@ -160,7 +181,6 @@ class CopyPruner:
         self, pruning: CopyPruning, confirm_locks: Callable[[], Awaitable[None]]
     ) -> CopyPruning:
         """Delete what was shown, a copy inside another first. A failure stops only its own copy."""
-        await self.require_present_data(pruning)
         results: dict[KeptCopy, JudgedCopy] = {}
         for judged in sorted(pruning.going, key=lambda each: -len(each.copy.path)):
             gone = [copy for copy, each in results.items() if each.is_deleted]
@@ -170,20 +190,13 @@ class CopyPruner:
             results[judged.copy] = judged if judged.hold else await self.deleted(judged)
         return replace(pruning, copies=tuple(results.get(x.copy, x) for x in pruning.copies))
 
-    async def require_present_data(self, pruning: CopyPruning) -> None:
-        """The question may have waited for long, and its answer relies on the present data."""
-        before = pruning.present
-        if before is None:
-            return
-        now = await answering_member(self.context) if self.context else None
-        if now is not None and now.data.serves:
-            return
-        own = [each for each in self.sites if each.place.name == before.member]
-        if before.serves or not (now or await newest_first(own)):
-            raise StalePlanError(
-                "The data with which the copies were compared is not available any more. Nothing was deleted.",
-                remedy="Run this command again.",
-            )
+    async def judge_again(self, shown: CopyPruning) -> CopyPruning:
+        """Hold the copies that the cluster has come to need while the question waited."""
+        copies = []
+        for before, now in zip(shown.copies, (await self.judge()).copies, strict=True):
+            is_settled = before.hold or is_covered(now, before)
+            copies.append(before if is_settled else replace(now, hold=Hold.CHANGED))
+        return replace(shown, copies=tuple(copies))
 
     async def deleted(self, judged: JudgedCopy) -> JudgedCopy:
         try:

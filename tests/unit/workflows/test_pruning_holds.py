@@ -1,0 +1,57 @@
+"""A kept copy stays unless a comparison, or its name, lets it go."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.kept_copies import KeptCopies, KeptCopy
+from etcdpilot.model.reports.pruned_copies import (
+    Hold,
+    JudgedCopy,
+    PresentData,
+    has_unique_data,
+    is_covered,
+)
+from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.state.installed import LogSource
+from etcdpilot.observing.starts.kept_layout import BY_HAND, OLD_NAME
+from etcdpilot.workflows.backup.prune_copies import CopyPruner
+from etcdpilot.workflows.context.copy_sites import CopySite
+
+
+def judged(lost, path="/etcd/member.bak", hold=None, v2_keys=0, **facts):
+    keys = SimpleNamespace(lost=lost, changed=0, keys_before=9, revision_before=1, revision_after=5)
+    counts = Unknown("no space left") if lost is None else Known(keys)
+    return JudgedCopy(KeptCopy("a", path, **facts), counts, hold, v2_keys=v2_keys)
+
+
+def test_v2_keys_and_a_higher_revision_count_without_a_comparison():
+    copies = judged(0), judged(0, v2_keys=1), judged(None, revision=5), judged(None, revision=6)
+    present = PresentData("a", serves=True, revision=5)
+    assert [has_unique_data(each, present) for each in copies] == [False, True, False, True]
+
+
+def test_an_answer_covers_only_the_loss_that_was_shown():
+    later = judged(1), judged(2), judged(None), judged(1, hold=Hold.LAST_DATA)
+    assert [is_covered(each, judged(1)) for each in later] == [True, False, False, False]
+
+
+@pytest.mark.parametrize(
+    ("copy", "needs_name"),
+    [
+        (judged(None), True),
+        (judged(None, problem="it has no database"), False),
+        (judged(1, reason=BY_HAND), False),
+        (judged(1, "/etcd.old", reason=BY_HAND), True),
+        (judged(0, "/etcd.old", reason=BY_HAND), False),
+    ],
+)
+def test_what_may_be_anything_needs_its_name(copy, needs_name):
+    site = CopySite.at(None, StartQuestion("a", {}, "/etcd", LogSource()))
+    assert CopyPruner(KeptCopies(), [site], None).needs_name(copy) is needs_name
+
+
+def test_only_whole_words_make_an_old_name():
+    endings = ("-backend", "-gold", ".backup", "_old2", ".20240101")
+    assert list(filter(OLD_NAME.fullmatch, endings)) == [".backup", "_old2", ".20240101"]
