@@ -96,6 +96,9 @@ class StageGenerations:
             restore = unfinished(state)
             if restore and restore.is_elsewhere and not has_switched(state, restore):
                 return  # a clone's copy would have the original's ID, and outrank its copies
+            can_be_cancelled = restore and restore.replaced and has_switched(state, restore)
+            if can_be_cancelled and not state.command.startswith("pki"):
+                return  # the store would name a successor that may never exist
         now = digests_of_parts(state)
         if self.context.identity.formed and any(self.copied.get(x) != now[x] for x in parts):
             from etcdpilot.workflows.change.state_in_backups import renew_state_copy
