@@ -93,7 +93,8 @@ def of_ten(lost, revision=5):
     ("counts", "serves", "is_last"),
     [
         (of_ten(3), True, False),
-        (of_ten(3), False, False),
+        (of_ten(3), False, True),
+        (of_ten(6), True, True),
         (of_ten(0, revision=12), False, False),
         (of_ten(3, revision=12), True, True),
         (of_ten(10), True, True),

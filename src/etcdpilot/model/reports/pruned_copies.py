@@ -73,7 +73,8 @@ def may_be_last_data(counts: Known[KeyCounts] | Unknown, present: PresentData | 
     if not (keys.lost or keys.changed):
         return False
     is_newer = keys.revision_before > keys.revision_after
-    return keys.lost == keys.keys_before or is_newer
+    may_be_needed = keys.lost > 0 and not present.serves  # as the source of a repair
+    return 2 * keys.lost > keys.keys_before or is_newer or may_be_needed
 
 
 def has_unique_data(judged: JudgedCopy, present: PresentData | None) -> bool:
