@@ -39,7 +39,7 @@ from etcdpilot.hosts.deleted_files import keep_open_files
 from etcdpilot.libs.snapshot.continuation import write_raised
 from etcdpilot.libs.snapshot.values import KeysHash
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import ClusterFailed, HostFailed, Refused
+from etcdpilot.model.errors import PLAN_AGAIN, ClusterFailed, HostFailed, Refused, StalePlanError
 from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.etcd.comparison import is_quick_to_hash
 from etcdpilot.model.etcd.deadlines import seconds_for
@@ -148,6 +148,7 @@ async def switch_to_restored_cluster(step: SwitchToRestoredCluster, context: Ste
         hosts = await look_again(restore, context)
         require_none_returned(with_old_data(hosts, restore, context), step.stopping)
         refuse_strays(listening, restore, context)
+    await require_rescued(step.stopping, restore, context)
     notes_terms = restore.source.old_logs is None and context.wanted.abilities.has_shell
     statuses = (await ask(context.connection)).answers if step.stopping else {}
     said = await last_answers(statuses, restore.source, context)
@@ -176,6 +177,16 @@ async def switch_to_restored_cluster(step: SwitchToRestoredCluster, context: Ste
     note_revision(context.state, restore)
     context.switch_to_restored_cluster(restore)
     context.connection.former_ids = former_ids(context.state)
+
+
+async def require_rescued(names: Iterable[str], restore: Restore, context: StepContext) -> None:
+    """Plan again if files of a running member were deleted after the plan was made."""
+    rescued = {name for name, path in restore.kept if path.endswith(RESCUED)}
+    others = [name for name in names if name not in rescued and context.wanted.abilities.has_shell]
+    hosts = await gather_all(*(context.driver(name).inspect() for name in others))
+    for name, host in zip(others, hosts, strict=True):
+        if host.runs_on_deleted_data:
+            raise StalePlanError(f"Files of {name} were deleted while it runs.", remedy=PLAN_AGAIN)
 
 
 async def cancel(step: CancelRestore, context: StepContext) -> None:
