@@ -32,6 +32,7 @@ from etcdpilot.libs.snapshot.trailer import size_before_text
 from etcdpilot.libs.snapshot.values import Fault, FaultKind, Manifest, Verdict
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import HostFailed, NamedRefusal, SpecError
+from etcdpilot.model.reports.kept_copies import split_name
 from etcdpilot.model.units import plural
 
 ACCEPTED = (
@@ -274,7 +275,9 @@ def damaged_directory(name: str, why: str) -> NoSnapshot:
         Fault(FaultKind.BROKEN, why.removesuffix(".")),
         Remedy(
             "To save what is intact, and see what is lost:",
-            Command("recover data {} --out salvaged.db", name, selects=False),
+            Command(
+                "recover data {} --out salvaged.db", name, selects=split_name(name) is not None
+            ),
         ),
     )
 

@@ -65,6 +65,8 @@ def add_next_step(error: EtcdpilotError, call: dict[str, object]) -> None:
         return
     if isinstance(error, SpecError) or not (advised or is_failed_repair):
         return
+    if advised and "--out" in advised.words:
+        return  # it is about the input, and changes no cluster
     is_variant = bool(advised and advised.verb == failed.verb and advised.arguments)
     is_variant = is_variant and failed.verb not in DISCARDING  # these depend on the others
     if advised and is_variant and not cluster.wanted.names <= set(advised.values_of("--lost")):

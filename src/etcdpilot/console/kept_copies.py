@@ -11,6 +11,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+import click
+
 from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.console.documents import fields_of
 from etcdpilot.console.endpoints import ExternalCluster, opened
@@ -123,6 +125,8 @@ async def selected_copy(
     tools_image: str = "",
 ) -> AsyncIterator[BackupInput]:
     """Yield a copy as a temporary data directory. The connections end once it is fetched."""
+    if context := click.get_current_context(silent=True):
+        tools_image = tools_image or context.meta.get("tools_image", "")
     async with AsyncExitStack() as stack:
         async with selected_sites(call, data_dir, wal_dir, tools_image) as (sites, _):
             if data_dir and (parts := split_name(name)):  # only the user knows its member's name

@@ -7,8 +7,15 @@ import click
 from etcdpilot.console.groups import flag, renamed_option
 from etcdpilot.console.invocation import Decorator, together
 
-TOOLS_IMAGE = click.option(
-    "--tools-image", default="", help="With --pods: an image with sh and GNU coreutils."
+TOOLS_HELP = "With --pods: an image with sh and GNU coreutils."
+TOOLS_IMAGE = click.option("--tools-image", default="", help=TOOLS_HELP)
+# For commands that need it only to fetch a kept copy. `selected_copy` finds it in the context.
+TOOLS_FOR_COPIES = click.option(
+    "--tools-image",
+    default="",
+    help=TOOLS_HELP,
+    expose_value=False,
+    callback=lambda context, _, image: context.meta.update(tools_image=image),
 )
 ALLOW_REDUCED_REDUNDANCY = renamed_option(
     "--allow-reduced-redundancy",

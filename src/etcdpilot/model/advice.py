@@ -254,7 +254,8 @@ class Command:
         # `up NAME` and `up --members 5` make another cluster.
         if self.selects and not (self.verb == "up" and self.arguments):
             for name, value in selection.options_for(self.verb, options):
-                leading += (name, value or Placeholder("FILE" if name == "-f" else "URL"))
+                if name not in given:
+                    leading += (name, value or Placeholder("FILE" if name == "-f" else "URL"))
         return (selection.program, *leading, *given, *options, *rest)
 
     def line(self, selection: Selection = UNSELECTED) -> str:

@@ -13,7 +13,11 @@ GROUPS = frozenset(
 TAKE_ENDPOINTS = frozenset(
     {"backup save", "check perf", "dashboard", "defrag", "doctor", "env", "health", "kv", "member"}
     | {"logs", "monitor", "pki status", "recover nospace", "recover password", "status", "top"}
-    | {"repair", "backup diff", "backup list", "backup prune"}
+    | {"repair", "backup diff", "backup list", "backup prune", "recover data"}
+)
+# These read the volumes of pods.
+TAKE_TOOLS = frozenset(
+    {"backup diff", "backup list", "backup prune", "kv undo", "recover data", "repair"}
 )
 # These print settings for other programs, or measure the way from this machine.
 TAKE_NO_HOST = frozenset({"check perf", "dashboard", "env", "monitor"})
@@ -93,7 +97,8 @@ class Selection:
         if names & TAKE_NO_CLUSTER or selecting.intersection(own):
             return []
         options = {"-f": self.file, "--state": "" if verb == "dashboard" else self.state}
-        if names & TAKE_ENDPOINTS:
+        needs_file = verb == "recover data" and "--out" not in own
+        if names & TAKE_ENDPOINTS and not needs_file:
             options |= {"--endpoints": self.endpoints, "--cacert": self.cacert}
             options |= {"--cert": self.cert, "--key": self.key, "--user": self.user}
             if self.hosts and names & TAKE_NO_HOST:
@@ -101,6 +106,8 @@ class Selection:
             options |= {"--via" if verb in TAKE_VIA else "--host": self.hosts}
             options |= {"--identity": self.identity, "--pods": self.pods.pods}
             options |= {"--context": self.pods.context, "--kubeconfig": self.pods.kubeconfig}
+            if verb in TAKE_TOOLS:
+                options |= {name: x for name, x, _ in self.options if name == "--tools-image" and x}
         elif (self.endpoints or self.hosts or self.pods.pods) and not self.file:
             return [("-f", "")]
         return [(name, value) for name, value in options.items() if value and name not in own]

@@ -14,7 +14,7 @@ from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.endpoints import opened
 from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
-from etcdpilot.console.options import KEY_PREFIX
+from etcdpilot.console.options import KEY_PREFIX, TOOLS_FOR_COPIES
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.knowledge import Unknown
 
@@ -32,6 +32,7 @@ CLUSTER = "the cluster"
 @KEY_PREFIX
 @flag("--summary", help="Only count the keys, by prefix. Needs little memory.")
 @flag("--exit-code", help="Exit with 1 if they differ.")
+@TOOLS_FOR_COPIES
 @shared(ENDPOINTS)
 def diff(
     call: Invocation,

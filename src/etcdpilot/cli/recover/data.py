@@ -14,7 +14,8 @@ import click
 
 from etcdpilot.console.backup_stores import Finder, is_on_member
 from etcdpilot.console.groups import flag, renamed_option
-from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.invocation import DIFF, ENDPOINTS, EVENTS, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.options import TOOLS_FOR_COPIES
 from etcdpilot.console.recoveries import RECOVERY, recover_cluster
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
@@ -54,7 +55,8 @@ NEW_FILE = click.Path(dir_okay=False, path_type=Path)
     "--committed-only",
     help="With PATH: leave out entries without a commit mark in the WAL. They may have been acknowledged.",
 )
-@shared(RECOVERY, EVENTS, DIFF)
+@TOOLS_FOR_COPIES
+@shared(RECOVERY, EVENTS, DIFF, ENDPOINTS)
 def data(
     call: Invocation,
     path: Path | None,
@@ -75,8 +77,8 @@ def data(
     Without PATH, examines copies of the data of all members, and restores the cluster from the best
     result. The old data is renamed. Refused if enough members can still form a quorum.
 
-    PATH is a data directory or a database file, also in an archive. The result is written to --out
-    as a snapshot. That needs no cluster and no etcd, and never changes PATH. Exits with 1 if the
+    PATH is a kept copy, a data directory or a database file, also in an archive. The result is
+    written to --out as a snapshot. That needs no etcd, and never changes PATH. Exits with 1 if the
     snapshot was written, but may lack something.
     """
     of_file = {
@@ -89,6 +91,11 @@ def data(
     if path is None:
         from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 
+        if call.external.is_named:
+            raise SpecError(
+                "Without a cluster file, this command needs PATH or the name of a kept copy.",
+                remedy=Remedy("To recover the whole cluster:", Command("repair")),
+            )
         refuse_options(of_file, "needs PATH, the data to read")
         options = RestoreOptions(RECOVER_DATA, lost, keep_revisions, accept_data_loss)
         recover_cluster(call, options, member, meant, base)

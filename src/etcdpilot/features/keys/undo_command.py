@@ -16,6 +16,7 @@ from etcdpilot.console.backup_stores import key_options, with_keys, with_store
 from etcdpilot.console.conventions import TIMED_OUT
 from etcdpilot.console.groups import flag
 from etcdpilot.console.moments import IGNORE_HASH, at_option, one_moment
+from etcdpilot.console.options import TOOLS_FOR_COPIES
 from etcdpilot.console.text import printable
 from etcdpilot.features.keys.arguments import BACKUP, KeyCluster, of_cluster, only
 from etcdpilot.model.advice import Command, Remedy
@@ -43,6 +44,7 @@ EFFECTS = {"added": "to bring back", "changed": "to change back", "removed": "to
 @IGNORE_HASH
 @with_store
 @with_keys
+@TOOLS_FOR_COPIES
 @flag("--dry-run", help="Show all differences, and change nothing.")
 @flag("--yes", help="Do not ask.")
 def undo(
@@ -171,7 +173,7 @@ def show_result(work: KeyUndo) -> None:
         click.echo(f"! {why}: {some_of(keys)}")
     if work.undone:
         back = Command("kv undo {} --revision {}", work.plan.prefix, work.plan.revision)
-        say(Remedy("To take this back:", back), err=True)
+        say(Remedy("To take this back, with all later changes of that prefix:", back), err=True)
 
 
 def some_of(keys: Sequence[bytes]) -> str:

@@ -194,9 +194,9 @@ class RebuildChange:
                 "lost, and they must be stopped, and rejoin. If they can be started again, do that instead."
             )
         if len(remains.members) > 1:
-            needs[REBUILD] = (
-                "This makes a new cluster. Writes that were only on the lost disks are gone."
-            )
+            needs[REBUILD] = "This makes a new cluster."
+            if not self.insists_on_backup:
+                needs[REBUILD] += " Writes that were only on the lost disks are gone."
         lost = self.decision.lost
         if not (needs or lost or remains.damage or self.run.backup or REBUILD in self.run.options):
             needs[DELETE_HISTORY] = "The data is sound, but its history cannot be kept."
