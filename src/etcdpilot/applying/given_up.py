@@ -12,6 +12,7 @@ from pathlib import Path
 
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.old_members import Hosts
+from etcdpilot.etcd.client import CoreClient
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.samples import counterparts_in
@@ -68,12 +69,22 @@ async def last_answers(
     for name, status in statuses.items():
         if status.is_leader and name in connection.endpoints and not has_users:
             member = connection.client().at(connection.endpoints[name])
+            if await has_accounts(member):
+                continue
             counts = await count_differences(member, Path(source.path), seconds=COMPARING_SECONDS)
             if isinstance(counts, Known) and not (
                 counts.value.lost or counts.value.changed or counts.value.added
             ):
                 unchanged.append(name)
     return LastAnswers(statuses, tuple(unchanged), await serves_kubernetes(connection))
+
+
+async def has_accounts(member: CoreClient) -> bool:
+    """Tell whether it may have users or roles. They can exist while authentication is off."""
+    with suppress(EtcdpilotError, TimeoutError):
+        async with asyncio.timeout(COMPARING_SECONDS):
+            return bool(await member.auth.roles() or await member.auth.users())
+    return True
 
 
 async def note_stopped(
