@@ -20,8 +20,10 @@ from etcdpilot.workflows.backup.prune_copies import CopyPruner
 from etcdpilot.workflows.context.copy_sites import CopySite
 
 
-def judged(lost, path="/etcd/member.bak", hold=None, v2_keys=0, **facts):
-    keys = SimpleNamespace(lost=lost, changed=0, keys_before=9, revision_before=1, revision_after=5)
+def judged(lost, path="/etcd/member.bak", hold=None, v2_keys=0, changed=0, **facts):
+    keys = SimpleNamespace(
+        lost=lost, changed=changed, keys_before=9, revision_before=1, revision_after=5
+    )
     counts = Unknown("no space left") if lost is None else Known(keys)
     return JudgedCopy(KeptCopy("a", path, **facts), counts, hold, v2_keys=v2_keys)
 
@@ -35,6 +37,7 @@ def test_v2_keys_and_a_higher_revision_count_without_a_comparison():
 def test_an_answer_covers_only_the_loss_that_was_shown():
     later = judged(1), judged(2), judged(None), judged(1, hold=Hold.LAST_DATA)
     assert [is_covered(each, judged(1)) for each in later] == [True, False, False, False]
+    assert not is_covered(judged(1, changed=1), judged(1))
 
 
 @pytest.mark.parametrize(

@@ -90,5 +90,9 @@ def has_unique_data(judged: JudgedCopy, present: PresentData | None) -> bool:
 def is_covered(now: JudgedCopy, shown: JudgedCopy) -> bool:
     """Tell whether the answer to what was `shown` still holds: no further key is only there."""
     if isinstance(now.counts, Known) and isinstance(shown.counts, Known):
-        return now.hold is None and now.counts.value.lost <= shown.counts.value.lost
+        after, before = now.counts.value, shown.counts.value
+        # Clients keep changing values, so only a jump counts.
+        return (
+            now.hold is None and after.lost <= before.lost and after.changed <= 2 * before.changed
+        )
     return now.hold is None and isinstance(shown.counts, Unknown)
