@@ -144,6 +144,7 @@ class Restore:
             or not life.can_restore(self.target.item, stores)
             or reasons.is_undone(*self.view)
             or reasons.dates_contradict(*self.view)
+            or not all((life.hosts.home / each).exists() for each in stores)  # maybe not mounted
         )
         life.require("what the user names is restored", "latest" in self.target.words)
         life.require("only newer or undone data raises the question which data", has_reason)

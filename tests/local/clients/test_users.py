@@ -111,8 +111,9 @@ def test_other_commands_go_on_with_authentication(cluster: Cluster) -> None:
         cluster.run("member", "remove", "etcd-1", "--yes")
         cluster.run("pki", "rotate-ca", "--yes", "--allow-client-lockout")
     cluster.run("restore", "latest", "--yes")
-    # The passwords are those of the backup again.
-    assert "change the user web" in cluster.run("apply", "--yes").out
+    # A login has proved the password of web. Nothing proves that shop has lost its former one.
+    applied = cluster.run("apply", "--yes").out
+    assert "change the user web" not in applied and "change the user shop" in applied
     cluster.assert_healthy_and_unchanged("etcd-0")
 
 

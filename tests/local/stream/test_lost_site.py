@@ -45,7 +45,9 @@ def test_a_copy_that_nothing_proves_needs_its_own_confirmation(cluster):
     assert "restore --at latest" in cluster.run("plan").out
     refusal = cluster.run(*RESTORE, "--without-signature", code=3).err
     assert not (cluster.state / "identity.json").exists()
-    cluster.run(*re.search("restore .*--trust-state-copy.*", refusal)[0].split(), "--yes")
+    trusting = re.search("restore .*--trust-state-copy.*", refusal)[0].split()
+    assert "Is it mounted?" in cluster.run(*trusting, "--yes", code=3).err
+    cluster.run(*trusting, "--store", "second", "--yes")
     assert cluster.read() == "recorded" and (cluster.state / "ca.crt").read_text() == ca
 
 
