@@ -100,7 +100,10 @@ async def agreed_plan(stage: Stage, agreed: Plan | None, *, edits: bool) -> tupl
 def has_stakes(plan: Plan, context: ClusterContext) -> bool:
     from etcdpilot.planning.checks.copies import stakes_of
 
-    return stakes_of(plan, context.done).is_any
+    effects = {effect for each in plan.steps for effect in each.step.effects}
+    stops = not effects.isdisjoint((DataEffect.STOPS, DataEffect.DISMISSES))
+    looks_again = DataEffect.RESTORES in effects  # in its own steps
+    return stakes_of(plan, context.done).is_any or (stops and not looks_again)
 
 
 async def plan_if_allowed(
@@ -156,6 +159,8 @@ async def get_agreement(stage: Stage, plan: Plan, agreed: Plan | None, *, edits:
 
 def is_covered(plan: Plan, agreed: Plan, agreement: Agreement) -> bool:
     """Tell whether the user has agreed to the goal, or to each step that is not harmless."""
+    if agreement is Agreement.GOAL_AND_SEQUEL:  # a warning may say that no copy can be kept
+        return set(map(str, plan.warnings)) <= set(map(str, agreed.warnings))
     if agreement is not Agreement.STEPS:
         return True
     agreed_steps = [without_reason(each.step) for each in agreed.steps]
