@@ -70,6 +70,16 @@ class ListedCopy:
     note: str = ""
     reference: str = ""  # the name that `backup diff` takes
     auth_revision: int | None = None
+    leader: int = 0
+    member_ids: frozenset[int] = frozenset()
+
+    def may_share_history(self, other: ListedCopy) -> bool:
+        """After --force-new-cluster, one cluster ID has two leaders and two member lists."""
+        if self.leader and other.leader:
+            return (self.cluster_id, self.leader) == (other.cluster_id, other.leader)
+        if self.member_ids and other.member_ids:
+            return (self.cluster_id, self.member_ids) == (other.cluster_id, other.member_ids)
+        return self.cluster_id == other.cluster_id
 
     def has_later_users(self, other: ListedCopy) -> bool:
         """Changes of users and roles make no revision, so they decide between equal ones."""

@@ -73,6 +73,10 @@ async def survey_of(context: ClusterContext, inputs: PlanningInput) -> LossSurve
             )
             serves = bool(status.leader)
             survey.add_running(name, client, status.revision, as_hex(cluster_id), serves=serves)
+            listed = frozenset(each.id for each in inputs.entries.values())
+            survey.copies[name] = replace(
+                survey.copies[name], leader=status.leader, member_ids=listed
+            )
     return survey
 
 

@@ -115,7 +115,8 @@ class LossSurvey:
                 files = (await layout_at(run, site.place)).live
                 if not (files.database or files.logs):
                     return  # the caller knows whether this member has ever had data
-                data = await described(run, site.place, files, await owner_of(run, files))
+                whose = await owner_of(run, files)
+                data = await described(run, site.place, files, whose)
         except EtcdpilotError as error:
             self.unexamined[name] = error.summary
             return
@@ -124,6 +125,7 @@ class LossSurvey:
         written = max(each.written for each in (files.database, *files.logs) if each)
         time = datetime.fromtimestamp(written, UTC)
         copy = ListedCopy(name, CopyOrigin.MEMBER, data.revision, time, None, data.cluster_id)
+        copy = replace(copy, member_ids=frozenset(each.id for each in whose.members))
         self.add(replace(copy, note=self.causes[name].trouble.value if name in self.causes else ""))
         self.openers[name] = partial(opened_quickly, site, replace(data, path=site.place.data))
 
@@ -184,11 +186,11 @@ class LossSurvey:
         return sorted((x for x in self.copies.values() if x.origin in origins), key=rank)
 
     def best_of_each_cluster(self, origin: CopyOrigin) -> list[ListedCopy]:
-        best: dict[str, ListedCopy] = {}
+        best: list[ListedCopy] = []
         for copy in sorted(self.ranked(origin), key=lambda each: not each.accepts_writes):
-            if copy.cluster_id or not best:
-                best.setdefault(copy.cluster_id, copy)
-        return list(best.values())
+            if (copy.cluster_id or not best) and not any(map(copy.may_share_history, best)):
+                best.append(copy)
+        return best
 
     def worth_offering(self, used: str) -> list[str]:
         """Name the kept copies that go further than `used`. Beside a backup, unread ones count."""
