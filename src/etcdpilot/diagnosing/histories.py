@@ -77,7 +77,22 @@ def with_histories(found: list[Finding], evidence: ClusterEvidence) -> list[Find
     is_withheld = partial(
         chooses, by_hand_too=in_containers(evidence) or isinstance(evidence.manager, Embedded)
     )
-    return [split, *(each.because_of(split, wait) if is_withheld(each) else each for each in rest)]
+    findings = [split]
+    for finding in rest:
+        if is_withheld(finding) and is_about_deleted_files(finding, evidence):
+            save = Command("backup save rescued.db --member {}", finding.where)
+            rescue = Remedy(
+                "Leave it running, and save its keys now:", save, f"Then follow {split.rule}."
+            )
+            findings.insert(0, replace(finding, remedy=rescue))
+        else:
+            findings.append(finding.because_of(split, wait) if is_withheld(finding) else finding)
+    return findings
+
+
+def is_about_deleted_files(finding: Finding, evidence: ClusterEvidence) -> bool:
+    holders = {each.asked.name for each in evidence.starts if each.is_detached}
+    return finding.rule == "DATA-021" and finding.where in holders
 
 
 def unwritten_strays(histories: Sequence[History]) -> Iterator[Rejoin]:

@@ -67,7 +67,7 @@ def force_new_cluster(evidence: ClusterEvidence) -> Iterator[Finding]:
                 "The member was started with `--force-new-cluster`.",
                 "At its next restart it removes all other members, and goes on alone.",
                 restart_with({"force-new-cluster": None}, evidence, name)
-                or f"Do not restart it before the option is gone. {REMOVE}",
+                or "Do not restart it before the option is gone. " + REMOVE,
             )
 
 

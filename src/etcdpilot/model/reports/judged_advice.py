@@ -206,6 +206,7 @@ class Rehearsal:
             self.follows(name, Act.REMOVE)
             or name in self.cluster.members.names - self.members.names
         )
+        is_replaced &= not self.is_rebuild  # the history that stays lacks its writes
         if name in self.cluster.fragile and not is_replaced:
             yield from self.close_files(name)
         if self.works(name):

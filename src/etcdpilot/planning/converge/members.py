@@ -389,7 +389,10 @@ def hand_over(name: str, inputs: PlanningInput, joined: Sequence[str] = ()) -> I
     An old release cannot be asked for that, but does it by itself when it is stopped."""
     hands_over = leads(name, inputs) and can_hand_over(name, inputs)
     if hands_over and (to := successor(name, inputs, joined)):
-        yield MoveLeader(name, to)
+        answers = inputs.observed.etcd.answers
+        leaders = {answers[each].leader for each in (name, to) if each in answers} - {0}
+        if len(leaders) < 2:  # otherwise it leads a cluster of its own
+            yield MoveLeader(name, to)
 
 
 def can_hand_over(name: str, inputs: PlanningInput) -> bool:

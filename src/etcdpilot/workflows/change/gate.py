@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -80,6 +81,7 @@ async def through_gate(
         return held_back
     gone = [each for each in copies if stakes.gives_up(each)]
     context.given_up = tuple(given_up_beside(copies, gone, consent.keeps))
+    plan = await with_unkept_named(plan, context)
 
     # 2. A cluster that is down must not start beside its predecessor, or behind its backups.
     has_quorum = any(each.leader for each in copies)
@@ -100,6 +102,21 @@ async def through_gate(
     if context.wanted.has_hosts and len(plan.start.names) < 2:
         return plan  # no leader could overwrite its only member
     return checks.with_copies_kept(plan, stakes, copies, consent)
+
+
+async def with_unkept_named(plan: Plan, context: ClusterContext) -> Plan:
+    """Warn of a history that is given up while only a process has it."""
+    wanted = context.wanted
+    names = {plain_name(each.member) for each in context.given_up} & wanted.names
+    for name in sorted(names) if wanted.has_hosts and wanted.abilities.has_shell else ():
+        with suppress(HostFailed):
+            if (await driver_of(wanted, name, context.hosts).inspect()).runs_on_deleted_data:
+                warning = Remedy(
+                    f"No copy of the data of {name} can be kept: its files are deleted. To save it first:",
+                    Command("backup save given-up.db --member {}", name),
+                )
+                plan = replace(plan, warnings=(*plan.warnings, warning))
+    return plan
 
 
 async def with_stops_judged(plan: Plan, context: ClusterContext) -> Plan:
@@ -174,7 +191,10 @@ def choice_refusal(
     histories: Sequence[History], stakes: Stakes, evidence: ClusterEvidence
 ) -> Refusal:
     split = split_finding(histories, evidence)
-    leaving = [each for history in histories for each in history if stakes.gives_up(each)]
+    leaving: list[DataCopy] = []
+    for history in histories:  # one that serves and stays may need each of its voters
+        if all(map(stakes.gives_up, history)) or not any(each.leader for each in history):
+            leaving += filter(stakes.gives_up, history)
     remedy = Remedy(
         ways_to_choose(histories, evidence),
         "Or, if you do not need the data that this command gives up, run this first, then repeat the command."

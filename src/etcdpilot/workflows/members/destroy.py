@@ -140,7 +140,11 @@ class Destruction:
 
     def best_copies(self, names: Mapping[str, str]) -> tuple[GivenUpCopy, ...]:
         """`names`: of the kept copies, by member."""
-        named = (replace(x, name=names.get(x.member, "")) for x in self.copies or ())
+        named = (
+            replace(x, name=names.get(x.member, ""))
+            for x in self.copies or ()
+            if x.member not in self.without_data
+        )
         return tuple(best_of_each_side(named))
 
     def begin(self, context: LockedContext) -> None:

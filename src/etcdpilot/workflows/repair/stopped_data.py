@@ -9,6 +9,7 @@ from functools import partial
 from pathlib import Path
 
 from etcdpilot.hosts.member_data import MemberData
+from etcdpilot.hosts.processes import any_has_deleted_data
 from etcdpilot.libs.salvage.places import DataPlaces
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.errors import LeftUnhealthy, Refused
@@ -27,6 +28,7 @@ from etcdpilot.model.reports.way_back import WayBack
 from etcdpilot.model.spec.embedded_etcd import Embedded
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.restore_record import GivenUpCopy
+from etcdpilot.planning.checks.stops import in_deleted_files
 from etcdpilot.planning.repair.table import moves
 from etcdpilot.workflows.backup.salvage import not_in_use
 from etcdpilot.workflows.repair.interface import RepairRun
@@ -48,6 +50,8 @@ class StoppedByUser:
     files: tuple[str, ...] | None = None  # at the first look
 
     async def stop(self, name: str) -> bool:
+        if any_has_deleted_data([self.data.place.data]):
+            raise in_deleted_files(f"The etcd that runs with {self.data.place.data}").refusal.error
         with not_in_use(DataPlaces(Path(self.data.place.database), None)):
             files = (await self.data.look()).files
         if self.files not in (None, files) or await self.is_restarted():
