@@ -269,6 +269,7 @@ async def hand_over_first(name: str, context: StepContext) -> None:
         (-status.raft_applied_index, other)
         for other, status in observed.answers.items()
         if other in context.wanted.names and not status.is_learner and status.member_id != entry.id
+        if status.leader in (0, entry.id)  # and not that of another history
     ]
     if others:
         await move_leader(MoveLeader(name, min(others)[1]), context)

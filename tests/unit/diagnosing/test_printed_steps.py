@@ -93,6 +93,13 @@ def test_a_member_whose_data_ends_with_it_stops_only_after_a_backup(steps):
     assert text.index("would lose its data") < text.index("systemctl")
 
 
+def test_only_a_quorum_of_its_own_history_excuses_the_stop_of_such_a_member():
+    steps, fragile = Remedy(PLAIN.stop, REMOVE), {"a": "Save it."}
+    assert "systemctl" in printed(steps, "abc", fragile=fragile)
+    chosen = Remedy(instruct("To keep b:", Act.KEEP, on="b"), steps)
+    assert "systemctl" not in printed(chosen, "abc", fragile=fragile)
+
+
 def test_no_new_cluster_is_forced_beside_a_quorum_or_newer_data():
     force = instruct("Force it.", Act.FORCE_NEW)
     newer = DataCopy("b", "1", missing_in=frozenset("a"))

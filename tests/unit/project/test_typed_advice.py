@@ -110,6 +110,15 @@ def test_no_step_by_hand_lacks_its_action():
     assert used == exempt
 
 
+def test_no_instruction_loses_its_action_in_an_f_string():
+    for path, module in modules().items():
+        assignments = (each for each in module.body if isinstance(each, ast.Assign))
+        calls = (each for each in assignments if isinstance(each.value, ast.Call))
+        if names := {ast.unparse(x.targets[0]) for x in calls if called(x.value) == "instruct"}:
+            formatted = (x.value for x in ast.walk(module) if isinstance(x, ast.FormattedValue))
+            assert names.isdisjoint(map(ast.unparse, formatted)), path
+
+
 def test_no_entry_of_the_catalogue_lacks_its_action():
     known = programs().values()
     for entry in all_entries().values():

@@ -184,6 +184,7 @@ def before_election(copy: DataCopy, copies: Sequence[DataCopy]) -> DataCopy:
     related = with_relations(copy, peers)
     lacking = [each for each in peers if each.name in related.missing_in]
     is_outnumbered = len(votes_of(lacking)) >= majority(voters)
+    is_outnumbered |= any(x.voter_ids == {x.member_id} for x in lacking)  # it elects itself
     if is_outnumbered or any(x.log.could_outvote(copy.log) for x in lacking):
         return replace(related, fate=Relation.DIFFERS)
     having = (each for each in peers if each.name in related.found_in)

@@ -302,6 +302,13 @@ def test_only_a_plan_that_gives_data_up_is_told_how_to_do_that_by_hand(leaving):
     assert ("this command gives up" in str(refusal.remedy)) == bool(leaving)
 
 
+def test_no_voter_of_a_history_that_serves_and_stays_is_stopped_by_hand():
+    serving = tuple(replace(copy(name), leader=1) for name in NAMES[:2])
+    histories, stakes = [serving, (copy(NAMES[2], "c6"),)], Stakes(removed=frozenset(NAMES[:1]))
+    refusal = gate.choice_refusal(histories, stakes, cluster_evidence())
+    assert "this command gives up" not in str(refusal.remedy)
+
+
 def test_a_refusal_without_steps_gains_none(monkeypatch):
     monkeypatch.setattr(general_checks, "with_failover_paused", lambda *_: (RESTART,))
     assert not general_checks.plan_of(inputs(), refusals=[Refusal("No.", "", "", "I2")]).steps
