@@ -19,6 +19,7 @@ from etcdpilot.console.moments import chains_of, snapshot_or_moment
 from etcdpilot.console.restores import after_text, backup_text, confirm_restore
 from etcdpilot.console.state_copies import believes, given_keys
 from etcdpilot.console.text import clean
+from etcdpilot.console.way_back import way_back_document, way_back_text
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.moments import LATEST, PastMoment
@@ -111,10 +112,12 @@ class RestoreRun:
             click.echo(f"Continuing the interrupted restore of {clean(source.name)}.", err=True)
             continues = True
         elif continues and (last := restore.completed_restore(cluster.state)):
-            self.call.print_result(
-                {"cluster": cluster.wanted.name, "changes": False},
-                f"Nothing to do: the last restore, from {clean(last.source.name)}, is complete.",
-            )
+            document: dict[str, object] = {"cluster": cluster.wanted.name, "changes": False}
+            text = f"Nothing to do: the last restore, from {clean(last.source.name)}, is complete."
+            if ways := restore.take_unshown_ways_back(cluster.state, last):
+                document["way_back"] = [way_back_document(each) for each in ways]
+                text += f"\n{way_back_text(ways)}"
+            self.call.print_result(document, text)
             return
         try:
             asyncio.run(self.carry_out(None) if continues else self.open_and_restore())

@@ -17,7 +17,7 @@ from etcdpilot.diagnosing.histories import sides_of
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.consent import NO_CONSENT, Consent
-from etcdpilot.model.errors import EtcdpilotError, Refused
+from etcdpilot.model.errors import Busy, EtcdpilotError, Refused
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.losses import LossReport
 from etcdpilot.model.moments import PastMoment
@@ -28,8 +28,10 @@ from etcdpilot.model.reports.copies import CopyKind
 from etcdpilot.model.reports.histories import History, contested
 from etcdpilot.model.reports.kept_copies import split_name
 from etcdpilot.model.reports.survivors import RECOVERIES, Survivor
+from etcdpilot.model.reports.way_back import WayBack, best_of_each_side, by_restore
 from etcdpilot.model.state.old_logs import UNTIL_STOP, OldLogs
 from etcdpilot.model.state.restore_record import Restore, RestoreSource
+from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.members.users import ask_whether_enabled
 from etcdpilot.observing.restore_source import Terms, judged_source
 from etcdpilot.planning.checks.copies import Stakes
@@ -43,6 +45,8 @@ from etcdpilot.planning.commands.recover_quorum import (
 from etcdpilot.planning.repair.source import SourceDecision, SourceWish, decide, rivals_among
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.given_up import note_given_up
+from etcdpilot.state.lock import locked
+from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.state.restores import (
     begun,
     has_switched,
@@ -74,6 +78,7 @@ from etcdpilot.workflows.change.interface import (
 from etcdpilot.workflows.change.returned_members import include_returned_hosts
 from etcdpilot.workflows.context.backup_stores import store_of
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
+from etcdpilot.workflows.context.dry_run import IS_DRY_RUN
 from etcdpilot.workflows.context.recorded_changes import chains_in
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.context.stored_copies import LISTING_SECONDS, RECORDED, stored_copies
@@ -547,6 +552,15 @@ def completed_restore(root: Path) -> Restore | None:
     """The last restore or recovery, unless it is unfinished."""
     last = last_restore(StateFolder(root))
     return last if last is not None and last.done else None
+
+
+def take_unshown_ways_back(root: Path, last: Restore) -> list[WayBack]:
+    """Return those of a restore that was killed after its last step, and forget them."""
+    copies = best_of_each_side(StateFolder(root).read(GIVEN_UP))
+    if copies and not IS_DRY_RUN.get():
+        with suppress(Busy), locked(StateFolder(root), "restore", SystemClock().now()) as state:
+            state.write(GIVEN_UP, ())
+    return [by_restore(each, last.lost) for each in copies]
 
 
 @contextmanager
