@@ -1,6 +1,7 @@
 """All commands show the same next step: the least loss that the planner accepts."""
 
 import json
+import re
 
 import pytest
 
@@ -163,7 +164,7 @@ def test_a_pod_that_no_node_takes_is_replaced_and_its_old_claim_is_named(begin):
     user.type("down")
     result = repair(broken(user, "lose"), answers=True)
     assert result.code == 0
-    assert "PersistentVolumeClaim" in result.text and ".aside-" not in result.text
+    assert re.search(r"etcd-0: pvc/\S+-data-1\n", result.text) and ".aside-" not in result.text
 
 
 def test_without_most_hosts_and_the_state_the_next_step_is_to_get_the_state(begin):

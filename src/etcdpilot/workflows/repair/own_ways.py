@@ -42,7 +42,6 @@ from etcdpilot.model.state.returned import BEFORE
 from etcdpilot.model.steps.steps import StopMembers
 from etcdpilot.planning.checks.data import host_name, lost_data
 from etcdpilot.planning.checks.scattered import moved_members
-from etcdpilot.planning.commands.open_operations import way_to_cancel
 from etcdpilot.planning.commands.recover_quorum import only_writer, with_former_id
 from etcdpilot.planning.commands.rescue import no_authority_to_sign, rescue_steps
 from etcdpilot.planning.commands.space import disarm_steps
@@ -274,8 +273,7 @@ class OwnWays:
         elif restore.started:
             later = []
         if not later:
-            finishing = Repair.by(cause, command, "Finish what was interrupted")
-            return replace(finishing, remedy=Remedy(finishing.remedy, way_to_cancel(restore)))
+            return Repair.by(cause, command, "Finish what was interrupted")
         newest = max(later, key=lambda each: each.revision or 0)
         keeping = Remedy(
             instruct(
