@@ -276,6 +276,9 @@ def test_a_command_that_needs_a_cluster_file_is_replaced_by_steps_that_need_none
     ],
 )
 def test_a_suggested_command_keeps_the_hosts(words):
+    words = words.replace(
+        "recover data", "recover data a:/kept --out b"
+    )  # of a cluster, it needs -f
     line = Command.recorded(words).line(Selection(hosts="admin@a,b:2222", identity=__file__))
     assert f" admin@a,b:2222 --identity {__file__}" in line
     assert not problem(shlex.split(line)[1:])

@@ -173,6 +173,9 @@ def test_no_volume_is_given_up_without_a_quorum():
     ],
 )
 def test_a_suggested_command_keeps_the_pods(words):
+    words = words.replace(
+        "recover data", "recover data a:/kept --out b"
+    )  # of a cluster, it needs -f
     line = Command.recorded(words).line(Selection(pods=PodsAsked("a/b", "prod", "my config")))
     assert " --pods a/b --context prod --kubeconfig 'my config'" in line
     assert not problem(shlex.split(line)[1:])

@@ -83,6 +83,8 @@ def selection_problem(command: Command, selection: Selection) -> str:
     target, values = parsed(typed(command, selection))
     _, own = parsed(typed(command, Selection()))
     accepted = {name for each in target.params for name in each.opts}
+    if command.verb == "recover data" and "--out" not in own:
+        accepted.remove("--endpoints")  # it takes them only to fetch a kept copy
     if "--endpoints" not in accepted:
         accepted &= {"--file", "--state"}  # --cert of `pki bundle` means something else
     if "--file" not in accepted or own.keys() & {"--file", "--endpoints"}:
