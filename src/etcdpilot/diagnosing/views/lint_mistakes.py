@@ -18,7 +18,7 @@ from etcdpilot.model.etcd.etcd_values import meant_value, why_not_meant
 from etcdpilot.model.etcd.versions import PATTERN, Version
 
 UNKNOWN, BAD_VALUE, MISPLACED, MISFIT = "LINT-001", "LINT-002", "LINT-003", "LINT-004"
-SYNTAX, RISK = "LINT-005", "LINT-006"
+RISK = "LINT-006"
 FATAL = (Correction.FLAG_AND_VARIABLE, Correction.LONG_DASH, Correction.BACKSLASH)
 TIMERS = ("heartbeat-interval", "election-timeout")  # each limits the other
 
@@ -69,9 +69,6 @@ def prevents_start(finding: LintFinding, member: MemberViews) -> bool:
     """Tell whether the mistake keeps a stopped member down, although no log of etcd shows it."""
     if member.failed is None or member.failed.seen.runs is not False:
         return False
-    ending = member.failed.seen.unit.ending
-    if ending is not None and ending.failure == "bad-setting":
-        return finding.rule == SYNTAX
     return finding.correction in FATAL
 
 
