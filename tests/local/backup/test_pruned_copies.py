@@ -8,7 +8,6 @@ import pytest
 
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
-from lab.support.extent import only_long
 from tests.local.backup.saved_clusters import NEWEST, saved, up
 from tests.local.restoring import Restoring
 
@@ -51,7 +50,6 @@ def test_copies_go_only_with_the_option_and_an_answer_after_their_keys_were_coun
     assert not by_hand.exists() and not list(cluster.state.glob("before-repair-*"))
 
 
-@only_long
 def test_the_only_data_left_needs_its_name_and_consent(cluster):
     cluster.run("down", "--yes")
     data = data_of(cluster)
@@ -69,7 +67,6 @@ def test_the_only_data_left_needs_its_name_and_consent(cluster):
     assert not old.exists()
 
 
-@only_long
 def test_an_unfinished_restore_keeps_its_source_and_lets_other_copies_go(cluster):
     data = data_of(cluster)
     source, other = (shutil.copytree(data / "member", data / f"member.{x}") for x in ("bak", "old"))

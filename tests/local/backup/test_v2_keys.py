@@ -203,7 +203,6 @@ def test_users_of_the_v2_api_are_exported_and_deleted_with_the_password_of_root(
     assert cluster.rows()["etcd-0"]["version"] == "3.6.16"
 
 
-@only_long
 def test_a_recovery_drops_no_v2_key_unasked_unless_it_exports_them(cluster: Cluster):
     cluster.run("member", "add", "etcd-1", "--yes")
     lose(cluster, "etcd-1")
