@@ -14,12 +14,14 @@ from etcdpilot.console.documents import fields_of, finding_document, line, next_
 from etcdpilot.console.status import left_to_do, next_step_text, notes_text, quorum_text
 from etcdpilot.console.text import clean, mark, more_about, wrapped
 from etcdpilot.diagnosing.log_events import side_notes
+from etcdpilot.diagnosing.questions import health_answers
 from etcdpilot.model.advice import Command, Remedy, rendered
-from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import MemberEvidence
 from etcdpilot.model.reports.finding_groups import FindingGroup, folded, held_back
+from etcdpilot.model.reports.health_answers import HealthAnswer, HealthAnswers, Overall, Reply
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.units import plural, time_text
@@ -33,10 +35,23 @@ COLOURS = {
     Severity.WARNING: "yellow",
     Severity.INFO: None,
 }
+QUESTIONS = {
+    HealthQuestion.SERVICE: "Does it serve?",
+    HealthQuestion.CLIENTS: "Can clients get there?",
+    HealthQuestion.DATA: "Is it the data that it had?",
+    HealthQuestion.RESTART: "Will it survive a restart?",
+    HealthQuestion.RESTORE: "Can it be restored?",
+}
+REPLIES = {Reply.YES: "yes", Reply.NO: "NO", Reply.NOT_CHECKED: "not checked"}
+
+
+def answers_of(diagnosis: Diagnosis) -> HealthAnswers:
+    return health_answers(diagnosis.evidence, diagnosis.findings)
 
 
 def diagnosis_document(diagnosis: Diagnosis, cluster: Selection | None = None) -> dict[str, Any]:
     return {
+        "health": answers_document(answers_of(diagnosis)),
         "findings": [finding_document(finding, cluster) for finding in diagnosis.findings],
         "next_step": next_step_document(diagnosis.next_step, cluster),
         "unchecked": [rendered(each, cluster or selection()) for each in diagnosis.unchecked],
@@ -44,6 +59,14 @@ def diagnosis_document(diagnosis: Diagnosis, cluster: Selection | None = None) -
         "auth_enabled": diagnosis.evidence.auth_enabled,
         "client_paths": [paths_document(x) for x in diagnosis.evidence.members if x.answers],
     }
+
+
+def answers_document(health: HealthAnswers) -> dict[str, Any]:
+    questions = {
+        question.value: {"answer": each.reply.value, "reason": each.reason, "rules": [*each.rules]}
+        for question, each in health.answers.items()
+    }
+    return {"verdict": health.overall.value, "questions": questions}
 
 
 def paths_document(member: MemberEvidence) -> dict[str, Any]:
@@ -59,7 +82,8 @@ def paths_document(member: MemberEvidence) -> dict[str, Any]:
 
 
 def diagnosis_text(diagnosis: Diagnosis) -> str:
-    parts = [headline(diagnosis)]
+    health = answers_of(diagnosis)
+    parts = [headline(diagnosis, health.overall), answers_text(health)]
     reminders = held_back(diagnosis.findings)
     step = diagnosis.next_step
     for group in folded([x for x in diagnosis.findings if x not in reminders]):
@@ -92,8 +116,23 @@ def deep_checks(diagnosis: Diagnosis) -> list[str]:
     return [*found, "all keys"] if isinstance(contents, Known) else found
 
 
-def headline(diagnosis: Diagnosis) -> str:
-    lines = [f"{mark(not diagnosis.is_bad)} {clean(diagnosis.evidence.name)}: {counted(diagnosis)}"]
+def answers_text(health: HealthAnswers) -> str:
+    width = max(map(len, QUESTIONS.values()))
+    return "\n".join(
+        wrapped(f"  {QUESTIONS[question]:<{width}}  ", answer_text(answer))
+        for question, answer in health.answers.items()
+    )
+
+
+def answer_text(answer: HealthAnswer) -> str:
+    return f"{REPLIES[answer.reply]}: {clean(answer.reason)}"
+
+
+def headline(diagnosis: Diagnosis, overall: Overall) -> str:
+    sign = mark(overall is Overall.HEALTHY)
+    if overall is Overall.UNPROVEN:
+        sign = click.style("?", fg="yellow")
+    lines = [f"{sign} {clean(diagnosis.evidence.name)}: {counted(diagnosis)}"]
     if diagnosis.quorum.voters:
         lines.append(quorum_text(diagnosis.quorum))
     return "; ".join(lines)
@@ -104,6 +143,8 @@ def counted(diagnosis: Diagnosis) -> str:
     times = Counter(each.severity for each in diagnosis.findings)
     words = {Severity.CRITICAL: "critical finding", Severity.INFO: "note"}
     found = [plural(times[each], words.get(each, each.value)) for each in Severity if times[each]]
+    if answers_of(diagnosis).overall is Overall.UNPROVEN:
+        found.append("a check has failed")
     return ", ".join(found) or "nothing is wrong"
 
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from etcdpilot import __version__
 from etcdpilot.console.advice import shown
-from etcdpilot.console.diagnosis import counted
+from etcdpilot.console.diagnosis import QUESTIONS, answer_text, answers_of, counted
 from etcdpilot.console.status import quorum_text
 from etcdpilot.console.text import clean
 from etcdpilot.diagnosing.cluster_state import CLUSTER, standing
@@ -51,6 +51,7 @@ def write_report(diagnosis: Diagnosis, path: Path) -> None:
 def markdown_report(diagnosis: Diagnosis) -> str:
     evidence = diagnosis.evidence
     parts = [f"# {title(evidence)}", f"{counted(diagnosis)}; {quorum_text(diagnosis.quorum)}"]
+    parts.append("\n".join(f"- {each}" for each in answer_lines(diagnosis)))
     for finding in diagnosis.findings:
         parts.append(f"## {heading(finding)}")
         parts += [text for text in (finding.what, finding.why) if text]
@@ -62,6 +63,11 @@ def markdown_report(diagnosis: Diagnosis) -> str:
         parts += ["## Not checked", "\n".join(f"- {shown(each)}" for each in diagnosis.unchecked)]
     parts.append(f"---\n\n{origin(evidence)}")
     return without_links(clean("\n\n".join(parts))) + "\n"
+
+
+def answer_lines(diagnosis: Diagnosis) -> list[str]:
+    answers = answers_of(diagnosis).answers
+    return [f"{QUESTIONS[question]} {answer_text(each)}" for question, each in answers.items()]
 
 
 def without_links(text: str) -> str:
@@ -79,6 +85,7 @@ def html_report(diagnosis: Diagnosis) -> str:
     parts = [
         f"<h1>{escape(clean(title(evidence)))}</h1>",
         f"<p>{escape(counted(diagnosis))}; {escape(quorum_text(diagnosis.quorum))}</p>",
+        f"<ul>{''.join(f'<li>{escape(each)}</li>' for each in answer_lines(diagnosis))}</ul>",
         *(html_finding(each) for each in diagnosis.findings),
         "<h2>Members</h2>",
         f"<table><tr>{''.join(f'<th>{head}</th>' for head in HEADS)}</tr>{rows}</table>",

@@ -28,6 +28,20 @@ class Severity(Enum):
         return self in (Severity.CRITICAL, Severity.ERROR)
 
 
+class HealthQuestion(Enum):
+    """The five questions that decide whether a cluster is healthy."""
+
+    SERVICE = "service"
+    CLIENTS = "clients"
+    DATA = "data"
+    RESTART = "restart"
+    RESTORE = "restore"
+
+    @property
+    def is_about_now(self) -> bool:
+        return self not in (HealthQuestion.RESTART, HealthQuestion.RESTORE)
+
+
 @dataclass(frozen=True, slots=True)
 class Finding:
     """One thing that a rule found: `TLS-003 error at etcd-0 …`."""
@@ -43,6 +57,13 @@ class Finding:
     isolates: tuple[str, ...] = ()  # members that it keeps from connecting to their peers
     cause: tuple[str, str] | None = None  # the rule and place of the finding that explains it
     container: str = ""  # of the member in `where`
+    # The question that it answers with no although the members work. It blocks no backup or repair.
+    denies: HealthQuestion | None = None
+
+    @property
+    def is_present_fault(self) -> bool:
+        """Tell whether it is an error now, and not only after a restart."""
+        return self.severity.is_bad and (self.denies is None or self.denies.is_about_now)
 
     @property
     def subject(self) -> str:

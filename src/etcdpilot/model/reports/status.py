@@ -107,7 +107,7 @@ class Status:
     @property
     def is_bad(self) -> bool:
         """The verdict of `status`. A change needs only that the members are `healthy`."""
-        return not self.healthy or any(each.severity.is_bad for each in self.findings)
+        return not self.healthy or any(each.is_present_fault for each in self.findings)
 
     @property
     def entrances(self) -> tuple[Entrance, ...]:
