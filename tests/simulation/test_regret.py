@@ -3,6 +3,7 @@
 import pytest
 
 from etcdpilot.workflows.change import way_back
+from etcdpilot.workflows.repair.loop import RepairLoop
 from lab.generators.simulate.regrets import draw_regret, sequence_of
 from lab.generators.simulate.sequence import FAILED, HEALTHY, live, story
 from lab.generators.simulate.variants import Variant
@@ -45,6 +46,25 @@ def test_the_history_of_a_stopped_member_gets_its_own_way_back(site, mistake, in
     run = lived(site, f"{split}; {mistake}; regret keys", in_pods=in_pods)
     assert run.ending == HEALTHY, f"{run.problem}\n{run.transcript}"
     assert run.regrets == {("mistake", UNDONE): 1}
+
+
+def test_a_repair_that_ends_before_its_summary_leaves_the_way_back_to_the_next(site, monkeypatch):
+    look = RepairLoop.is_done_after_round
+
+    def look_until_data_is_given_up(loop, cluster):
+        if loop.run.report.given_up and loop.run.report.changes:
+            raise KeyboardInterrupt
+        return look(loop, cluster)
+
+    monkeypatch.setattr(RepairLoop, "is_done_after_round", look_until_data_is_given_up)
+    split = f"image; write; stop {ALL}; roll-back etcd-1 etcd-2; start etcd-1 etcd-2; write"
+    repair = "repair --yes --rebuild --accept-data-loss --member etcd-1"
+    run = lived(site, f"{split}; interrupt 9999 {repair}; mistake 0 {repair}; mistake 0 repair")
+    assert run.ending == HEALTHY, f"{run.problem}\n{run.transcript}"
+    _, second, third = run.transcript.split("$ etcdpilot repair")[1:4]
+    assert "Nothing needs a repair" in second
+    assert "Writes were given up" in second
+    assert "Writes were given up" not in third
 
 
 def test_the_volumes_of_nodes_that_were_not_lost_get_a_way_back(site):

@@ -35,14 +35,15 @@ def members_of(site):
 
 
 def claim_of(kubernetes, member):
-    """The newest one that is not being restored; empty if it has none."""
+    """The one in use, or else the newest that is not being restored; empty if it has none."""
     own = (
         each
         for each in kubernetes.objects.all("PersistentVolumeClaim")
         if labels_of(each)["etcdpilot.invalid/member"] == member
         and labels_of(each)["etcdpilot.invalid/data"] != "prepared"
     )
-    return next(reversed([name_of(each) for each in own]), "")
+    ranked = sorted(own, key=lambda each: labels_of(each)["etcdpilot.invalid/data"] == "current")
+    return name_of(ranked[-1]) if ranked else ""
 
 
 def fault(user, name, member):

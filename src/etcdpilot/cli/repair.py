@@ -106,5 +106,6 @@ def repair(
                 raise
             report.error = error
     click.echo(dump(report_document(report)) if call.wants_json else report_text(report))
+    report.note_shown()
     if report.error is not None:
         raise SystemExit(report.error.exit_code) if call.wants_json else report.error

@@ -243,6 +243,10 @@ IMPORTING = Note[OpenOperation | None]("importing.json", OpenOperation, None, if
 FORMER_MACHINES = Note[MachineDocuments](
     "former-machines.json", MachineDocuments, (), if_damaged=None
 )
+# What a repair has given up, until its summary is printed.
+UNSHOWN_COPIES = Note[tuple[GivenUpCopy, ...]](
+    "unshown-copies.json", tuple[GivenUpCopy, ...], (), if_damaged=None
+)
 # The newest segment of `backup stream`.
 RECORDING = Note("recording.json", Recording, Recording(), if_damaged=None)
 SCHEDULES = Note("schedules.json", NotedSchedules, NotedSchedules(), if_damaged=None)

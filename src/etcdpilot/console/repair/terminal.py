@@ -87,7 +87,13 @@ class RepairTerminal:
             elif self.dry_run and self.typed:
                 select(self.typed)
             if isinstance(cluster, endpoints.ExternalCluster):
-                yield ForeignCluster(cluster.config(), cluster.name, cluster.state, cluster.in_pods)
+                yield ForeignCluster(
+                    cluster.config(),
+                    cluster.name,
+                    cluster.state,
+                    cluster.in_pods,
+                    selected_by=repr(self.typed),
+                )
             else:
                 yield cluster
 

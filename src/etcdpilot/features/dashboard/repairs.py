@@ -85,6 +85,7 @@ class PageRepair(RepairTerminal):
             except Exception as error:
                 self.run.report.error = unforeseen(error)
             self.summary = click.unstyle(report_text(self.run.report)).strip()
+            self.run.report.note_shown()
         self.doing = ""
         self.publish()
 

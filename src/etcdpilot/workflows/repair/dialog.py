@@ -46,7 +46,7 @@ class RepairDialog:
             self.report.changes.append(f"{event.step.title} (begun, but failed)")
 
     def show_way_back(self, ways: Sequence[WayBack]) -> None:
-        self.report.given_up += (each.copy for each in ways)
+        self.report.note_given_up(each.copy for each in ways)
 
     def conclude(self, unhealthy: ClusterFailed | None) -> None:
         self.unhealthy = unhealthy  # only the next look decides the exit code

@@ -56,6 +56,7 @@ class ForeignCluster:
     state: Path | None = None
     pods: FoundPods | None = None
     ca_key: str = ""  # a file on this machine
+    selected_by: str = ""  # the same for each call with the same options
 
 
 class RepairUser(Protocol):

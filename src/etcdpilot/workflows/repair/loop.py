@@ -42,6 +42,7 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.model.reports.way_back import by_restore
 from etcdpilot.planning.checks.suspects import FAILED_BEFORE
+from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
 from etcdpilot.workflows.doctor.external import diagnose_external_cluster
@@ -115,6 +116,8 @@ class RepairLoop:
         run, is_settled = self.run, time.monotonic() > self.settled_at
         platform, step = asyncio.run(self.look(cluster))
         diagnosis = platform.diagnosis
+        if not run.dry_run:
+            run.report.continue_earlier(selection_of(cluster))
         if self.made is not None:
             self.made.after = platform.picture
         run.report.verify(diagnosis.evidence, is_last=step is None)
@@ -173,7 +176,10 @@ class RepairLoop:
                     run.report.unfinished = list(platform.own_ways.unfinished())
                     gone = platform.picture.names(is_gone)
                     run.report.way_to = partial(by_restore, lost=gone)
-                    return platform, await own_step(platform, run)
+                    step = await own_step(platform, run)
+                    if step is None:  # a change was killed in its last step
+                        run.report.given_up += (x for x in context.state.read(GIVEN_UP) if x.name)
+                    return platform, step
         except EtcdpilotError as error:  # give the advice of `doctor`: the site may be lost
             diagnosis = await diagnose_unopened(cluster.wanted, cluster.state, error)
             if error.facts.get("setting") == "adopted.ca-key" and error.advice.edits:
@@ -352,6 +358,12 @@ class RepairLoop:
         else:
             self.run.user.tell(refusal.what)
             self.effort = Effort.COMPLETE
+
+
+def selection_of(cluster: SelectedCluster | ForeignCluster) -> str:
+    if isinstance(cluster, ForeignCluster):
+        return cluster.selected_by
+    return str(cluster.state.absolute())
 
 
 def is_gone(member: MemberPicture) -> bool:

@@ -1,6 +1,6 @@
 """Collects what a repair has found and changed."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
@@ -20,6 +20,7 @@ from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.correction_steps import CorrectMembers, RecordCorrections
 from etcdpilot.model.steps.restore_steps import KeepDeletedFiles
 from etcdpilot.model.steps.steps import InstallBinaries, KeepCopy, MoveDataAside, Step, WriteFiles
+from etcdpilot.workflows.repair.unshown_copies import UnshownCopies
 
 
 @dataclass
@@ -49,6 +50,22 @@ class RepairReport:
     error: EtcdpilotError | None = None  # why it has ended before the cluster was healthy
     given_up: list[GivenUpCopy] = field(default_factory=list)
     way_to: Callable[[GivenUpCopy], WayBack] = by_repair  # for the cluster as it was seen last
+    unshown: UnshownCopies | None = None
+
+    def continue_earlier(self, selection: str) -> None:
+        """Take over the copies of a repair that was killed before its summary, once."""
+        if self.unshown is None:
+            self.unshown = UnshownCopies(selection)
+            self.given_up += self.unshown.read()
+
+    def note_given_up(self, copies: Iterable[GivenUpCopy]) -> None:
+        self.given_up += copies
+        if self.unshown is not None:
+            self.unshown.note(self.given_up)
+
+    def note_shown(self) -> None:
+        if self.unshown is not None and self.given_up:
+            self.unshown.forget()
 
     @property
     def ways_back(self) -> list[WayBack]:
