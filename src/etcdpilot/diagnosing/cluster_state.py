@@ -21,8 +21,10 @@ from etcdpilot.model.state.upgrade_first import UpgradeFirst, workable
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.plans.plans import Refusal
+    from etcdpilot.model.reports.starts import StartEvidence
 
 CLUSTER = "cluster"  # where a finding is that concerns no single member
+STARTING_SECONDS = 2.0  # until a new process with a small database listens and is connected
 # Their remedy is another release of etcd, or another option.
 ABOUT_RELEASES = frozenset({"VER-001", "VER-002", "VER-005"})
 ABOUT_OPTIONS = frozenset(
@@ -39,12 +41,67 @@ def standing(member: MemberEvidence, evidence: ClusterEvidence) -> Standing:
 
 def signs_with_host(member: MemberEvidence, evidence: ClusterEvidence) -> Signs:
     """Add what its host or its pod says. `doctor` observes these while it asks the members."""
-    runs = evidence.has_process(member.name)
-    if runs is None and member.signs.peer_port is Port.RESPONDS and is_forming(evidence):
-        return replace(member.signs, has_process=True, has_leader=False)
+    runs, signs = evidence.has_process(member.name), member.signs
+    if signs.answer is None:
+        signs = signs_of_silence(member, evidence)
+    if runs is None and signs.peer_port is Port.RESPONDS and is_forming(evidence):
+        return replace(signs, has_process=True, has_leader=False)
     if runs is None and has_stale_connections(member, evidence):
-        return replace(member.signs, is_connected=False)
-    return member.signs if runs is None else replace(member.signs, has_process=runs)
+        return replace(signs, is_connected=False)
+    return signs if runs is None else replace(signs, has_process=runs)
+
+
+def signs_of_silence(member: MemberEvidence, evidence: ClusterEvidence) -> Signs:
+    """Add the other reasons than a missing leader or a firewall for which it gives no answer."""
+    signs, seen = member.signs, examination_of(member, evidence)
+    if is_frozen(member, evidence):
+        return replace(signs, peer_port=Port.HANGS, has_leader=None)
+    if member.has_too_many_connections:
+        return replace(signs, may_await_leader=False, is_saturated=True)
+    if signs.client_port is not Port.HANGS or signs.never_started or not signs.is_voter:
+        return signs
+    voters = [each for each in evidence.members if each.is_voter]
+    has_had_leader = seen and isinstance(seen.log, Known) and seen.log.value.is_serving
+    if seen and seen.asked.log.unit and evidence.manager.owns_members:
+        has_had_leader = False  # the journal of k3s has the lines of a temporary etcd too
+    lacks_witness = any(x.signs.proves_quorum for x in voters) and not metrics_of(evidence)
+    if len(voters) == 1 or has_had_leader or lacks_witness:
+        return replace(signs, may_await_leader=False)
+    return signs
+
+
+def examination_of(member: MemberEvidence, evidence: ClusterEvidence) -> StartEvidence | None:
+    """Return what its host has shown. Without a member list, it is known only by its URL."""
+    named = [each for each in evidence.starts if each.asked.name == member.name]
+    own = named or [x for x in evidence.starts if member.url in x.asked.client_urls]
+    if not own and len(evidence.members) == len(evidence.installed) == 1:
+        own = list(evidence.starts)
+    return own[0] if len(own) == 1 else None
+
+
+def is_frozen(member: MemberEvidence, evidence: ClusterEvidence) -> bool:
+    """A process that is only throttled gives some answer, although its host sees it suspended."""
+    seen = examination_of(member, evidence)
+    has_spoken = member.answers or member.denied or member.signs.peer_port is Port.RESPONDS
+    return bool(seen and seen.resume and not has_spoken)
+
+
+def is_restarting(member: MemberEvidence, evidence: ClusterEvidence) -> bool:
+    """Tell whether it has answered no read only because the questions met a stop or a start.
+
+    The probes of one look take seconds, so its ports and its host may tell of two processes.
+    """
+    seen = examination_of(member, evidence)
+    if seen is None or evidence.asked_at is None or member.signs.reads or not seen.runs:
+        return False
+    log = seen.log.value if isinstance(seen.log, Known) else None
+    if seen.resume or seen.restarts or (log and log.crash) or not member.signs.is_voter:
+        return False
+    if seen.unit.properties.get("ActiveState") == "deactivating":
+        return True
+    could_not_listen = member.signs.client_port.is_closed or (log and log.is_serving)
+    ready_at = (seen.started or 0) + (STARTING_SECONDS if could_not_listen else 0)
+    return ready_at > evidence.asked_at.timestamp()
 
 
 def has_stale_connections(member: MemberEvidence, evidence: ClusterEvidence) -> bool:

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from etcdpilot.diagnosing.cluster_state import (
     CLUSTER,
     counted_members,
+    examination_of,
     is_forming,
     is_one_cluster,
     quorum_of,
@@ -20,7 +21,7 @@ from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.handshakes import NOT_FOR_US
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.embedded_etcd import Embedded
+from etcdpilot.model.spec.embedded_etcd import Embedded, K0s
 from etcdpilot.model.state.member_state import Standing, described
 from etcdpilot.model.state.membership import Quorum
 
@@ -83,6 +84,9 @@ def no_quorum(evidence: ClusterEvidence) -> Iterator[Finding]:
         and len(voters) - gone >= quorum.needed
     ):
         return  # only this client may be at fault
+    if doubtful := without_reads(voters, quorum, evidence):
+        yield doubtful
+        return
     counted = f": {quorum.counted}, {quorum.needed} needed" if quorum.voters else ""
     if not quorum.is_listed or quorum.answering + quorum.leaderless >= quorum.needed:
         counted = f": {quorum.counted}" if quorum.is_listed else ""
@@ -98,6 +102,43 @@ def no_quorum(evidence: ClusterEvidence) -> Iterator[Finding]:
         f"{described(failed)}. {effect}" if failed else effect,
         regaining(voters, quorum, evidence),
     )
+
+
+def without_reads(
+    voters: dict[str, Standing], quorum: Quorum, evidence: ClusterEvidence
+) -> Finding | None:
+    """Name all causes that fit if enough members run, and only timeouts suggest that they have no
+    leader."""
+    running = [x for x in evidence.members if x.name in voters and voters[x.name].runs_in_vain]
+    if len(running) < quorum.needed or any(shows_no_leader(x, evidence) for x in running):
+        return None
+    names = listed(tuple(each.name for each in running))
+    look = regaining(voters, quorum, evidence)
+    if any(each.signs.answer and each.signs.answer.is_leader for each in running):
+        why = "One calls itself the leader. Its disk hangs, it is overloaded, or it has just lost its peers."
+        look = Remedy(
+            "Search the leader's log for “slow fdatasync” and “stepped down”. Then run:",
+            Command("doctor"),
+        )
+    elif any(each.answers for each in running):
+        return None  # the leader that they name is gone
+    else:
+        why = "Only the peer port answers. etcd waits for its first leader, or has too many client connections."
+        if not (evidence.installed or evidence.managed):
+            look = Remedy(
+                look, "With --host, etcdpilot reads their logs and counts their connections."
+            )
+    what = f"This machine sees no quorum: no read is answered by {names}."
+    return Finding.critical("CLU-003", CLUSTER, what, why, look)
+
+
+def shows_no_leader(member: MemberEvidence, evidence: ClusterEvidence) -> bool:
+    signs, seen = member.signs, examination_of(member, evidence)
+    if signs.answer is not None:
+        return not signs.answer.leader
+    is_logged = seen is not None and isinstance(seen.log, Known) and seen.log.value.awaits_quorum
+    has_room = member.connections is not None and not member.has_too_many_connections
+    return signs.has_leader is False or signs.never_started or is_logged or has_room
 
 
 def regaining(voters: dict[str, Standing], quorum: Quorum, evidence: ClusterEvidence) -> Advice:
@@ -161,6 +202,11 @@ def only_member_again(name: str, evidence: ClusterEvidence, *, is_serving: bool)
     if evidence.managed:
         return Remedy(f"To get the quorum back, {alone}:", Command("recover quorum"))
     first = f"Start the new member, if its address is right. Otherwise {alone}."
+    if isinstance(evidence.manager, K0s):
+        first = (
+            f"Open the way to the peer URL of the new member, if that is right. Otherwise {alone}."
+        )
+        first += f" {evidence.manager.after_failed_join}"
     if evidence.manager.owns_members:
         return Remedy(first, evidence.manager.recovery)
     member = next(each for each in evidence.members if each.name == name)

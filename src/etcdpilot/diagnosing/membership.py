@@ -8,8 +8,11 @@ from urllib.parse import urlsplit
 
 from etcdpilot.diagnosing.cluster_state import (
     CLUSTER,
+    examination_of,
     is_connected,
+    is_frozen,
     is_one_cluster,
+    is_restarting,
     members_of,
     metrics_of,
     quorum_of,
@@ -57,11 +60,15 @@ def down(evidence: ClusterEvidence) -> Iterator[Finding]:
         else:
             after = "It is needed for the quorum."
         reason_why, todo = why_down(member, evidence)
+        what = f"The member {state.clause}{reason_why}."
+        if is_restarting(member, evidence):
+            what = "The member did not answer: it was stopping or starting during this look."
+            todo = "If it still does not answer in a minute, look at its log."
         yield Finding(
             "CLU-004",
             Severity.CRITICAL if quorum.tolerance <= 0 else Severity.ERROR,
             member.name,
-            f"The member {state.clause}{reason_why}.",
+            what,
             after,
             todo,
         )
@@ -191,6 +198,10 @@ def on_its_host(member: MemberEvidence, evidence: ClusterEvidence) -> Advice:
         start = restart_advice(member.name, evidence)
     elif signs.peer_port is Port.RESPONDS:
         start = Remedy("It runs, because its peer port answers. Look at its log.")
+    elif not (evidence.pods or examination_of(member, evidence)):
+        start = Remedy(
+            "Look at its service and its log, or name its host with --host. If it is stopped, start it."
+        )
     if not quorum_of(evidence).holds:
         return start
     others = (x for x in members_of(evidence) if x.is_voter and x.name != member.name)
@@ -231,16 +242,22 @@ def reason(member: MemberEvidence, evidence: ClusterEvidence) -> str:
         return "is answered by another program, not by etcd"
     if status.kind is NoAnswer.REFUSED:
         is_down = member.entry is not None and standing(member, evidence) is Standing.DOWN
-        return "refuses connections" + (", so etcd does not run there" if is_down else "")
+        causes = ": etcd is stopped or starting, listens elsewhere, or a packet filter rejects them"
+        return "refuses connections" + (causes if is_down else "")
+    if is_frozen(member, evidence):
+        return "does not answer, because etcd is suspended"
     if status.kind is NoAnswer.HANGING and member.signs.client_port.accepts:
         silent = "accepts connections but does not answer"
         if member.signs.peer_port is Port.HANGS:
             return f"{silent}, nor does its peer port, so etcd hangs or is suspended"
         if member.signs.peer_port is Port.RESPONDS:
             return f"{silent}, although its peer port does"
-        return f"{silent}, so etcd hangs, or was started without a quorum"
+        return f"{silent}, so etcd hangs, has too many clients, or was started without a quorum"
     if status.kind is NoAnswer.HANGING:
-        return "does not answer, so the machine is off, or a firewall drops the packets"
+        seen = examination_of(member, evidence)
+        is_up = (seen and seen.is_examined) or evidence.has_process(member.name) is not None
+        machine = "" if is_up else "the machine is off, "
+        return f"does not answer: {machine}etcd hangs, or packets are dropped on the way"
     if status.kind is NoAnswer.SILENT:
         return "does not accept connections"
     return f"does not answer ({status.why})"

@@ -4,7 +4,14 @@ import re
 from collections.abc import Iterator
 from urllib.parse import urlsplit
 
-from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, metrics_of, quorum_of, standing
+from etcdpilot.diagnosing.cluster_state import (
+    CLUSTER,
+    STARTING_SECONDS,
+    members_of,
+    metrics_of,
+    quorum_of,
+    standing,
+)
 from etcdpilot.diagnosing.option_edits import restart_with
 from etcdpilot.diagnosing.options import options_of, with_files
 from etcdpilot.diagnosing.start_faults import failed_members
@@ -12,6 +19,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import is_address
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.sentences import listed, quoted
 from etcdpilot.model.state.member_state import Port, Standing
@@ -190,7 +198,16 @@ def pairs_apart(evidence: ClusterEvidence) -> list[tuple[MemberEvidence, MemberE
         for other, connected in metrics.connected:
             if not connected and other in ids and ids[other].answers:
                 apart.setdefault(frozenset((name, ids[other].name)), (by_name[name], ids[other]))
-    return [pair for pair in apart.values() if not has_only_moved(*pair, evidence)]
+    settled = (pair for pair in apart.values() if not any(is_new(x, evidence) for x in pair))
+    return [pair for pair in settled if not has_only_moved(*pair, evidence)]
+
+
+def is_new(member: MemberEvidence, evidence: ClusterEvidence) -> bool:
+    """Tell whether its process is so young that the metrics of its peers may be of the last one."""
+    if evidence.asked_at is None or not isinstance(member.metrics, Known):
+        return False
+    ahead = member.clock.value if isinstance(member.clock, Known) else 0
+    return member.metrics.value.started - ahead + STARTING_SECONDS > evidence.asked_at.timestamp()
 
 
 def has_only_moved(one: MemberEvidence, other: MemberEvidence, evidence: ClusterEvidence) -> bool:

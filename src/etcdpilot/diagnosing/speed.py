@@ -168,10 +168,13 @@ def leader_changes(metrics: MemberMetrics, evidence: ClusterEvidence) -> int:
 
 
 def election_witness(evidence: ClusterEvidence) -> MemberMetrics | None:
-    """Find a member that saw many elections, or else one that no restart explains."""
-    by_age = sorted(metrics_of(evidence).values(), key=lambda each: each.started)
+    """Find a member that saw many elections, or else one that no restart explains. Each voter
+    without metrics may be a leader that has died or restarted."""
+    metrics = metrics_of(evidence)
+    by_age = sorted(metrics.values(), key=lambda each: each.started)
+    explained = 1 + sum(each.is_voter and each.name not in metrics for each in evidence.members)
     witnesses = [each for each in by_age if has_many_elections(each, evidence)] + by_age[-1:]
-    return next((each for each in witnesses if each.leader_changes > 1), None)
+    return next((each for each in witnesses if each.leader_changes > explained), None)
 
 
 def many_elections(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -215,8 +218,11 @@ def different_clocks(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def wrong_clock(name: str, clocks: dict[str, float], why: str) -> Iterator[Finding]:
-    """Compare it with the middle one, because the clock of this machine may be wrong as well."""
-    ahead = clocks[name] - sorted(clocks.values())[len(clocks) // 2]
+    """Compare it with the middle one, because the clock of this machine may be wrong as well. That
+    only decides between two middle ones."""
+    ordered = sorted(clocks.values())
+    middle = min(ordered[len(ordered) // 2], ordered[(len(ordered) - 1) // 2], key=abs)
+    ahead = clocks[name] - middle
     if abs(ahead) > thresholds.CLOCK_ERROR:
         what = (
             f"Its clock is {abs(ahead):.0f} s {'ahead of' if ahead > 0 else 'behind'} the others."

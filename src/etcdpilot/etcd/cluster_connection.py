@@ -107,6 +107,7 @@ class ClusterConnection:
         self.without_quorum = False  # whether no member answered a read the last time
         self.distance = 0.0  # seconds to connect to the most distant member
         self.before_change: BeforeChange | None = None  # awaited before every changing call
+        self.peer_urls: dict[str, str] = {}  # by client URL, as the members' hosts show them
         self.reroute: Reroute | None = None
         self._client: CoreClient | None = None
         self._replaced: list[CoreClient] = []  # other tasks may still wait for their answers

@@ -5,6 +5,7 @@ import re
 from collections.abc import Awaitable, Callable
 
 from etcdpilot.hosts.moved_files import MOVED_FILE
+from etcdpilot.hosts.same_process import SAME_PROCESS
 from etcdpilot.model.reports.starts import BadFile, FileState, ListedFile, StartQuestion
 from etcdpilot.model.spec.containers import ENGINE_LOG, OWN_ENGINE
 from etcdpilot.model.spec.managers import MANIFESTS
@@ -27,22 +28,41 @@ TLS_FILES = tuple(
 GLANCE = (
     OWN_ENGINE
     + MOVED_FILE
+    + SAME_PROCESS
     + r"""
 say() { printf '%s\0' "$@"; }
 data=$1 wal=$2 user=$3 unit=$4 file=$5 pods=$6 engine=$7 container=$8
 shift 8
 export LC_ALL=C
 place=$data
-until [ -e "$place" ] || [ "$place" = / ]; do place=$(dirname -- "$place"); done
+until [ -e "$place" ] || [ "$place" = / ]; do place=$(dirname -- "$place") && [ -n "$place" ] || exit; done
 for path in "$data" "$wal"; do
     path=$(readlink -m -- "$path")
     while [ -n "$unit$file$pods$engine" ] && [ -n "$path" ] && ! mountpoint -q -- "$path"; do
         if findmnt --fstab -M "$path" || grep -Fx "Where=$path" /etc/systemd/system/*.mount; then
-            findmnt -M "$path" || say unmounted "$path" >&3
+            findmnt -M "$path" || ! findmnt -M /proc || say unmounted "$path" >&3
         fi 3>&1 >/dev/null
         path=${path%/*}
     done
 done 2>/dev/null
+lost_files() { # of `pid`: sets `open` to such descriptors, and `elsewhere` to a file's new path
+    elsewhere='' open=$(find "/proc/$pid/fd" -lname "$database" -o -lname "$database (deleted)")
+    for each in $open; do [ "$each" -ef "/proc/$pid/root$database" ] || [ ! -e "$each" ] && open=''; done
+    # In a container, the file has another path. Its next start resolves the mounts again.
+    if [ -n "$state" ] && [ "/proc/$pid/ns/mnt" -ef "/proc/${state% *}/ns/mnt" ]; then
+        open=${open:-$(find "/proc/$pid/fd" -lname '*/member/snap/db (deleted)')}
+        for each in $(find "/proc/$pid/fd" -lname '*/member/snap/db'); do
+            [ "$(id -u)" != 0 ] || [ "$each" -ef "$data/member/snap/db" ] || elsewhere=$(readlink "$each")
+        done
+    elif [ -z "$open$engine" ] && moved_file "$pid" "$data" "$wal"; then
+        elsewhere=$moved open=$(find "/proc/$pid/fd" -lname '*/snap/db')
+    fi
+    for each in "$wal"/*.wal; do
+        [ -e "$each" ] || [ -z "$(find "/proc/$pid/fd" -lname '*.wal (deleted)')" ] ||
+            open=${open:-$(find -L "/proc/$pid/fd" -maxdepth 1 -samefile "$database")}
+    done
+    [ -n "$open$elsewhere" ]
+}
 {
     findmnt -n -o OPTIONS -T "$place" | tail -n 1 | grep -qE '^ro(,|$)' && say mounted ro
     database=$(readlink -m -- "$data/member/snap/db")
@@ -50,23 +70,9 @@ done 2>/dev/null
     # etcd locks its database, also under another name or inside another program.
     candidates=$(printf '/proc/%s/fd\n' $(pidof etcd; sed -n 's/^[0-9]*: FLOCK .* WRITE \([0-9]*\) .*/\1/p' /proc/locks))
     for pid in $(find $candidates -lname '*/snap/db*' -o -lname '*.wal' | cut -d / -f 3 | sort -u); do
-        open=$(find "/proc/$pid/fd" -lname "$database" -o -lname "$database (deleted)")
-        for each in $open; do [ "$each" -ef "/proc/$pid/root$database" ] && open=''; done
-        # In a container, the file has another path. Its next start resolves the mounts again.
-        if [ -n "$state" ] && [ "/proc/$pid/ns/mnt" -ef "/proc/${state% *}/ns/mnt" ]; then
-            open=${open:-$(find "/proc/$pid/fd" -lname '*/member/snap/db (deleted)')}
-            for each in $(find "/proc/$pid/fd" -lname '*/member/snap/db'); do
-                [ "$(id -u)" != 0 ] || [ "$each" -ef "$data/member/snap/db" ] || [ ! -e "$each" ] ||
-                    say displaced "$pid $(readlink "$each")"
-            done
-        elif [ -z "$open$engine" ] && moved_file "$pid" "$data" "$wal"; then
-            say displaced "$pid $moved"
-            open=$(find "/proc/$pid/fd" -lname '*/snap/db')
-        fi
-        for each in "$wal"/*.wal; do
-            [ -e "$each" ] || [ -z "$(find "/proc/$pid/fd" -lname '*.wal (deleted)')" ] ||
-                open=${open:-$(find -L "/proc/$pid/fd" -maxdepth 1 -samefile "$database")}
-        done
+        # Twice, because etcd itself replaces its database when it gets a snapshot.
+        life_of "$pid" && lost_files && { sleep 0.2; lost_files; } && still_runs "$pid" "$life" || continue
+        [ -z "$elsewhere" ] || say displaced "$pid $elsewhere"
         [ -n "$open" ] || continue
         say detached "$open"
         ! grep -q '^State:.T' "/proc/$pid/status" || say suspended "kill -CONT $pid"
@@ -90,19 +96,24 @@ done 2>/dev/null
 } 2>/dev/null
 """
 )
-# The same, and the log and the files. A stack can have thousands of lines.
+# The same, and the log and the files. A stack can have thousands of lines. If a program that all
+# probes use fails, so does the script: its silence would pass for missing files.
 EXAMINE = (
     GLANCE
     + ENGINE_LOG
     + r"""
-listing='%s %u %f %.6Z %U %n'
+[ "$(echo a | grep a | sed s/a/b/ | cut -c 1 | head -n 1 | tail -n 1 | tr b c)" = c ] ||
+    { echo 'one of grep, sed, cut, head, tail and tr fails' >&2; exit 1; }
+[ -z "$engine" ] || [ -n "$state$unit" ] || say unanswered "$engine"
+holder='' ports='' listing='%s %u %f %.6Z %U %n'
 if [ -n "$engine" ]; then say uid "$user"; else uid=$(id -u -- "${user:-root}" 2>/dev/null) && say uid "$uid"; fi
 
+as_user() { setpriv --reuid "$uid" --regid "$(id -g -- "$user")" --init-groups "$@"; }
 allows() {
     if [ "${uid:-0}" = 0 ] || [ "$(id -u)" != 0 ] || ! command -v setpriv >/dev/null; then
         [ "$1" = -r ] || test "$@"
     else
-        setpriv --reuid "$uid" --regid "$(id -g -- "$user")" --init-groups test "$@"
+        [ "$(as_user sh -c 'test "$@" || echo denied' sh "$@" 2>/dev/null)" != denied ]
     fi
 }
 check() { # a role, a path, and the access that it needs
@@ -132,6 +143,7 @@ for each; do
     case $each in
     # A move changes its ctime, and cures nothing.
     manifest=*) stat -L --printf 'used\0%s %u %f %.6Y %U %n\0' -- "${each#*=}" 2>/dev/null ;;
+    client-ports=*) ports=${each#*=} ;;
     *) check "${each%%=*}" "${each#*=}" -r ;;
     esac
 done
@@ -156,7 +168,7 @@ if [ -n "$unit" ]; then
     journal() { journalctl -q --no-pager -a -u "$unit" -n 4000 -o json "$@" 2>/dev/null; }
     fields=MESSAGE,PRIORITY,PACKAGE,INVOCATION_ID,_SYSTEMD_INVOCATION_ID # selecting needs systemd 236
     say journal "$({ journal --output-fields=$fields || journal; } | tail -c 3145728)"
-    shown=$(systemctl show -- "$unit" 2>/dev/null)
+    shown=$(systemctl show -- "$unit" 2>/dev/null) || { shown='' && say unanswered systemctl; }
     value() { printf '%s\n' "$shown" | sed -n "s/^$1=${2:-\(.*\)}/\1/p"; }
     say unit "$(printf '%s\n' "$shown" | grep -E \
         '^(Id|Type|MainPID|LoadState|ActiveState|Result|ExecMain.*|NRestarts|NeedDaemonReload|(Condition|Assert)\w+)=')"
@@ -178,25 +190,36 @@ for folder in "$place" "$data/member" "$data/member/snap" "$wal"; do
     [ ! -d "$folder" ] || { [ -r "$folder" ] && [ -x "$folder" ]; } || say hidden "$folder"
 done
 free=$(stat -f -c '%a %S %d %c' -- "$place" 2>/dev/null) && say free "$free"
+for each in "$data/member/snap/db" "$data"/member/snap/*.snap "$wal"/*.wal; do [ ! -e "$each" ] || say present "$each"; done
+[ -e "$data/member" ] || case $(stat -L -- "$data/member" 2>&1) in
+*'No such file'* | *'Not a directory'*) ;;
+*) say present "$data/member" ;; # such as after an I/O error
+esac
 stat -L --printf "file\0$listing\0" -- \
     "$data" "$data/member" "$data/member/snap" "$wal" "$data"/member/snap/* "$wal"/* 2>/dev/null
-if inode=$(stat -L -c %i -- "$data/member/snap/db" 2>/dev/null); then
+if [ -e "$data/member/snap/db" ]; then
+    inode=$(stat -L -c %i -- "$data/member/snap/db" 2>/dev/null)
     # A file of another file system may have the same inode.
-    for pid in $(sed -n "s/^[0-9]*: FLOCK .* \([0-9]*\) [0-9a-f:]*:$inode .*/\1/p" /proc/locks 2>/dev/null); do
-        [ -r "/proc/$pid/fd" ] || say locked yes
-        for open in "/proc/$pid/fd"/*; do
-            [ "$open" -ef "$data/member/snap/db" ] || continue
-            say locked yes
-            printf '%s\n' "${shown:-}" | grep -qsE '^(State:.T|FreezerState=fr)' - "/proc/$pid/status" &&
-                say suspended "kill -KILL $pid"
-            break
-        done
-    done
+    for pid in $(sed -n "s/^[0-9]*: FLOCK .* \([0-9]*\) [0-9a-f:]*:${inode:-[0-9]*} .*/\1/p" /proc/locks 2>/dev/null); do
+        [ -r "/proc/$pid/fd" ] || [ -z "$inode" ] || say locked yes
+        life_of "$pid" && has_open "$pid" "$data/member/snap/db" || continue
+        say locked yes
+        # Connections to its client ports, also those that it has not accepted or closed yet.
+        clients=$(sed -nE "s/^ *[0-9]+: ([0-9A-F]+:($ports)) ([0-9A-F]+):[0-9A-F]+ 0[18] .*/\1 \3/p" \
+            "/proc/$pid/net/tcp" "/proc/$pid/net/tcp6" | sort | uniq -c)
+        limits=$(grep '^Max open files' "/proc/$pid/limits")
+        frozen=$(printf '%s\n' "${shown:-}" | grep -sE '^(State:.T|FreezerState=fr)' - "/proc/$pid/status")
+        still_runs "$pid" "$life" || continue
+        holder=$pid
+        say clients "$clients" limits "$limits"
+        [ -z "$frozen" ] || say suspended "kill -KILL $pid"
+    done 2>/dev/null
 fi
 [ -n "$engine" ] && [ "$("$engine" inspect -f '{{.State.Paused}}' "$container")" = true ] &&
     say suspended "$engine unpause $container"
 [ -z "$engine" ] && sockets=$(ss -Hltnp 2>/dev/null) && say sockets "$sockets"
-exit 0
+life_of "${holder:-${unit:+$(value MainPID)}}" && (born=$life && life_of self && say age "$((life - born))")
+say end yes
 """
 )
 
@@ -213,8 +236,18 @@ def arguments(asked: StartQuestion) -> tuple[str, ...]:
     files = [f"{name}={asked.options[name]}" for name in names]
     if asked.where.startswith(MANIFESTS):
         files.append(f"manifest={asked.where}")
+    ports = (f"{int(port):04X}" for _, port in client_places(asked) if port.isdecimal())
+    files.append(f"client-ports={'|'.join(ports)}")
     logs = (log.unit, log.file, log.pods, *(log.container or ("", "")))
     return (asked.data, asked.wal, asked.user, *logs, *files)
+
+
+def client_places(asked: StartQuestion) -> list[tuple[str, str]]:
+    return places_in(asked.options.get("listen-client-urls", LISTENING["listen-client-urls"]))
+
+
+def places_in(urls: str) -> list[tuple[str, str]]:
+    return [place(each) for each in re.findall(r"https?://([^,/\s]+)", urls)]
 
 
 def listed_file(line: str) -> ListedFile:
@@ -232,7 +265,7 @@ def listeners(sockets: str, asked: StartQuestion) -> tuple[tuple[str, str], ...]
     """Address and program of what listens where the member does, from the output of `ss`. That
     names only programs of this user, unless it is root."""
     urls = ",".join(asked.options.get(name, default) for name, default in LISTENING.items())
-    wanted = [place(each) for each in re.findall(r"https?://([^,/\s]+)", urls)]
+    wanted = places_in(urls)
     found = []
     for words in (line.split(None, 5) for line in sockets.splitlines()):
         host, port = place(words[3] if len(words) > 3 else "")

@@ -16,6 +16,7 @@ from etcdpilot.hosts.inventory import DESCRIBE, FIND, POD_PROCESS, PROPERTIES
 from etcdpilot.hosts.moved_files import MOVED_FILE
 from etcdpilot.hosts.processes import has_deleted_data, started
 from etcdpilot.hosts.programs import VERSION_OF
+from etcdpilot.hosts.same_process import SAME_PROCESS
 from etcdpilot.hosts.script_output import Answers, pairs_in
 from etcdpilot.model.addresses import is_address
 from etcdpilot.model.spec.files import FileObservation
@@ -60,6 +61,7 @@ LOOK = VERSION_OF + (
     DESCRIBE
     + MOVED_FILE
     + POD_PROCESS
+    + SAME_PROCESS
     + r"""
 say() { printf '%s\0' "$@"; }
 manifest=''
@@ -111,13 +113,14 @@ case $log:$shown in
     say log "$(journalctl -q -o cat --no-pager -n 2000 -u "$unit" 2>/dev/null | grep -avE '@STACK@' | tail -n 40)" ;;
 esac
 
-if [ "${pid:-0}" -gt 0 ] && exe=$(readlink "/proc/$pid/exe"); then
-    say pid "$pid" exe "$exe"
+if [ "${pid:-0}" -gt 0 ] && life_of "$pid" && exe=$(readlink "/proc/$pid/exe"); then
+    say exe "$exe"
     say arguments "$(base64 -w 0 "/proc/$pid/cmdline")" environment "$(base64 -w 0 "/proc/$pid/environ")"
-    read -r life <"/proc/$pid/stat" && say life "${life##*) }"
+    read -r fields <"/proc/$pid/stat" && say life "${fields##*) }"
     (cd "/proc/$pid/fd" && readlink -z -- *) 2>/dev/null | sed -z -n 's|^/|opened\x00/|p'
     moved_file "$pid" "$data" "$wal" && say moved yes
     say directory "$(readlink "/proc/$pid/cwd")" config "$(configuration_of "$pid")"
+    still_runs "$pid" "$life" && say pid "$pid"
 else
     for table in /proc/net/tcp /proc/net/tcp6; do
         [ -r "$table" ] && while read -r _ local _ state _; do
@@ -170,8 +173,7 @@ for number in $texts; do
 done
 stat -L --printf 'file\0%f %s %.Y %U %n\0' -- "$@" 2>/dev/null
 say sums ''
-sha256sum -- "$@" 2>/dev/null
-exit 0
+sha256sum -- "$@" 2>/dev/null || sha256sum </dev/null >/dev/null # a file may be missing, but not the sums
 """
 ).replace("@PROPERTIES@", PROPERTIES).replace("@STACK@", STACK)
 

@@ -31,6 +31,7 @@ MOST_ROUNDS = 100
 # The processes come with the units. The shell reads what it can itself: that starts no program.
 LINK, PROCESS, CONTAINED = " ->", "/process", "/contained"
 ENCODED = " base64"  # other users can see the mark, and write it into their arguments
+BROKEN = "broken"  # in place of a path: files would pass for empty ones
 SEND = rf"""
 mark=$1 pattern=$2
 shift 2
@@ -45,7 +46,7 @@ send() {{
         begin "$1"
         size={LARGEST}
         [ ! -x "$1" ] || case $(head -c 4 -- "$1") in [![:print:]]ELF) size=4 ;; esac
-        head -c $size -- "$1" ;;
+        head -c $size -- "$1" || head -c 1 /dev/null || begin {BROKEN} ;;
     esac
 }}
 send_process() {{
@@ -154,6 +155,9 @@ class SentFiles:
         mark = os.urandom(16).hex()
         printed = await self._script("looking for etcd", SEND, mark, self._units, *paths)
         sent = dict(parts_in(printed, mark))
+        if BROKEN in sent:
+            what = f"The files of {self.name} could not be read."
+            raise HostFailed(self.name, what, why="The program `head` fails there.")
         if not self._units:  # a file of another user must not pass for a second one
             wanted = tuple(each.removesuffix(PROCESS) for each in paths)
             sent = {path: content for path, content in sent.items() if path.startswith(wanted)}

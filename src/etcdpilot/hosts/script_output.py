@@ -3,6 +3,8 @@
 from collections import defaultdict
 from collections.abc import Iterable
 
+END = b"end\0yes\0"
+
 
 class Answers(defaultdict[str, list[str]]):
     """Holds all values by their word."""
@@ -23,3 +25,11 @@ def pairs_in(printed: bytes, errors: str = "surrogateescape") -> list[tuple[str,
 
 def answers(printed: bytes) -> Answers:
     return Answers(pairs_in(printed, "replace"))
+
+
+def complete_answers(printed: bytes) -> Answers:
+    """Raise ValueError unless the script has got to `say end yes`. Only then does a word that is
+    missing mean anything."""
+    if not printed.endswith(END):
+        raise ValueError("the answer of its host was cut short")
+    return answers(printed)

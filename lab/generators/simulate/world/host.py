@@ -14,6 +14,7 @@ from etcdpilot.hosts.failed_start_scripts import EXAMINE, GLANCE, READ_BLOCKS
 from etcdpilot.hosts.interface import HostFacts
 from etcdpilot.hosts.lock import STALE_SECONDS, lock_state
 from etcdpilot.hosts.remote_machine import LINK, PROCESS, SEND
+from etcdpilot.hosts.script_output import END
 from etcdpilot.hosts.service_trial import CLOSED_DIRECTORIES, TRY_SERVICE
 from etcdpilot.hosts.shell import lock_lost_on
 from etcdpilot.hosts.stand_in import IN_PLACE_OF_UNIT
@@ -95,7 +96,7 @@ class MemoryHost:
             is_damaged = any(
                 x and x.is_damaged for at, x in self.machine.data.items() if "." not in at
             )
-            return f"log\0{PANIC}\0written\0\0".encode() if is_damaged else b""
+            return f"log\0{PANIC}\0written\0\0".encode() + END if is_damaged else END
         if script == READ_BLOCKS and arguments[0] in self.machine.files:
             return self.machine.read(arguments[0])
         if script in disk.READING:

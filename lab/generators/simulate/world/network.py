@@ -66,7 +66,7 @@ class Network:
             return Outcome.ACCEPTED, listener
         return tls.handshake(party, listener.party, name or host, self.world.now), listener
 
-    async def shake_hands(self, target, *, within=3.0):
+    async def shake_hands(self, target, *, within=3.0, context=None):
         own = (target.identity.certificate, target.identity.key) if target.identity else ()
         party = tls.Party(target.trusted, *(path.read_bytes() for path in own))
         outcome, _ = self.meet(*raft.parts(target.url), party, target.server_name)

@@ -327,6 +327,7 @@ class ClusterEvidence:
     client_names: tuple[tuple[MemberUrl, Obstacle | None], ...] = ()
     tunnels: tuple[NeededTunnel, ...] = ()
     fillers: tuple[tuple[str, DiskFillers], ...] = ()  # by member, if its disk was searched
+    asked_at: datetime | None = None  # when the first question went to the members
 
     @property
     def manager(self) -> Manager:

@@ -9,6 +9,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.peers import OpenConnections
 from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog
 from etcdpilot.model.state.installed import LogSource
 
@@ -82,6 +83,11 @@ class StartQuestion:
         return tuple(each.strip().rstrip("/") for each in urls.split(","))
 
     @property
+    def client_urls(self) -> tuple[str, ...]:
+        urls = self.options.get("advertise-client-urls") or "http://localhost:2379"
+        return tuple(each.strip().rstrip("/") for each in urls.split(","))
+
+    @property
     def folders(self) -> tuple[str, ...]:
         """Name those that hold only etcd's own files."""
         return (f"{self.data}/member", *([self.wal] if "wal-dir" in self.options else []))
@@ -119,6 +125,7 @@ class LogReport:
     killed: Crash | None = None  # by a signal from outside, at the end
     awaits_quorum: bool = False  # it had started, and found no leader
     served_with: Mapping[str, str] = field(default_factory=dict, repr=False)  # its options then
+    is_serving: bool = False  # its last run has opened its client port, and has not ended
 
 
 @dataclass(frozen=True, slots=True)
@@ -250,3 +257,11 @@ class StartEvidence:
     open_database: str = ""  # if that was deleted: its path below /proc
     displaced: tuple[str, ...] = ()  # if that still exists: the PID, and the path as it sees it
     restarts: int = 0  # by systemd, the kubelet or a container engine, since the last command
+    started: float | None = None  # its process, in seconds since 1970 by the clock of this machine
+    connections: OpenConnections | None = None  # at its busiest client listener
+
+    @property
+    def is_examined(self) -> bool:
+        """Tell whether its host has answered at all."""
+        has_report = isinstance(self.log, Known) or isinstance(self.data, Known)
+        return has_report or self.runs is not None or self.listeners is not None

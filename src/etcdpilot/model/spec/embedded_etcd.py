@@ -422,6 +422,10 @@ class K0s(Embedded):
     name = "k0s"
     serves_only_its_node = True
     by_design = frozenset({"CLU-024"})  # it advertises the loopback address
+    after_failed_join = (
+        "Do not restart the controller that joins: k0s skips the join once a database exists, and begins an "
+        "empty cluster. Before it joins again, correct `spec.storage.etcd.peerAddress` in its k0s.yaml."
+    )
     client_certificate = "../apiserver-etcd-client.crt"
     notice = (
         "Rejoining and quorum recovery were tried with k0s 1.36.3, without workers; other steps were never run. "

@@ -154,6 +154,9 @@ class Signs:
     has_leader: bool | None = None
     version: str | None = None
     raft_index: int | None = None
+    # What a mute client port beside an awake peer port means:
+    may_await_leader: bool = True
+    is_saturated: bool = False  # it has as many client connections as it accepts
 
     @property
     def proves_quorum(self) -> bool:
@@ -210,6 +213,8 @@ def standing_of(signs: Signs, view: Viewpoint) -> Standing:
         return Standing.REFUSES_LOGIN
     if signs.refuses_login:  # etcd denies a status also without a quorum
         return Standing.STALLED if view.has_quorum else Standing.UNSEEN
+    if signs.is_saturated and not view.has_quorum and signs.peer_port is not Port.HANGS:
+        return Standing.UNSEEN  # it may well serve the clients that it has
     if signs.is_connected:
         return of_connected(signs, view)
     return of_unconnected(signs, view)
@@ -243,7 +248,7 @@ def of_unconnected(signs: Signs, view: Viewpoint) -> Standing:
     may_work = (view.is_partial or signs.refuses_tls) and not is_cut_off
     # etcd serves its peer port at once, and its client port only after it has had a leader.
     waits = signs.client_port is Port.HANGS and signs.peer_port is Port.RESPONDS
-    if waits and not (may_work and view.has_quorum):
+    if waits and signs.may_await_leader and not (may_work and view.has_quorum):
         return Standing.NO_LEADER
     return Standing.UNSEEN if may_work and signs.peer_port is not Port.HANGS else Standing.SILENT
 

@@ -60,7 +60,7 @@ from etcdpilot.observing.members.signs import with_own_signs, with_status
 from etcdpilot.observing.probes.handshake import HandshakeTarget, shake_hands
 from etcdpilot.observing.probes.metrics import ahead_by, read_arguments, read_metrics
 from etcdpilot.observing.probes.pages import context_of, page, page_in, read_page
-from etcdpilot.observing.probes.ports import accepts_connections
+from etcdpilot.observing.probes.ports import accepts_connections, unverifying_context
 from etcdpilot.rendering.process_options import command_line_options
 
 # How members are reached, by the URLs that messages show: some are behind a tunnel.
@@ -161,6 +161,7 @@ class MemberLook:
     ) -> None:
         self.connection, self.roster, self.effort, self.within = connection, roster, effort, within
         self.context = context_of(connection)
+        self.began = datetime.now(UTC)
 
     async def evidence(self) -> ClusterEvidence:
         """Ask the endpoints, then the other members that they list, then about the silent ones."""
@@ -217,6 +218,7 @@ class MemberLook:
         return ClusterEvidence(
             name=roster.cluster if roster else cluster_id_of(members),
             now=now,
+            asked_at=self.began,
             members=tuple(
                 replace(member, hash=hashed, listed=listed, addresses=tried)
                 for member, hashed, listed, tried in zip(
@@ -348,8 +350,12 @@ async def with_handshake(
     except SpecError:
         return member
     if met.outcome is HandshakeOutcome.CLIENT_MISSING and own and own.certificate:
-        # This handshake showed none; the calls before did.
-        met = replace(met, outcome=HandshakeOutcome.CLIENT_OF_ANOTHER_AUTHORITY)
+        # This handshake showed none. The calls before did, but may only have timed out.
+        if member.no_answer is not NoAnswer.TLS_FAILED:
+            showing = unverifying_context(own)
+            met = await shake_hands(target, within=scaled(DECIDING_SECONDS), context=showing)
+        if met.outcome is HandshakeOutcome.CLIENT_MISSING:
+            met = replace(met, outcome=HandshakeOutcome.CLIENT_OF_ANOTHER_AUTHORITY)
     return replace(member, handshake=met)
 
 
@@ -442,6 +448,7 @@ async def with_pages(
     member: MemberEvidence, endpoint: Endpoint, context: ssl.SSLContext | None, within: float
 ) -> MemberEvidence:
     """Add what it serves over HTTP, which needs neither a login nor a quorum."""
+    asked_at = datetime.now(UTC)
     metrics, (variables, apis) = await asyncio.gather(
         page(endpoint, "/metrics", context, within),
         variables_and_apis(endpoint, context, within),
@@ -450,7 +457,7 @@ async def with_pages(
         member,
         metrics=await once_watchers_had_time(read_page(metrics, read_metrics), endpoint, context),
         arguments=read_page(variables, read_arguments),
-        clock=read_clock(metrics),
+        clock=read_clock(metrics, asked_at),
         gateway=apis.gateway,
         v2=apis.v2,
     )
@@ -481,14 +488,18 @@ async def once_watchers_had_time(
     return later if isinstance(later, Known) else metrics
 
 
-def read_clock(found: Known[HttpResponse] | Unknown) -> Known[float] | Unknown:
+def read_clock(found: Known[HttpResponse] | Unknown, asked_at: datetime) -> Known[float] | Unknown:
     if isinstance(found, Unknown):
         return found
     try:
         ahead = ahead_by(found.value.date, found.value.seen)
     except ValueError:
         ahead = None
-    return Unknown("it does not report its clock") if ahead is None else Known(ahead)
+    if ahead is None:
+        return Unknown("it does not report its clock")
+    took = (found.value.seen - asked_at).total_seconds()
+    is_only_late = -took - 1 < ahead < -1  # the answer has aged on its way
+    return Unknown("its answer came too late to compare clocks") if is_only_late else Known(ahead)
 
 
 async def hashes_of(

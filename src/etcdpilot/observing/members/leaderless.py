@@ -8,6 +8,7 @@ import asyncio
 from dataclasses import replace
 
 from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.etcd.dialer import DETOURS
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.model.addresses import is_own_machine
@@ -64,6 +65,8 @@ async def peer_of(endpoint: Endpoint, connection: ClusterConnection) -> PeerAnsw
     # Any user of that host could listen at the usual port, and name addresses to log in at.
     if not urls and endpoint.port % 1000 == 379 and (endpoint.secure or not connection.user):
         urls = with_both_schemes(replace(endpoint, port=endpoint.port + 1))
+    if not urls and (configured := connection.peer_urls.get(str(endpoint))):
+        urls = [configured]
     answers = await asyncio.gather(*(ask_peer(x, connection.credentials, within) for x in urls))
     awake = [each for each in answers if each.port is Port.RESPONDS]
     return max(awake, key=lambda each: (bool(each.members), each.is_tls), default=None)
@@ -72,7 +75,8 @@ async def peer_of(endpoint: Endpoint, connection: ClusterConnection) -> PeerAnsw
 async def own_peer_urls(endpoint: Endpoint, connection: ClusterConnection) -> list[str]:
     """From the process that has the port on this machine, or from the command line that the member
     shows."""
-    if is_own_machine(endpoint.host) and (ports := ports_beside(endpoint.host, endpoint.port)):
+    is_here = is_own_machine(endpoint.host) and not DETOURS  # with --host, it is another machine
+    if is_here and (ports := ports_beside(endpoint.host, endpoint.port)):
         return [url for port in ports for url in with_both_schemes(replace(endpoint, port=port))]
     variables = await page(endpoint, "/debug/vars", context_of(connection), patience(connection))
     words = read_page(variables, read_arguments)

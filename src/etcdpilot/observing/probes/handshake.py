@@ -78,9 +78,11 @@ class HandshakeTarget:
         return f"GET /version HTTP/1.1\r\nHost: {self.host}\r\nConnection: close\r\n\r\n".encode()
 
 
-async def shake_hands(target: HandshakeTarget, *, within: float = 3.0) -> Handshake:
+async def shake_hands(
+    target: HandshakeTarget, *, within: float = 3.0, context: ssl.SSLContext | None = None
+) -> Handshake:
     """Try once, for at most `within` seconds. SpecError if our own certificates cannot be used."""
-    context = verifying_context(target) if target.encrypted else None
+    context = context or verifying_context(target) if target.encrypted else None
     try:
         async with asyncio.timeout(within + opening_seconds()):
             if context is None:

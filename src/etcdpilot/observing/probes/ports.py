@@ -83,6 +83,9 @@ async def ask_peer(url: str, own: TlsCredentials | None, within: float) -> PeerA
     except TimeoutError:
         return answer
     except (OSError, ValueError) as error:  # a process that refuses our certificate runs
+        is_refusal = isinstance(error, ssl.SSLError)  # otherwise it may just have exited
+        if not is_refusal and (port := await knock(endpoint, within)).is_closed:
+            return PeerAnswer(url, port)
         is_plain = isinstance(error, ssl.SSLError) and error.reason in NO_TLS
         return replace(answer, port=Port.RESPONDS, is_tls=endpoint.secure and not is_plain)
     return replace(answer, version=version)

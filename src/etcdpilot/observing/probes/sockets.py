@@ -1,11 +1,11 @@
-"""Reads from /proc which etcd on this machine listens at a port, and who is connected to it."""
+"""Reads from /proc which etcd listens at a port, and who is connected to it."""
 
 import ipaddress
 import os
 import re
 import sys
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -84,6 +84,26 @@ def connections_at(host: str, port: int, proc: Path = PROC) -> OpenConnections |
         if each.host in hosts or hosts.intersection(ANY_ADDRESS)
     )
     with suppress(OSError):
-        if clients and (limit := MOST_FILES.search((process / "limits").read_text())):
-            return OpenConnections(clients.total(), int(limit[1]), *clients.most_common(1)[0])
+        return open_connections(clients, (process / "limits").read_text())
     return None
+
+
+def open_connections(clients: Counter[str], limits: str) -> OpenConnections | None:
+    limit = MOST_FILES.search(limits)
+    if limit is None:
+        return None
+    busiest, of_busiest = clients.most_common(1)[0] if clients else ("", 0)
+    return OpenConnections(clients.total(), int(limit[1]), busiest, of_busiest)
+
+
+def busiest_listener(counted: str, listeners: Sequence[tuple[str, str]]) -> Counter[str]:
+    """Count its connections by client: etcd limits each listener by itself.
+
+    `counted` is from a host. Each line has a number, and the two ends as in /proc/net/tcp.
+    """
+    clients = {each: Counter[str]() for each in listeners}
+    for count, host, port, remote in re.findall(r"(\d+) (\w+):(\w+) (\w+)", counted):
+        for own in (address_in(host), "*"):
+            if (listener := (own, str(int(port, 16)))) in clients:
+                clients[listener][address_in(remote)] += int(count)
+    return max(clients.values(), key=Counter.total, default=Counter[str]())

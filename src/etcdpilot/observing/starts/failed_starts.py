@@ -3,12 +3,13 @@
 import asyncio
 import re
 from dataclasses import replace
+from datetime import UTC, datetime
 from functools import partial
 
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.hosts import failed_start_scripts
 from etcdpilot.hosts.failed_start_scripts import EXAMINE, RunScript
-from etcdpilot.hosts.script_output import answers
+from etcdpilot.hosts.script_output import complete_answers
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import (
@@ -17,10 +18,12 @@ from etcdpilot.model.reports.starts import (
     DataReport,
     LogReport,
     StartEvidence,
+    StartFault,
     StartQuestion,
 )
+from etcdpilot.observing.probes.sockets import busiest_listener, open_connections
 from etcdpilot.observing.starts.container_endings import container_crash
-from etcdpilot.observing.starts.data_damage import data_report
+from etcdpilot.observing.starts.data_damage import ReadPiece, data_report
 from etcdpilot.observing.starts.data_files import DOING, in_pieces, why_not
 from etcdpilot.observing.starts.log_endings import log_report, plain_lines
 from etcdpilot.observing.starts.units import journal_report, unit_report
@@ -36,10 +39,31 @@ async def examine(
     with_data: bool = True,
     earlier: StartEvidence | None = None,
 ) -> StartEvidence:
-    """Files that have not changed since the `earlier` look are not read again."""
+    """Files that have not changed since the `earlier` look are not read again.
+
+    Damage counts only if a second look finds the files unchanged, or the same faults in them. A
+    member that starts meanwhile writes to what is being read.
+    """
+    first = await examine_once(run, asked, earlier, with_data=with_data)
+    if not faults_in(first) or (earlier and first.data is earlier.data):
+        return first
+    second = await examine_once(run, asked, first, with_data=True)
+    if faults_in(second) and faults_in(first).isdisjoint(faults_in(second)):
+        return replace(second, data=Unknown("its files changed while they were read"))
+    return second if second.is_examined else replace(first, data=second.data)
+
+
+def faults_in(seen: StartEvidence) -> set[StartFault]:
+    return {x.fault for x in seen.data.value.damage} if isinstance(seen.data, Known) else set()
+
+
+async def examine_once(
+    run: RunScript, asked: StartQuestion, earlier: StartEvidence | None, *, with_data: bool
+) -> StartEvidence:
     try:
         async with asyncio.timeout(scaled(LOG_SECONDS)):
-            said = answers(await run(DOING, EXAMINE, *failed_start_scripts.arguments(asked)))
+            printed = await run(DOING, EXAMINE, *failed_start_scripts.arguments(asked))
+        said = complete_answers(printed)
         found = evidence_in(said, asked)
     except (HostFailed, TimeoutError, ValueError) as error:
         return StartEvidence(asked, why_not(error), why_not(error))
@@ -48,12 +72,14 @@ async def examine(
     if said["hidden"]:
         return replace(found, data=Unknown(f"this user may not read {said['hidden'][0]}"))
     if not said["free"]:
-        return replace(found, data=Unknown("its host does not have the `stat` of GNU coreutils"))
+        return replace(found, data=Unknown("`stat` fails on its host, or is not that of GNU"))
     if asked.is_data_guessed and not any(x.path == asked.snap for x in found.files):
         why = f"{asked.where} does not show where it is, and it is not in {asked.data}"
         if asked.data.startswith("/proc/0/"):
             why = f"its host can read it only while {asked.where} runs"
         return replace(found, data=Unknown(why), files=(), free_bytes=None, free_inodes=None)
+    if unlisted := set(said["present"]) - {each.path for each in found.files}:
+        return replace(found, data=Unknown(f"{min(unlisted)} could not be listed"))
     if earlier and isinstance(earlier.data, Known) and earlier.files == found.files:
         return replace(found, data=earlier.data)
     return replace(found, data=await read_data(run, found))
@@ -76,7 +102,12 @@ def evidence_in(said: dict[str, list[str]], asked: StartQuestion) -> StartEviden
     listeners = (
         failed_start_scripts.listeners(said["sockets"][0], asked) if said["sockets"] else None
     )
-    may_be_own = any("etcd" in program or not program for _, program in listeners or ())
+    may_run = any("etcd" in program or not program for _, program in listeners or ())
+    # Without its manager and its ports, only the lock of a database at a known place can tell.
+    is_place_hidden = asked.is_data_guessed or bool(said["hidden"])
+    may_run |= bool(said["unanswered"]) and listeners is None and is_place_hidden
+    now = datetime.now(UTC).timestamp()
+    clients = busiest_listener("".join(said["clients"]), failed_start_scripts.client_places(asked))
     blocks, block, inodes, all_inodes = map(int, (said["free"] or ["0 0 0 0"])[0].split())
     unit = unit_report(said)
     has_process = unit.properties.get("MainPID", "0") != "0"
@@ -89,7 +120,7 @@ def evidence_in(said: dict[str, list[str]], asked: StartQuestion) -> StartEviden
         runs=True
         if has_process or said["locked"] or said["detached"]
         else None
-        if may_be_own
+        if may_run
         else False,
         files=tuple(map(failed_start_scripts.listed_file, said["file"])),
         uid=int((said["uid"] or ["0"])[0] or 0),
@@ -106,6 +137,8 @@ def evidence_in(said: dict[str, list[str]], asked: StartQuestion) -> StartEviden
         open_database=min(" ".join(said["detached"]).split(), default=""),
         displaced=tuple(displaced.split(maxsplit=1)),
         restarts=int((said["restarts"] or ["0"])[0]),
+        started=now - int(said["age"][0]) / 100 if said["age"] else None,
+        connections=open_connections(clients, "".join(said["limits"])),
     )
 
 
@@ -142,4 +175,13 @@ async def read_data(run: RunScript, found: StartEvidence) -> Known[DataReport] |
         has_crashed=log.crash is not None,
         needs_snap_files=bool(re.match(r"3\.[0-6]\.", log.version)),
     )
-    return await in_pieces(run, report)
+    sizes = {each.path: each.size for each in found.files}
+
+    def whole_piece(read: ReadPiece, path: str, offset: int, length: int) -> bytes:
+        """A piece that is cut short would pass for a damaged file."""
+        piece = read(path, offset, length)
+        if len(piece) < min(length, sizes[path] - offset):
+            raise OSError(f"{path} could be read only in part")
+        return piece
+
+    return await in_pieces(run, lambda read: report(partial(whole_piece, read)))

@@ -152,6 +152,7 @@ def log_report(lines: Iterable[str]) -> LogReport:
         version=next(versions, ""),
         killed=None if runs[-1].crash else runs[-1].ending,
         awaits_quorum=last.awaits_quorum,
+        is_serving=runs[-1].has_served and not (runs[-1].was_stopped or runs[-1].ending),
     )
 
 

@@ -58,6 +58,8 @@ def journal_report(text: str) -> LogReport:
 def unit_report(said: dict[str, list[str]]) -> UnitReport:
     """Read the answers of the script. They have no properties where systemd does not run."""
     shown = dict(line.partition("=")[::2] for line in "".join(said["unit"]).splitlines())
+    if not shown:
+        return UnitReport()
     names = ["LoadState"]
     names += [f"{x}Result" for x in ("Condition", "Assert") if shown.get(f"{x}Timestamp")]
     if shown.get("Result") != "success":

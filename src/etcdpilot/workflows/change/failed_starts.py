@@ -8,9 +8,10 @@ from collections.abc import Awaitable, Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.diagnosing.cluster_state import standing
+from etcdpilot.diagnosing.cluster_state import examination_of, standing
 from etcdpilot.diagnosing.start_faults import entries_of, has_run_less, member_for
 from etcdpilot.diagnosing.thresholds import JUST_STARTED, MANY_RESTARTS
+from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import StartEvidence, StartQuestion
@@ -45,7 +46,18 @@ async def with_installed_starts(
             servers.append(glance(etcd.machine.run, of_unit, evidence, None))
     seen = await asyncio.gather(asyncio.gather(*looks), asyncio.gather(*servers))
     starts, of_servers = (tuple(filter(None, each)) for each in seen)
-    return replace(evidence, starts=starts, servers=of_servers)
+    return with_starts(replace(evidence, servers=of_servers), starts)
+
+
+def with_starts(evidence: ClusterEvidence, starts: tuple[StartEvidence, ...]) -> ClusterEvidence:
+    """Also give the members that do not answer the connections that their hosts have counted."""
+    evidence, members = replace(evidence, starts=starts), []
+    for member in evidence.members:
+        seen = examination_of(member, evidence)
+        if seen and seen.connections and not member.answers:
+            member = replace(member, connections=seen.connections)
+        members.append(member)
+    return replace(evidence, members=tuple(members))
 
 
 def question_about(etcd: InstalledMember) -> StartQuestion:
@@ -104,7 +116,7 @@ async def with_managed_starts(
     starts = tuple(filter(None, await asyncio.gather(*looks())))
     if not desired.exists:  # only why its first start fails; nothing is known to be lost
         starts = tuple(x for x in starts if isinstance(x.log, Known) and x.log.value.crash)
-    return replace(evidence, starts=starts)
+    return with_starts(evidence, starts)
 
 
 def is_failing_first_start(host: HostObservation) -> bool:
@@ -135,13 +147,19 @@ def has_just_started(asked: StartQuestion, evidence: ClusterEvidence) -> bool:
 
 async def shows_signs(run: RunScript, asked: StartQuestion) -> bool:
     """Tell whether the host of a member gives a reason to examine it, although it works."""
+    return await look_for_signs(run, asked) == Known(True)
+
+
+async def look_for_signs(run: RunScript, asked: StartQuestion) -> Known[bool] | Unknown:
     from etcdpilot.hosts.failed_start_scripts import GLANCE, arguments
 
     try:
-        async with asyncio.timeout(GLANCE_SECONDS):
-            return bool(await run("looking at its etcd", GLANCE, *arguments(asked)))
-    except (HostFailed, TimeoutError):
-        return False
+        async with asyncio.timeout(scaled(GLANCE_SECONDS)):
+            return Known(bool(await run("looking at its etcd", GLANCE, *arguments(asked))))
+    except HostFailed as error:
+        return Unknown(error.what.removesuffix("."))
+    except TimeoutError:
+        return Unknown("reading took too long")
 
 
 async def runs_on_deleted_data(etcd: InstalledMember) -> bool:
@@ -157,7 +175,10 @@ async def glance(
     run: RunScript, asked: StartQuestion, evidence: ClusterEvidence, earlier: Diagnosis | None
 ) -> StartEvidence | None:
     """Examine a member that works only if it shows signs. Crashes that long ago are over."""
-    if not await shows_signs(run, asked):
+    signs = await look_for_signs(run, asked)
+    if isinstance(signs, Unknown):
+        return StartEvidence(asked, signs, signs)
+    if not signs.value:
         return None
     seen = await look(run, asked, evidence, earlier)
     if isinstance(seen.log, Known):

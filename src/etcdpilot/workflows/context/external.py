@@ -54,6 +54,9 @@ async def open_endpoints(config: ClientConfig) -> AsyncIterator[ClusterConnectio
     connection = ClusterConnection(
         config.urls, config.credentials, user=config.user, password=config.password
     )
+    for member in config.installed:
+        urls = (each.rstrip("/") for each in member.urls("advertise-client-urls"))
+        connection.peer_urls |= dict.fromkeys(urls, member.peer_urls[0])
     try:
         yield connection
     except Unavailable as error:

@@ -87,6 +87,7 @@ def through_hosts(asked: HostsAsked, endpoints: tuple[str, ...] = ()) -> Iterato
         SshLogin(x.host, x.user, x.port or SSH_PORT, asked.identity, keys, has_file=False)
         for x in read_hosts(asked.hosts)
     ]
+    logins.sort(key=lambda x: (len(x.host), x.host, x.port))  # their order must decide nothing
     thread = SshThread()
     machines = machines_of(logins, thread)
     with ExitStack() as stack:
