@@ -83,6 +83,7 @@ class Repair:
     options: tuple[Option, ...] = ()  # together, they give this answer
     shown_loss: tuple[str, ...] | None = None  # the lines to which a person has said yes
     move: Move = MENDING_MOVE
+    rejoining: tuple[str, ...] = ()  # the members for whose rejoin a removal makes way
     is_rollout: bool = False  # of edits in the cluster file, which `repair` leaves to `apply`
 
     @classmethod

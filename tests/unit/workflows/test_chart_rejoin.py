@@ -17,7 +17,9 @@ from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.model.errors import HostFailed, StalePlanError
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.reports.starts import LogSource, StartQuestion
-from etcdpilot.model.steps.volume_steps import JOINING, ChangeVolumes
+from etcdpilot.model.state.membership import Membership, MemberState
+from etcdpilot.planning.converge.rejoin import rejoin_steps
+from etcdpilot.planning.repair.volumes import VolumeJoiner
 from etcdpilot.workflows.repair.pod_rejoin import ChartRejoin
 
 URLS = ("http://m:2380",)
@@ -95,10 +97,11 @@ class Release:
             SimpleNamespace(cluster=self),
         )
         rejoin = ChartRejoin(member, client, self, len(self.others), is_since_11=self.chart >= 11)
+        others = Membership.from_states({str(x.id): MemberState.VOTING for x in self.others})
         while True:
             with suppress(StalePlanError):
-                for action in JOINING:
-                    await rejoin.take(ChangeVolumes(action, ("m",)))
+                for step in rejoin_steps(others, (), VolumeJoiner("m", URLS, rejoin.can_learn())):
+                    await rejoin.take(step)
                 return rejoin.old_data[0]
 
 

@@ -72,6 +72,7 @@ class ChangeVolumes(OfMembers):
 
     action: VolumeAction
     members: tuple[str, ...]
+    as_voter: bool = False  # if it adds the member
 
     @property
     def effects(self) -> Effects:
@@ -84,7 +85,8 @@ class ChangeVolumes(OfMembers):
         return Trait.NEEDS_NO_MEMBERS | Trait.MAY_COST_QUORUM | Trait.PAUSES_MEMBER
 
     def __str__(self) -> str:
-        return self.action.value.format(listed(self.members))
+        text = self.action.value.format(listed(self.members))
+        return f"{text} as a voter" if self.as_voter else text
 
     def after(self, before: Membership) -> Membership:
         state = STATE_AFTER.get(self.action)

@@ -14,12 +14,13 @@ from etcdpilot.model.corrections import CorrectionFacts
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.state.membership import PAUSE, MemberState, Quorum
 from etcdpilot.model.steps.correction_steps import CorrectMembers, EmptyMembers, RecordCorrections
-from etcdpilot.model.steps.member_steps import AddLearner, PromoteLearner, RemoveMember
+from etcdpilot.model.steps.member_steps import AddLearner
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
 from etcdpilot.planning.checks.proof import ROOM_TO_START
 from etcdpilot.planning.commands.external_members import unhealthy_refusals
-from etcdpilot.planning.converge.members import hand_over, leads
+from etcdpilot.planning.converge.members import departure_of, hand_over, leads
+from etcdpilot.planning.converge.rejoin import Joiner, rejoin_steps
 
 TRUE = ("1", "t", "true")
 WAS_READ: OptOuts = {"hosts": "A member has edits only if its host was read."}
@@ -47,7 +48,7 @@ def correction_plan(
         return plan_of(inputs, steps, warnings=api_server_warnings(idle), without=without)
     if rejoining:
         warnings = api_server_warnings(rejoining[:1])
-        plan = plan_of(inputs, rejoin_steps(rejoining[0], inputs), (), warnings, without=WAS_READ)
+        plan = plan_of(inputs, rejoin_of(rejoining[0], inputs), (), warnings, without=WAS_READ)
         return replace(plan, refusals=(*plan.refusals, *unhealthy_refusals(plan.steps)))
     if refusals or not working:
         return plan_of(inputs, refusals=refusals)
@@ -91,22 +92,37 @@ def record_step(members: Sequence[CorrectionFacts]) -> RecordCorrections:
     return RecordCorrections(tuple(each.name for each in corrections), corrections)
 
 
-def rejoin_steps(member: CorrectionFacts, inputs: PlanningInput) -> Iterator[Step]:
-    """The old ID leaves before the data does, so that the member never votes with an empty log."""
+class UnitJoiner(Joiner):
+    """Joins a member under its own unit. Its start also ends the record on its host."""
+
+    def __init__(self, member: CorrectionFacts, *, is_listed: bool) -> None:
+        self.name = member.correction.name
+        self.member, self.is_listed = member, is_listed
+
+    def resumes_from(self, listed: MemberState) -> MemberState:
+        return listed if self.is_listed else MemberState.ABSENT
+
+    def vacate(self, state: MemberState) -> Iterator[Step]:
+        if state is MemberState.ABSENT:  # otherwise the data is that of its new ID
+            yield EmptyMembers((self.name,), (self.member.correction,))
+
+    def admit(self, *, as_voter: bool) -> Iterator[Step]:
+        yield AddLearner(self.name, self.member.peer_urls)
+
+    def start(self, state: MemberState) -> Iterator[Step]:
+        yield CorrectMembers((self.name,), (self.member.correction,))
+
+
+def rejoin_of(member: CorrectionFacts, inputs: PlanningInput) -> Iterator[Step]:
+    """Record the old ID first, so that a plan after an interruption can tell it from the new."""
     name = member.correction.name
     entry = inputs.entries.get(name)
-    is_old = entry is not None and as_hex(entry.id) == member.correction.member_id
-    record = record_step([member])
-    yield record
-    if is_old:
-        yield from hand_over(name, inputs)
-        yield RemoveMember(name, member.correction.member_id, because="it rejoins with empty data")
-    if is_old or entry is None:
-        yield EmptyMembers(record.members, record.corrections)
-        yield AddLearner(name, member.peer_urls)
-    yield CorrectMembers(record.members, record.corrections)
-    if is_old or entry is None or entry.is_learner:
-        yield PromoteLearner(name)
+    departures = []
+    if entry is not None and as_hex(entry.id) == member.correction.member_id:
+        departures.append(departure_of(name, inputs, "it rejoins with empty data"))
+    yield record_step([member])
+    joiner = UnitJoiner(member, is_listed=entry is not None)
+    yield from rejoin_steps(inputs.observed.membership, departures, joiner)
 
 
 def rolling_plan(

@@ -26,7 +26,7 @@ from etcdpilot.model.steps.step_facts import stopped
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks import proof
 from etcdpilot.planning.checks.general_checks import plan_of
-from etcdpilot.planning.converge.members import hand_over
+from etcdpilot.planning.converge.members import departure_of
 
 
 def with_newcomer(wanted: ClusterSpec, name: str, peer_urls: tuple[str, ...]) -> ClusterSpec:
@@ -108,9 +108,7 @@ def leave_plan(inputs: PlanningInput, name: str) -> Plan:
 
 
 def leave(inputs: PlanningInput, name: str) -> Iterator[Step]:
-    yield from hand_over(name, inputs)
-    member_id = as_hex(inputs.entries[name].id)
-    yield RemoveMember(name, member_id, because="it was requested")
+    yield from departure_of(name, inputs, "it was requested").steps
 
 
 def replace_plan(inputs: PlanningInput, name: str, peer_urls: tuple[str, ...]) -> Plan:

@@ -21,7 +21,6 @@ from etcdpilot.model.steps.member_steps import (
     AddLearner,
     MoveLeader,
     ProbePeer,
-    PromoteLearner,
     RemoveMember,
     StartLearner,
 )
@@ -39,6 +38,7 @@ from etcdpilot.planning.checks.last_runs import last_run_of, releases
 from etcdpilot.planning.checks.ownership import runs_for_another
 from etcdpilot.planning.checks.stopped import is_started
 from etcdpilot.planning.converge.destroy import free_hosts, is_ours
+from etcdpilot.planning.converge.rejoin import Departure, Joiner, rejoin_steps
 from etcdpilot.platforms.member_files import wanted_files
 from etcdpilot.platforms.ownership import is_a_strangers
 from etcdpilot.platforms.registry import platform_of
@@ -58,7 +58,7 @@ def membership_steps(inputs: PlanningInput, prepared: Sequence[Step] = ()) -> It
     for that release, and comes before the first member that is started with it.
     """
     for name, why in learners_to_add_again(inputs).items():
-        yield RemoveMember(name, as_hex(inputs.entries[name].id), because=why)
+        yield from departure_of(name, inputs, why).steps
         inputs = replace(inputs, observed=without_member(name, inputs))
     peers: PeerUrls = {name: entry.peer_urls for name, entry in inputs.entries.items()}
     away = out_of_reach(inputs)
@@ -81,7 +81,7 @@ def membership_steps(inputs: PlanningInput, prepared: Sequence[Step] = ()) -> It
         if inputs.observed.membership.state_of(member.name) is not MemberState.LEARNING:
             yield from prepared
             prepared = ()
-        yield from join(member, peers, inputs)
+        yield from rejoin_steps(inputs.observed.membership, (), OwnJoiner(member, peers, inputs))
         joined.append(member.name)
         voters += 1
     for name in last:
@@ -193,25 +193,33 @@ def in_joining_order(members: Sequence[MemberSpec], observed: Membership) -> lis
     return sorted(joining, key=lambda member: (far[observed.state_of(member.name)], member.name))
 
 
-def join(member: MemberSpec, peers: PeerUrls, inputs: PlanningInput) -> Iterator[Step]:
-    """The remaining steps until a member votes."""
-    state = inputs.observed.membership.state_of(member.name)
-    host = inputs.observed.reachable.get(member.name)
-    if state is MemberState.LEARNING:
-        yield PromoteLearner(member.name)
-        return
-    readied = tuple(prepare(member, peers, host, state, inputs))
-    yield from readied
-    stays_enabled = host and host.is_enabled and DisableService not in map(type, readied)
-    if state is MemberState.ABSENT:
-        voters = peers_when_joining(member, peers, inputs)
-        if voters and inputs.wanted.abilities.has_shell:
-            yield ProbePeer(member.name, member.advertise_peer_urls, voters)
-        yield AddLearner(member.name, member.advertise_peer_urls)
-    if inputs.wanted.abilities.starts_at_boot and not stays_enabled:
-        yield EnableServices((member.name,))
-    yield StartLearner(member.name)
-    yield PromoteLearner(member.name)
+class OwnJoiner(Joiner):
+    """Joins a member of the cluster file. `peers` is the member list once it was added."""
+
+    def __init__(self, member: MemberSpec, peers: PeerUrls, inputs: PlanningInput) -> None:
+        self.name = member.name
+        self.member, self.peers, self.inputs = member, peers, inputs
+        self.host = inputs.observed.reachable.get(member.name)
+        self.is_enabled = self.host is not None and self.host.is_enabled
+
+    def vacate(self, state: MemberState) -> Iterator[Step]:
+        for step in prepare(self.member, self.peers, self.host, state, self.inputs):
+            if isinstance(step, DisableService):
+                self.is_enabled = False
+            yield step
+
+    def admit(self, *, as_voter: bool) -> Iterator[Step]:
+        voters = peers_when_joining(self.member, self.peers, self.inputs)
+        if voters and self.inputs.wanted.abilities.has_shell:
+            yield ProbePeer(self.name, self.member.advertise_peer_urls, voters)
+        yield AddLearner(self.name, self.member.advertise_peer_urls)
+
+    def start(self, state: MemberState) -> Iterator[Step]:
+        if state is MemberState.LEARNING:
+            return
+        if self.inputs.wanted.abilities.starts_at_boot and not self.is_enabled:
+            yield EnableServices((self.name,))
+        yield StartLearner(self.name)
 
 
 def peers_when_joining(
@@ -291,16 +299,25 @@ def leave(name: str, inputs: PlanningInput, joined: Sequence[str] = ()) -> Itera
     `joined`: new members that vote by then.
     """
     entry = inputs.entries.get(name)
-    # If no member answers, the list is the recorded one, and `proof.py` refuses the removal.
-    member_id = as_hex(entry.id) if entry else dict(inputs.recorded.member_ids).get(name, "")
-    yield from hand_over(name, inputs, joined)
     is_replaced = entry is None or role_of(name) is MemberRole.RETIRED
     why = "another member replaces it" if is_replaced else "it is no longer in the cluster file"
     has_host = name in inputs.wanted.former_names
     if entry and is_replaced and not has_host and plain_name(name) in voting(inputs.observed):
         why = f"the move to {entry.peer_urls[0]} is reverted"
-    yield RemoveMember(name, member_id, because=why)
-    yield from clear(name, inputs)
+    yield from departure_of(name, inputs, why, joined).steps
+
+
+def departure_of(
+    name: str, inputs: PlanningInput, because: str, joined: Sequence[str] = ()
+) -> Departure:
+    entry = inputs.entries.get(name)
+    # If no member answers, the list is the recorded one, and `proof.py` refuses the removal.
+    member_id = as_hex(entry.id) if entry else dict(inputs.recorded.member_ids).get(name, "")
+    return Departure(
+        tuple(hand_over(name, inputs, joined)),
+        RemoveMember(name, member_id, because),
+        tuple(clear(name, inputs)),
+    )
 
 
 def clear(name: str, inputs: PlanningInput) -> Iterator[Step]:

@@ -15,7 +15,7 @@ from etcdpilot.model.state.member_state import described, majority
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.member_steps import RemoveMember, StartLearner
 from etcdpilot.model.steps.steps import Step
-from etcdpilot.planning.checks.data import lost_data, once_others_run
+from etcdpilot.planning.checks.data import host_name, lost_data, once_others_run
 from etcdpilot.planning.checks.ownership import foreign_cluster_refusals
 from etcdpilot.planning.checks.proof import START_FIRST
 from etcdpilot.planning.converge.members import out_of_reach, replaces_on_same_host
@@ -224,7 +224,25 @@ def members_on_same_host(member: MemberSpec, inputs: PlanningInput) -> frozenset
     places = {old.name for old in former if platform_of(inputs.wanted).is_same_place(old, member)}
     data = host.data.member_id if host is not None else ""
     owners = {name for name, entry in inputs.entries.items() if as_hex(entry.id) == data}
+    owners = {name for name in owners if not lives_elsewhere(name, member, inputs)}
     return frozenset(places & inputs.observed.membership.names | owners)
+
+
+def lives_elsewhere(owner: str, member: MemberSpec, inputs: PlanningInput) -> bool:
+    """Tell whether the data of `owner` was only copied or moved to the place of `member`.
+
+    Otherwise their two addresses may lead to one machine, where `owner` needs that data.
+    """
+    wanted, hosts = inputs.wanted, inputs.observed.reachable
+    here, there = hosts[member.name], hosts.get(host_name(owner, inputs.observed))
+    if there is None:
+        return False
+    home = wanted.machine(host_name(owner, inputs.observed))
+    if platform_of(wanted).is_same_place(home, member):
+        return False
+    if isinstance(here.marker, Known):
+        return here.marker.value.member == member.name
+    return (here.data.member_id, here.runs) != (there.data.member_id, there.runs)
 
 
 def stopped_cluster_refusals(inputs: PlanningInput) -> Iterator[Refusal]:

@@ -7,7 +7,7 @@ from dataclasses import replace
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.spec.files import Text
-from etcdpilot.model.steps.member_steps import RemoveMember
+from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import StartMembers, Step, WriteFiles
 from etcdpilot.planning.checks.certificates import authority_steps, unaccepted_peer_refusals
@@ -25,9 +25,8 @@ from etcdpilot.planning.commands.up import opt_outs_of_a_move
 from etcdpilot.planning.converge.encryption import tls_migration_refusals
 from etcdpilot.planning.converge.existing_cluster import change_steps
 from etcdpilot.planning.converge.members import (
-    clear,
-    hand_over,
-    join,
+    OwnJoiner,
+    departure_of,
     learners_to_add_again,
     voting,
     without_member,
@@ -37,6 +36,7 @@ from etcdpilot.planning.converge.membership import (
     occupied_host_refusals,
     removal_warnings,
 )
+from etcdpilot.planning.converge.rejoin import rejoin_steps
 from etcdpilot.planning.converge.returned import (
     returned_refusals,
     returned_warnings,
@@ -83,34 +83,49 @@ def set_aside_plan(inputs: PlanningInput) -> Plan:
     return plan_of(inputs, steps, returned_refusals(inputs), returned_warnings(inputs))
 
 
-def rejoin_plan(inputs: PlanningInput, old_id: str, name: str = "") -> Plan:
-    """Remove the member `old_id` if it is still listed. Then let `name` join, if there is one.
+class RepairedJoiner(OwnJoiner):
+    """Also brings the certificates up to date, which `apply` does before any member joins."""
 
-    The old ID leaves before the data does, so that the member never votes with an empty log.
-    """
-    after, steps, refusals = inputs, list[Step](), list[Refusal]()
+    def vacate(self, state: MemberState) -> Iterator[Step]:
+        yield from self.renewals()
+        yield from super().vacate(state)
+
+    def start(self, state: MemberState) -> Iterator[Step]:
+        if state is MemberState.LEARNING:
+            yield from self.renewals()
+        yield from super().start(state)
+
+    def renewals(self) -> Iterator[Step]:
+        yield from authority_steps(self.inputs)
+        yield from overdue_certificates(self.inputs)
+
+
+def rejoin_plan(inputs: PlanningInput, old_id: str, name: str = "") -> Plan:
+    """Remove the member `old_id` if it is still listed. Then let `name` join, if there is one."""
+    after, departures = inputs, []
     for old, entry in inputs.entries.items():
         if as_hex(entry.id) == old_id or (old == name and old in learners_to_add_again(inputs)):
-            steps += hand_over(old, inputs)
-            steps += (
-                RemoveMember(old, as_hex(entry.id), removal_reason(old, inputs)),
-                *clear(old, inputs),
-            )
+            departures.append(departure_of(old, inputs, removal_reason(old, inputs)))
             after = replace(after, observed=without_member(old, after))
-    members = after.observed.membership
-    if name:
-        refusals += unreachable_refusals(frozenset({name}), inputs.observed)
-    is_clear = members.quorum.is_complete and members.learners <= {name}
-    if name and name not in members.voters and is_clear and not inputs.observed.etcd.alarms:
+    refusals = list(unreachable_refusals(frozenset({name}), inputs.observed))
+    joiner = None
+    if name and can_join_now(name, after):
         member = inputs.wanted.member(name)
         peers = {each: entry.peer_urls for each, entry in after.entries.items()}
-        steps += (*authority_steps(after), *overdue_certificates(after))
-        steps += join(member, peers | {name: member.advertise_peer_urls}, after)
+        joiner = RepairedJoiner(member, peers | {name: member.advertise_peer_urls}, after)
         refusals += (*certificate_refusals(after), *tls_migration_refusals(after))
         refusals += (*occupied_host_refusals(after), *version_refusals(after))
         refusals += data_refusals(after, formed=True, only_starting=True)
-    warnings = (*removal_warnings(inputs, tuple(steps)), *client_warnings(inputs, tuple(steps)))
-    return with_differences(plan_of(inputs, steps, refusals, warnings), inputs, tuple(steps))
+    steps = tuple(rejoin_steps(inputs.observed.membership, departures, joiner))
+    warnings = (*removal_warnings(inputs, steps), *client_warnings(inputs, steps))
+    return with_differences(plan_of(inputs, steps, refusals, warnings), inputs, steps)
+
+
+def can_join_now(name: str, inputs: PlanningInput) -> bool:
+    """Tell whether etcd would accept it. Otherwise the plan ends after the removal."""
+    members = inputs.observed.membership
+    is_clear = members.quorum.is_complete and members.learners <= {name}
+    return name not in members.voters and is_clear and not inputs.observed.etcd.alarms
 
 
 def removal_reason(name: str, inputs: PlanningInput) -> str:

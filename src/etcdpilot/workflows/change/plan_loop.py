@@ -132,7 +132,11 @@ async def plan_if_allowed(
         from etcdpilot.workflows.change.room import with_room_to_join
 
         plan = await through_gate(plan, context, change.consent, change.effort)
-        plan = await with_room_to_join(plan, context)
+        plan = await with_room_to_join(plan, context, change.rejoining)
+        if context.installed:
+            from etcdpilot.workflows.change.peer_reach import with_peers_in_reach
+
+            plan = await with_peers_in_reach(plan, context, change.rejoining)
     if context.wanted.has_hosts:
         return plan
     return without_hosts(plan, manager_of(context.installed))

@@ -33,18 +33,19 @@ from etcdpilot.model.reports.disk_room import (
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.correction_steps import EmptyMembers
-from etcdpilot.model.steps.member_steps import AddLearner, StartLearner
 from etcdpilot.model.steps.restore_steps import PrepareData, SwitchToRestoredCluster
-from etcdpilot.model.steps.step_facts import DataEffect
+from etcdpilot.model.steps.step_facts import DataEffect, affected
 from etcdpilot.model.units import size
 from etcdpilot.observing.members.member_status import ask_only
 
 if TYPE_CHECKING:
     from etcdpilot.hosts.failed_start_scripts import RunScript
+    from etcdpilot.hosts.member_data import MemberData
     from etcdpilot.model.etcd.answers import MemberStatus
     from etcdpilot.model.reports.kept_copies import KeptCopy
     from etcdpilot.model.reports.starts import StartQuestion
     from etcdpilot.model.state.restore_record import RestoreSource
+    from etcdpilot.model.steps.steps import Step
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 CODE = "REF-015"
@@ -158,29 +159,42 @@ async def with_room_to_restore(plan: Plan, context: ClusterContext, source: Rest
     return replace(plan, refusals=await own_refusals(demands, context, source.name))
 
 
-async def with_room_to_join(plan: Plan, context: ClusterContext) -> Plan:
-    """Check the members that the plan starts empty, be they ours or corrected in place."""
+async def with_room_to_join(plan: Plan, context: ClusterContext, later: Sequence[str] = ()) -> Plan:
+    """Check the members that the plan starts empty, and those that rejoin `later`."""
     steps = [each.step for each in plan.steps]
-    empty = {x.member for x in steps if isinstance(x, AddLearner)}
-    empty.update(name for x in steps for name in x.effects.get(DataEffect.SETS_ASIDE, ()))
-    own = [x.member for x in steps if isinstance(x, StartLearner) and x.member in empty]
-    corrections = [each for x in steps if isinstance(x, EmptyMembers) for each in x.corrections]
-    if plan.refusals or not (corrections or (own and context.wanted.has_hosts)):
+    emptied = affected(steps, DataEffect.SETS_ASIDE, DataEffect.ADMITS)
+    names = set(emptied & affected(steps, DataEffect.FILLS))
+    names.update(name for x in steps if isinstance(x, EmptyMembers) for name in x.members)
+    if affected(steps, DataEffect.REMOVES):
+        names.update(later)
+    if plan.refusals or not names:
         return plan
     voting = tuple(name for name, state in plan.start.states if state is MemberState.VOTING)
     statuses = (await ask_only(context.connection, voting)).answers
-    if not corrections:
-        demands = [demand_to_join(name, plan, statuses) for name in own]
+    demands = [demand_to_join(name, plan, statuses) for name in sorted(names)]
+    if context.wanted.has_hosts:
         return replace(plan, refusals=await own_refusals(demands, context))
-    from etcdpilot.hosts.foreign_member import ForeignMember
-
+    places = foreign_data(steps, context)
     requests = []
-    for correction in corrections:
-        for member in filter(correction.target.is_for, context.installed):
-            data = ForeignMember(member).data_of(correction)
-            demand = demand_to_join(correction.name, plan, statuses)
+    for demand in demands:
+        if data := places.get(demand.member):
             requests.append(RoomRequest(data.run_script, data.place, demand))
     return replace(plan, refusals=await room_refusals(requests))
+
+
+def foreign_data(steps: Sequence[Step], context: ClusterContext) -> dict[str, MemberData]:
+    """Find the data of members that somebody else runs, where it is after their corrections."""
+    from etcdpilot.hosts.foreign_member import ForeignMember
+    from etcdpilot.hosts.member_data import MemberData
+    from etcdpilot.workflows.change.failed_starts import question_about
+
+    places = {x.name: MemberData(x.machine.run, question_about(x)) for x in context.installed}
+    places.update(context.volumes)
+    corrections = [each for x in steps if isinstance(x, EmptyMembers) for each in x.corrections]
+    for correction in corrections:
+        for member in filter(correction.target.is_for, context.installed):
+            places[correction.name] = ForeignMember(member).data_of(correction)
+    return places
 
 
 def demand_to_join(name: str, plan: Plan, statuses: Mapping[str, MemberStatus]) -> RoomDemand:

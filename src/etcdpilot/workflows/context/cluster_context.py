@@ -4,7 +4,7 @@ members."""
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -30,6 +30,7 @@ from etcdpilot.workflows.context.state_places import state_of
 
 if TYPE_CHECKING:
     from etcdpilot.applying.host_lock import HeldLock
+    from etcdpilot.hosts.member_data import MemberData
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.reports.clearance import Clearance
     from etcdpilot.model.reports.copies import DataCopy
@@ -68,6 +69,7 @@ class ClusterContext:
     repair_id: str = ""  # the journal has all changes of one `repair` as one run
     shared_look: Observation | None = None  # in place of a new one, for plans that are only tried
     change_volumes: Callable[[ChangeVolumes], Awaitable[None]] | None = None  # set by `repair`
+    volumes: Mapping[str, MemberData] = field(default_factory=dict)  # by member, for those steps
     volume_copies: tuple[DataCopy, ...] = ()  # of a chart, which only `repair` reads
     given_up: tuple[GivenUpCopy, ...] = ()  # by the plan that has passed the gate last
     clearance: Clearance | None = None  # from the planner to the gate, for one plan

@@ -178,4 +178,5 @@ class RepairRun:
     def as_repair(self, change: Change, repair: Repair) -> Change:
         """Give a change the consent of this run, and its place in the journal."""
         consent = replace(repair.consent, accepts_loss=self.may_start_with_loss)
+        change = replace(change, rejoining=repair.rejoining)
         return replace(change, consent=consent, effort=Effort.COMPLETE, repair_id=self.id)

@@ -310,7 +310,14 @@ class RepairLoop:
             )
         is_declined = isinstance(error, Refused) and error.code in DECLINED
         lacks_room = "disks" in error.facts  # any other way would fill the same disk
-        if is_declined or lacks_room or isinstance(error, LockLost) or self.run.dry_run:
+        is_cut_off = "peer_urls" in error.facts  # or would need the same connection
+        if (
+            is_declined
+            or lacks_room
+            or is_cut_off
+            or isinstance(error, LockLost)
+            or self.run.dry_run
+        ):
             raise error
         if repair.move.cure in REBUILDS and not self.may_rebuild_again(error, repair, platform):
             raise error

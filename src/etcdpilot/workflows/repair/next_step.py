@@ -57,21 +57,23 @@ class StepFinder:
                     return obstacles[0]
             for way in self.platform.ways(move, picture):
                 try:
-                    if step := await self.accepted(way, move):
+                    if step := await self.accepted(way, move, picture):
                         return after_obstacles(step, obstacles)
                 except EtcdpilotError as error:
                     obstacles.append(task_for(way.cause, error))
         return None
 
-    async def accepted(self, way: NextStep, move: Move) -> NextStep | None:
+    async def accepted(self, way: NextStep, move: Move, picture: Picture) -> NextStep | None:
         """Leave out what would not help, or has not helped."""
         if isinstance(way, ManualTask):
             return way
         if isinstance(way, Question):
-            answers = answers_in(*[await self.accepted(each, move) for each in way.answers])
+            answers = answers_in(
+                *[await self.accepted(each, move, picture) for each in way.answers]
+            )
             has_repair = any(isinstance(each, Repair) for each in answers)
             return replace(way, answers=tuple(answers)) if has_repair else None
-        repair = replace(way, move=move)
+        repair = replace(way, move=move, rejoining=rejoining_after(move, picture))
         if self.attempts.has_tried(self.platform, repair):
             return None
         return repair if await self.platform.would_help(repair) else None
@@ -126,6 +128,17 @@ class StepFinder:
             answers.append(needing(step, *options))
         text = "\n".join(("Whose data do you want to keep?", *map(summary_of, histories)))
         return Question(cause, Topic.HISTORY, text, tuple(answers))
+
+
+def rejoining_after(move: Move, picture: Picture) -> tuple[str, ...]:
+    """Name the members that must be able to rejoin before the first of them is removed.
+
+    During an alarm, nothing holds a removal up: clients can write again only after it.
+    """
+    if move.cure is not Cure.REMOVE or picture.is_full or picture.is_corrupt:
+        return ()
+    names = picture.names(lambda each: each.is_spent and each.stays)
+    return names if move.members[0] in names else ()
 
 
 def after_obstacles(step: NextStep, obstacles: Sequence[ManualTask]) -> NextStep:

@@ -3,11 +3,12 @@
 import asyncio
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 
 from etcdpilot.drivers.chart_pods import ChartPods, ready_names
 from etcdpilot.model.reports.pods import PodCondition
 from etcdpilot.model.spec.pod_manager import REJOINING
-from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
+from etcdpilot.model.steps.volume_steps import ChangeVolumes
 from etcdpilot.observing.pods.pod_groups import with_etcd
 from etcdpilot.observing.pods.pod_reports import report_of
 from etcdpilot.workflows.repair.rejoin import ATTEMPTS, TRANSIENT, VolumeRejoin, patiently
@@ -30,8 +31,8 @@ class ChartRejoin(VolumeRejoin):
         if not self.is_since_11:
             await self.supervisor.renew(self.member.place.host)
 
-    def must_vote_at_once(self) -> bool:
-        return super().must_vote_at_once() and not self.is_since_11
+    def can_learn(self) -> bool:
+        return super().can_learn() or self.is_since_11
 
     async def start(self) -> None:
         await self.supervisor.remove_helpers()
@@ -52,7 +53,7 @@ class EmptyDirRejoin(ChartRejoin):
     """A new pod has no data, so Bitnami's script adds it, if its old member is gone. Plain etcd
     with `initial-cluster-state: existing` crashes until we have added it."""
 
-    actions = (VolumeAction.RECREATE,)
+    keeps_volume = False
 
     async def take(self, step: ChangeVolumes) -> None:
         self.is_given_up = False  # the new pod has other data, so a later plan leaves it alone
@@ -60,7 +61,7 @@ class EmptyDirRejoin(ChartRejoin):
         await self.supervisor.mark(REJOINING)
         await self.supervisor.renew(self.member.place.host)
         if not self.member.bitnami_volume:
-            await patiently(self.add)
+            await patiently(partial(self.add, step))
         for _ in range(ATTEMPTS):
             with suppress(*TRANSIENT):
                 if (entry := await self.entry()) and entry.name and await self.see_through(entry):
@@ -68,6 +69,6 @@ class EmptyDirRejoin(ChartRejoin):
             await asyncio.sleep(1)
         raise self.failure("joined")
 
-    def must_vote_at_once(self) -> bool:
+    def can_learn(self) -> bool:
         """If a learner passed the readiness probe, a rollout would delete a voter beside it."""
-        return True
+        return False

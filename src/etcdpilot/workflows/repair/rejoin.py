@@ -1,4 +1,4 @@
-"""Lets a member rejoin on its volume, beside a quorum.
+"""Takes the steps of a rejoin on a volume. `planning/converge/rejoin.py` has their order.
 
 It gets an empty WAL with its new identity. So etcd ignores `initial-cluster-state`, no option has
 to change, and a start script sees an ordinary restart.
@@ -7,13 +7,13 @@ to change, and a start script sees an ordinary restart.
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
+from functools import partial
 from typing import TypeVar
 
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.etcd.errors import NotFound, NotYet, Unavailable, UnknownOutcome
 from etcdpilot.hosts.member_data import SET_ASIDE, MemberData, new_stamp
-from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.salvage.new_member import empty_wal
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed, StalePlanError
@@ -21,16 +21,12 @@ from etcdpilot.model.etcd.answers import MemberAdded, MemberEntry
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.state.membership import MemberState
-from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember
-from etcdpilot.model.steps.steps import Step
-from etcdpilot.model.steps.volume_steps import JOINING, ChangeVolumes, VolumeAction
+from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
 from etcdpilot.planning.checks.general_checks import plan_of
-from etcdpilot.planning.checks.learners import learner_support_refusals
-from etcdpilot.planning.commands.corrections import WAS_READ
 from etcdpilot.planning.commands.external_members import with_newcomer
-from etcdpilot.planning.converge.members import hand_over
+from etcdpilot.planning.converge.rejoin import can_add_voter
+from etcdpilot.planning.repair.volumes import VolumeJoiner, volume_plan
 from etcdpilot.workflows.change.planning_input import look
-from etcdpilot.workflows.change.room import RoomRequest, demand_to_join, room_refusals
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.repair.rebuild import MemberSupervisor
 
@@ -48,10 +44,9 @@ class VolumeRejoin:
     working: int = 0
     old_data: list[str] = field(default_factory=list)  # a place for each attempt
     is_given_up: bool = False  # a person has chosen other data, so it rejoins even if it votes
-    actions = tuple(JOINING)
+    keeps_volume = True
 
     async def plan(self, cure: Cure, context: ClusterContext) -> Plan:
-        """The old ID leaves before the data does, so the member never votes with an empty log."""
         name, urls = self.member.place.name, self.member.place.peer_urls
         context.wanted = context.hosts.wanted = with_newcomer(context.wanted, name, urls)
         inputs = await look(context)
@@ -59,19 +54,8 @@ class VolumeRejoin:
         self.working = inputs.observed.membership.quorum.answering - votes
         if votes and (self.old_data or not self.is_given_up):  # it has recovered
             return plan_of(inputs)
-        steps: list[Step] = []
-        if (entry := inputs.entries.get(name)) and not self.old_data:
-            steps += hand_over(name, inputs)
-            steps.append(RemoveMember(name, as_hex(entry.id), because="it must rejoin"))
-        refusals = learner_support_refusals(inputs, (*steps, AddLearner(name, urls)))
-        if cure is Cure.REJOIN:
-            steps += (ChangeVolumes(action, (name,)) for action in self.actions)
-        plan = plan_of(inputs, steps, refusals, without=WAS_READ)
-        if plan.refusals or cure is not Cure.REJOIN or VolumeAction.SET_ASIDE not in self.actions:
-            return plan
-        demand = demand_to_join(name, plan, inputs.observed.etcd.answers)
-        request = RoomRequest(self.member.run_script, self.member.place, demand)
-        return replace(plan, refusals=await room_refusals([request]))
+        joiner = VolumeJoiner(name, urls, self.can_learn(), self.keeps_volume)
+        return volume_plan(inputs, joiner, has_old_id=not self.old_data, joins=cure is Cure.REJOIN)
 
     async def take(self, step: ChangeVolumes) -> None:
         match step.action:
@@ -79,7 +63,7 @@ class VolumeRejoin:
                 await patiently(self.remove)
                 await self.vacate()
             case VolumeAction.ADD:
-                self.added = await patiently(self.add)
+                self.added = await patiently(partial(self.add, step))
             case VolumeAction.START_EMPTY:
                 wal = empty_wal(self.added.member.id, self.added.header.cluster_id)
                 if not await self.member.begin_anew(self.added.member.id, wal):
@@ -108,11 +92,11 @@ class VolumeRejoin:
         self.old_data.append(self.member.aside(new_stamp()))
         await self.member.run("blocking", SET_ASIDE, self.old_data[-1])
 
-    async def add(self) -> MemberAdded:
-        """Add no voter that the quorum would need."""
+    async def add(self, step: ChangeVolumes) -> MemberAdded:
+        """Add the member. A script may have enlarged the member list since the plan was made."""
         await self.remove()
-        size = len((await self.client.cluster.list()).members) + 1
-        votes = self.must_vote_at_once() and self.working > size // 2
+        listed = len((await self.client.cluster.list()).members)
+        votes = step.as_voter and can_add_voter(listed, self.working)
         return await self.client.cluster.add(self.member.place.peer_urls, learner=not votes)
 
     async def see_through(self, added: MemberEntry) -> bool:
@@ -147,10 +131,10 @@ class VolumeRejoin:
         await self.supervisor.stop(self.member.place.name)
         await self.set_aside()
 
-    def must_vote_at_once(self) -> bool:
+    def can_learn(self) -> bool:
         """Before chart 11, Bitnami's script runs `member update`, after which etcd before 3.5.31
         lists a learner as a voter for ever."""
-        return bool(self.member.bitnami_volume)
+        return not self.member.bitnami_volume
 
     async def start(self) -> None:
         await self.supervisor.start(self.member.place.name)

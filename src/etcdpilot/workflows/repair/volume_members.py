@@ -127,11 +127,11 @@ class VolumeMembers(ForeignMembers, ABC):
         async with self.open_quorum(name) as (opened, client), AsyncExitStack() as held:
             rejoin = self.rejoin_of(name, client)
             rejoin.is_given_up = bool(repair.consent.keeps) and name not in repair.consent.keeps
-            had_data = (
-                VolumeAction.SET_ASIDE in rejoin.actions and (await rejoin.member.look()).files
-            )
+            had_data = rejoin.keeps_volume and (await rejoin.member.look()).files
             state = held.enter_context(locked(opened.state, "repair", opened.clock.now()))
             opened.change_volumes = partial(take_and_note, rejoin, name, state)
+            if rejoin.keeps_volume:
+                opened.volumes = self.rebuild.members
             opened.volume_copies = self.volume_copies
             if not run.dry_run:
                 await held.enter_async_context(hosts_locked(opened, state))

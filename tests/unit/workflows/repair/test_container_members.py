@@ -259,7 +259,7 @@ async def test_a_rejoin_is_locked_and_gives_up_a_voter_only_by_choice(
     for name in ("locked", "hosts_locked", "with_lock"):
         monkeypatch.setattr(volume_members, name, MagicMock())
     monkeypatch.setattr(volume_members, "follow", AsyncMock())
-    platform, joining = await containers(one_down(EMPTIED)), Mock(actions=())
+    platform, joining = await containers(one_down(EMPTIED)), Mock(keeps_volume=False)
     platform.open_quorum = lambda _: nullcontext((Mock(), None))
     platform.rejoin_of = lambda *_: joining
     await platform.rejoin(

@@ -1,0 +1,88 @@
+"""Orders the steps with which a member joins or rejoins, on every platform.
+
+    remove the old ID -> set the data aside -> add a new ID -> start -> promote
+
+The invariant: no member ID ever votes with less data than it has acknowledged. Raft counts on each
+voter to remember its log and its vote. One that came back empty could help elect a leader that
+lacks acknowledged writes. So the old ID leaves before the data does, and the empty member gets an
+ID that has never run.
+
+The quorum must not depend on the newcomer either, whose first start may fail. So it joins as a
+learner. Where a platform cannot run a learner, it votes at once, but only if the others are a
+quorum of the larger cluster without it.
+
+The member list shows how far an interrupted rejoin has come, so a new plan has the remaining steps.
+"""
+
+from abc import ABC, abstractmethod
+from collections.abc import Iterable, Iterator, Sequence
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.state.membership import Membership, MemberState, Quorum
+from etcdpilot.model.steps.member_steps import MoveLeader, PromoteLearner, RemoveMember
+from etcdpilot.model.steps.steps import Step
+
+
+@dataclass(frozen=True, slots=True)
+class Departure:
+    """Takes an ID out of the member list. `clean_up` frees a host that no member uses again."""
+
+    hand_over: tuple[MoveLeader, ...]
+    removal: RemoveMember
+    clean_up: tuple[Step, ...] = ()
+
+    @property
+    def steps(self) -> tuple[Step, ...]:
+        return (*self.hand_over, self.removal, *self.clean_up)
+
+
+class Joiner(ABC):
+    """Has the steps of one platform for each stage. `state` is where the plan begins."""
+
+    name: str
+    can_learn = True  # False if its platform would take a learner for a voter
+
+    def resumes_from(self, listed: MemberState) -> MemberState:
+        return listed
+
+    @abstractmethod
+    def vacate(self, state: MemberState) -> Iterable[Step]:
+        """Stop the member, set its old data aside, and prepare its host."""
+
+    @abstractmethod
+    def admit(self, *, as_voter: bool) -> Iterable[Step]:
+        """Give it a new ID. `as_voter` is never set for one that `can_learn`."""
+
+    @abstractmethod
+    def start(self, state: MemberState) -> Iterable[Step]:
+        """Start it with that ID, unless that is done."""
+
+    def promote(self) -> Iterable[Step]:
+        return (PromoteLearner(self.name),)
+
+
+def rejoin_steps(
+    members: Membership, departures: Sequence[Departure], joiner: Joiner | None
+) -> Iterator[Step]:
+    """Yield the remaining steps. Without a `joiner`, a later plan adds the member."""
+    working = members.quorum.answering
+    for departure in departures:
+        yield from departure.steps
+        working -= members.state_of(departure.removal.member) is MemberState.VOTING
+        members = departure.removal.after(members)
+    if joiner is None:
+        return
+    state = joiner.resumes_from(members.state_of(joiner.name))
+    if state in (MemberState.ABSENT, MemberState.ADDED):
+        yield from joiner.vacate(state)
+    if state is MemberState.ABSENT:
+        is_spare = can_add_voter(len(members.names - {joiner.name}), working)
+        yield from joiner.admit(as_voter=is_spare and not joiner.can_learn)
+    yield from joiner.start(state)
+    if state not in (MemberState.VOTING, MemberState.DOWN):
+        yield from joiner.promote()
+
+
+def can_add_voter(listed: int, working: int) -> bool:
+    """Tell whether the quorum holds with one more voter that never starts."""
+    return Quorum(listed + 1, working).holds

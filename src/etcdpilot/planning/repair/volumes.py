@@ -1,0 +1,59 @@
+"""Plans the rejoin of a container or a chart's pod, of which etcdpilot changes only the volume."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from etcdpilot.model.plans.plans import Plan, PlanningInput
+from etcdpilot.model.state.membership import MemberState
+from etcdpilot.model.steps.member_steps import AddLearner
+from etcdpilot.model.steps.steps import Step
+from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
+from etcdpilot.planning.checks.general_checks import plan_of
+from etcdpilot.planning.checks.learners import learner_support_refusals
+from etcdpilot.planning.commands.corrections import WAS_READ
+from etcdpilot.planning.converge.members import departure_of
+from etcdpilot.planning.converge.rejoin import Joiner, rejoin_steps
+
+
+@dataclass(frozen=True)
+class VolumeJoiner(Joiner):
+    """Without a claim, the data ends with its pod, and one step covers all stages."""
+
+    name: str
+    peer_urls: tuple[str, ...]
+    can_learn: bool = True
+    keeps_volume: bool = True
+
+    def resumes_from(self, listed: MemberState) -> MemberState:
+        """Begin again: a start script may have made the entry. The first step removes that."""
+        return MemberState.ABSENT
+
+    def vacate(self, state: MemberState) -> Iterator[Step]:
+        return self.on_volume(VolumeAction.SET_ASIDE)
+
+    def admit(self, *, as_voter: bool) -> Iterator[Step]:
+        action = VolumeAction.ADD if self.keeps_volume else VolumeAction.RECREATE
+        yield ChangeVolumes(action, (self.name,), as_voter)
+
+    def start(self, state: MemberState) -> Iterator[Step]:
+        return self.on_volume(VolumeAction.START_EMPTY)
+
+    def promote(self) -> Iterator[Step]:
+        return self.on_volume(VolumeAction.PROMOTE)
+
+    def on_volume(self, action: VolumeAction) -> Iterator[Step]:
+        if self.keeps_volume:
+            yield ChangeVolumes(action, (self.name,))
+
+
+def volume_plan(
+    inputs: PlanningInput, joiner: VolumeJoiner, *, has_old_id: bool, joins: bool
+) -> Plan:
+    """Plan a rejoin, or only its removal. Both are refused unless etcd could add the member."""
+    departures = []
+    if has_old_id and joiner.name in inputs.entries:
+        departures.append(departure_of(joiner.name, inputs, "it must rejoin"))
+    changes: list[Step] = [each.removal for each in departures]
+    changes.append(AddLearner(joiner.name, joiner.peer_urls))
+    steps = rejoin_steps(inputs.observed.membership, departures, joiner if joins else None)
+    return plan_of(inputs, steps, learner_support_refusals(inputs, changes), without=WAS_READ)
