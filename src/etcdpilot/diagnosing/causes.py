@@ -29,7 +29,7 @@ def with_certificates(certificates: Sequence[Finding], others: Sequence[Finding]
 
 def after_renewal(finding: Finding) -> Finding:
     first = "Renew the expired certificates first. If that does not help:"
-    return replace(finding, remedy=Remedy(first, finding.remedy))
+    return finding.reworded(Remedy(first, finding.remedy))
 
 
 def with_causes_first(found: Sequence[Finding], evidence: ClusterEvidence) -> list[Finding]:
@@ -78,14 +78,15 @@ def merged(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
         same = [each for each in found if (each.rule, each.severity) == kind]
         remedies = dict.fromkeys(Remedy(each.remedy) for each in same)
         whats = {each.what for each in same}
-        can_be_joined = len(remedies) == 1 or all(each.edits for each in remedies)
+        can_be_joined = len(remedies) == 1 or all(each.facts.edits for each in same)
         if can_be_joined and tuple(sorted(each.where for each in same)) == names:
             what = (
                 "\n".join(f"{x.where}: {x.what}" for x in same) if len(whats) > 1 else same[0].what
             )
-            edits = (edit for each in same for edit in Remedy(each.remedy).edits)
-            remedy = Remedy(*remedies, edits=edits)
-            one = replace(same[0], where=listed(names), what=what, remedy=remedy)
+            edits = tuple(dict.fromkeys(edit for each in same for edit in each.facts.edits))
+            one = same[0].reworded(Remedy(*remedies, edits=edits))
+            facts = replace(one.facts, edits=edits)
+            one = replace(one, where=listed(names), what=what, facts=facts)
             found = [one if each is same[0] else each for each in found if each not in same[1:]]
     return found
 

@@ -15,6 +15,7 @@ from etcdpilot.model.etcd.gateway import ENABLE_GATEWAY, HTTP_URLS, PREFIX, is_o
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.etcd.v2_api import ENABLE_V2, V2Store, serves_v2
 from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.facts import DRIFT
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.client_paths import ClientApi, GatewayAnswer, GatewayState, Obstacle
@@ -79,9 +80,8 @@ def has_finding(evidence: ClusterEvidence, rule: str, member: str) -> bool:
 
 def setting(evidence: ClusterEvidence, member: str, option: str, value: str) -> Advice:
     if evidence.managed:
-        return Remedy(
-            f"Set `{option}: {value}` under etcd.options in the cluster file, then run:",
-            Command("apply"),
+        return DRIFT.steps(
+            f"Set `{option}: {value}` under etcd.options in the cluster file, then run"
         )
     if edits := restart_with({option: value}, evidence):
         return edits
@@ -271,7 +271,7 @@ def advertised_urls(evidence: ClusterEvidence) -> Iterator[Finding]:
                 f"The member advertises {quoted(url)} to clients, but {obstacle.value}. It answers at {member.url}.",
                 "Clients that take their endpoints from the member list cannot use it, such as Patroni and "
                 "`etcdctl --cluster`.",
-                Remedy("Give it the URLs of the cluster file:", Command("apply"))
+                DRIFT.steps("Give it the URLs of the cluster file")
                 if evidence.managed and obstacle is not Obstacle.NOT_WHITELISTED
                 else correction(MemberUrl.parse(url), obstacle, member, listening, evidence),
             )

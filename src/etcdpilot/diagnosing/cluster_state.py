@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.etcd.answers import MemberStatus
 from etcdpilot.model.etcd.learners import without_learners
+from etcdpilot.model.facts import DRIFT, FindingFacts
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known, known_values
 from etcdpilot.model.next_step import USE_REPAIR
@@ -18,6 +19,7 @@ from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.state.member_state import Port, Signs, Standing, standings
 from etcdpilot.model.state.membership import Membership, MemberState, Quorum
 from etcdpilot.model.state.upgrade_first import UpgradeFirst, workable
+from etcdpilot.model.steps.step_facts import Trait
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.plans.plans import Refusal
@@ -197,9 +199,9 @@ def is_one_cluster(evidence: ClusterEvidence) -> bool:
 
 def refusal_finding(refusal: Refusal) -> Finding:
     """What `apply` would refuse to do, as a finding."""
-    return Finding.error(
-        refusal.invariant or "TOOL-003", CLUSTER, refusal.what, refusal.why, refusal.remedy
-    )
+    rule = refusal.invariant or "TOOL-003"
+    finding = Finding.error(rule, CLUSTER, refusal.what, refusal.why, refusal.remedy)
+    return replace(finding, facts=FindingFacts(refusal.ailment, promise=refusal.invariant))
 
 
 def upgrade_first(evidence: ClusterEvidence) -> UpgradeFirst | None:
@@ -227,17 +229,18 @@ def for_manager(findings: Iterable[Finding], manager: Manager) -> Iterator[Findi
             continue
         remedy = manager.corrected(finding.remedy)
         if finding.rule in ABOUT_RELEASES and not manager.can_be_adopted:
-            remedy = manager.upgrade
-        elif finding.rule in ABOUT_OPTIONS and manager.options_place:
+            yield finding.instead(manager.upgrade)
+            continue
+        if finding.rule in ABOUT_OPTIONS and manager.options_place:
             remedy = Remedy(remedy, manager.options_place)
-        yield replace(finding, remedy=remedy)
+        yield finding.reworded(remedy)
 
 
 def with_workable_advice(findings: Iterable[Finding], evidence: ClusterEvidence) -> list[Finding]:
     """Rules advise new members whatever the release is. Before 3.4, an upgrade comes first. If
     kubeadm or the like manages the members, they join through it."""
     first, fitted = upgrade_first(evidence), for_manager(findings, evidence.manager)
-    return [replace(each, remedy=workable(each.remedy, first)) for each in fitted]
+    return [each.reworded(workable(each.remedy, first)) for each in fitted]
 
 
 def replacing(evidence: ClusterEvidence, name: str) -> Remedy:
@@ -269,3 +272,11 @@ def shared_places(
                 "If it fails, the cluster loses its quorum.",
                 f"Move members to other {kind}s, so that no {kind} holds half of the voters or more.",
             )
+
+
+def undoing_drift(member: str, evidence: ClusterEvidence, lead: str = "") -> Remedy | None:
+    """Advise `apply` if it would restart this member with other options than it has."""
+    steps = (each.step for each in evidence.desired.plan.steps) if evidence.desired else ()
+    if any(member in step.hosts and Trait.PAUSES_MEMBER in step.traits for step in steps):
+        return DRIFT.steps(f"{lead}Restart the member with the options of the cluster file")
+    return None

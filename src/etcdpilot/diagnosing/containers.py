@@ -58,7 +58,7 @@ def with_removed_containers(found: list[Finding], evidence: ClusterEvidence) -> 
     what = "The member is down: no container on {} is called {}."
     causes = (
         replace(
-            x, severity=worst, what=what.format(other.machine.name, hosts[x.where]), remedy=remedy
+            x.instead(remedy), severity=worst, what=what.format(other.machine.name, hosts[x.where])
         )
         for x in removed
     )
@@ -73,7 +73,7 @@ def with_run(finding: Finding, engine: Engine, member: InstalledMember) -> Findi
         return finding
     vague = replace(engine, folders=()).with_changes.lines()
     lines = (command if line in vague[:1] else line for line in remedy.lines())
-    return replace(finding, remedy=Remedy(*lines, edits=remedy.edits))
+    return finding.reworded(Remedy(*lines, edits=remedy.edits))
 
 
 def in_its_words(finding: Finding, engine: Engine, member: InstalledMember) -> Finding:
@@ -87,9 +87,8 @@ def in_its_words(finding: Finding, engine: Engine, member: InstalledMember) -> F
         return re.sub(rf"({re.escape(member.where)}):\d+:", r"\1:", text)  # it has no lines
 
     return replace(
-        finding,
+        finding.reworded(Remedy(finding.remedy).reworded(reworded)),
         what=reworded(finding.what),
         why=reworded(finding.why),
-        remedy=Remedy(finding.remedy).reworded(reworded),
         container=engine.unit if is_own else finding.container,
     )

@@ -18,6 +18,7 @@ from etcdpilot.model.advice import SOME_MEMBER, Act, Advice, Command, Remedy, in
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, MemberStatus
 from etcdpilot.model.etcd.comparison import Difference, Digest, differences
 from etcdpilot.model.etcd.space import is_worth_defragmenting
+from etcdpilot.model.facts import FRAGMENTED
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, known_values
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence
@@ -223,7 +224,7 @@ def nearly_full(evidence: ClusterEvidence) -> Iterator[Finding]:
     may_be_free = has_much_free_space(name, status, evidence) or not status.db_size_in_use
     unused = f" {size(free)} of the file are unused." if status.db_size_in_use else ""
     if may_be_free:
-        remedy: Advice = "Reclaim the free space: " + Command("defrag")
+        remedy: Advice = FRAGMENTED.advice("Reclaim the free space")
     elif evidence.contents == NOT_ASKED:
         look = "To see whether keys or their history fill it, and what frees enough:"
         remedy = Remedy(look, Command("doctor --deep"))
@@ -259,7 +260,7 @@ def fragmented(evidence: ClusterEvidence) -> Iterator[Finding]:
         listed(tuple(worth)),
         f"Much of the database is free space: {sizes}.",
         "It counts towards the quota, and makes backups and restarts slower.",
-        "Reclaim it, one member at a time: " + Command("defrag"),
+        FRAGMENTED.advice("Reclaim it, one member at a time"),
     )
 
 

@@ -17,6 +17,7 @@ from etcdpilot.diagnosing.data import raised
 from etcdpilot.diagnosing.histories import answering_copies
 from etcdpilot.diagnosing.membership import obstacle
 from etcdpilot.model.advice import Command, Remedy, mention
+from etcdpilot.model.facts import DRIFT
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.backups import FORK_ADVICE, MISSING_STORE_ADVICE, repair_advice
@@ -106,7 +107,7 @@ def differs(evidence: ClusterEvidence) -> Iterator[Finding]:
     why = f"{mention('apply')} would begin with this step: {steps[0].title}."
     if interrupted := evidence.desired.interrupted:
         what = f"A change was interrupted at this step: {interrupted}."
-        yield Finding.error("TOOL-001", CLUSTER, what, why, "Finish it: " + Command("apply"))
+        yield Finding.error("TOOL-001", CLUSTER, what, why, DRIFT.advice("Finish it"))
     else:
         what = "The cluster differs from its cluster file."
         remedy = "See all differences: " + Command("plan")

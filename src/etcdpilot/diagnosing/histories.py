@@ -11,7 +11,7 @@ from etcdpilot.diagnosing.option_edits import target_of
 from etcdpilot.diagnosing.returned import RULE as RETURNED
 from etcdpilot.libs.identifiers import as_hex, cluster_id
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
-from etcdpilot.model.edits import AccessEdit, FileEdit, Rejoin, member_edits
+from etcdpilot.model.edits import AccessEdit, FileEdit, Rejoin
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
@@ -71,7 +71,7 @@ def with_histories(found: list[Finding], evidence: ClusterEvidence) -> list[Find
         return [*found, *alone_by_mistake(evidence)]
     split = split_finding(histories, evidence)
     if not evidence.managed:
-        split = replace(split, remedy=Remedy(split.remedy, edits=unwritten_strays(histories)))
+        split = split.instead(Remedy(split.remedy, edits=unwritten_strays(histories)))
     wait = f"First choose the data to keep: {split.rule}."
     rest = (each for each in found if each.rule not in MISLED)
     is_withheld = partial(
@@ -84,7 +84,7 @@ def with_histories(found: list[Finding], evidence: ClusterEvidence) -> list[Find
             rescue = Remedy(
                 "Leave it running, and save its keys now:", save, f"Then follow {split.rule}."
             )
-            findings.insert(0, replace(finding, remedy=rescue))
+            findings.insert(0, finding.instead(rescue))
         else:
             findings.append(finding.because_of(split, wait) if is_withheld(finding) else finding)
     return findings
@@ -118,12 +118,12 @@ def without_choosing_starts(found: list[Finding], evidence: ClusterEvidence) -> 
     down = (each for each in evidence.copies if not each.url)
     endangered = [each.place for each in down if each.place and ids.count(each.cluster_id) > 1]
     for finding in found:
-        edits = member_edits(finding.remedy)
+        edits = finding.facts.edits
         is_harmful = any(each.target.is_for(place) for each in edits for place in endangered)
         if is_harmful or (edits and is_contested):
             by_hand = (each.wording for each in edits if isinstance(each, FileEdit | AccessEdit))
             wait = "Do not start or restart it before you have chosen the data to keep."
-            yield replace(finding, remedy=Remedy(*by_hand, wait))
+            yield finding.instead(Remedy(*by_hand, wait))
         else:
             yield finding
 
@@ -137,7 +137,7 @@ def chooses(finding: Finding, *, by_hand_too: bool) -> bool:
     """Tell whether its advice would choose a history. `by_hand_too`: recreating a container would
     start it, and the steps of k3s and the like stop servers and delete nodes."""
     commands = Remedy(finding.remedy).commands
-    if by_hand_too and any(not each.ours for each in commands) and not member_edits(finding.remedy):
+    if by_hand_too and any(not each.ours for each in commands) and not finding.facts.edits:
         return True
     verbs = (each.verb for each in commands)
     return finding.rule == "CLU-004" or any(each.startswith(CHOOSING) for each in verbs)

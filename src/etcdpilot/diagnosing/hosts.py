@@ -2,12 +2,13 @@
 
 from collections.abc import Iterator
 
-from etcdpilot.diagnosing.cluster_state import shared_places, statuses_of
+from etcdpilot.diagnosing.cluster_state import shared_places, statuses_of, undoing_drift
 from etcdpilot.diagnosing.start_faults import failed_members, is_full, ways_to_free_disk
 from etcdpilot.diagnosing.thresholds import DISK_RESERVE, MANY_RESTARTS, STABLE
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.etcd_options import FORMER_NAMES, env_name, nearest, option
 from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.facts import DRIFT
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown, known_values
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -104,7 +105,7 @@ def not_enabled(evidence: ClusterEvidence) -> Iterator[Finding]:
                 name,
                 "The service of etcd runs, but is not enabled.",
                 "After a restart of the machine the member stays down.",
-                "Enable it: " + Command("apply"),
+                DRIFT.advice("Enable it"),
             )
 
 
@@ -140,10 +141,17 @@ def unknown_options(evidence: ClusterEvidence) -> Iterator[Finding]:
                 name,
                 f"{variable} is not an option of etcd, so it has no effect.",
                 "The intended setting is not active.",
-                f"Did you mean {env_name(meant)}?"
-                if meant
-                else "Remove it from its environment file.",
+                without_variable(name, env_name(meant) if meant else "", evidence),
             )
+
+
+def without_variable(member: str, meant: str, evidence: ClusterEvidence) -> Remedy:
+    """Restore the member's files, unless the variable comes from one that `apply` leaves alone."""
+    hint = f"Did you mean {meant}? " if meant else ""
+    return undoing_drift(member, evidence, hint) or Remedy(
+        f"{hint}{'Correct' if meant else 'Remove'} it where it is set, such as in a drop-in of the unit. Then run:",
+        Command("restart --member {}", member),
+    )
 
 
 def changed_program(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -154,7 +162,7 @@ def changed_program(evidence: ClusterEvidence) -> Iterator[Finding]:
                 name,
                 f"The etcd binary could not be recognised: {host.binary.why}.",
                 "It may not start, or not be the release that was installed.",
-                "Install it again: " + Command("apply"),
+                DRIFT.advice("Install it again"),
             )
 
 

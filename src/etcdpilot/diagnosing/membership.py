@@ -26,6 +26,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct, mention
 from etcdpilot.model.edits import ServiceEdit
+from etcdpilot.model.facts import DRIFT, READY_LEARNER
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence, MemberEvidence
@@ -402,7 +403,7 @@ def not_joined(evidence: ClusterEvidence) -> Iterator[Finding]:
         CLUSTER,
         f"The cluster file has members that are not voters of the cluster: {listed(names)}.",
         "The cluster may survive fewer failures than its file lets you expect.",
-        f"{first if off else ''}To let them join: " + Command("apply"),
+        DRIFT.advice(f"{first if off else ''}To let them join"),
     )
 
 
@@ -429,7 +430,7 @@ def stuck_learner(evidence: ClusterEvidence) -> Iterator[Finding]:
         minutes = int(evidence.now.timestamp() - started) // 60
         if member.status.value.member_id in evidence.own_learners and behind <= LAGGING:
             what = "The member is still a learner: a repair has not finished its rejoin."
-            promote = "It has caught up. Promote it: " + Command("member promote")
+            promote = READY_LEARNER.advice("It has caught up. Promote it")
             yield Finding.error(
                 "CLU-007", member.name, what, f"{blocks} It does not vote.", promote
             )
@@ -446,7 +447,7 @@ def stuck_learner(evidence: ClusterEvidence) -> Iterator[Finding]:
             f"{blocks} It does not vote yet, so it does not help if another member fails.",
             "Check its disk and its network, or remove it: " + remove
             if lags
-            else "It has caught up. Promote it: " + Command("member promote"),
+            else READY_LEARNER.advice("It has caught up. Promote it"),
         )
 
 

@@ -2,11 +2,17 @@
 
 from collections.abc import Iterator, Mapping
 
-from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, metrics_of, statuses_of
+from etcdpilot.diagnosing.cluster_state import (
+    CLUSTER,
+    members_of,
+    metrics_of,
+    statuses_of,
+    undoing_drift,
+)
 from etcdpilot.diagnosing.hosts import looked_at
 from etcdpilot.diagnosing.option_edits import restart_with, with_places
 from etcdpilot.diagnosing.thresholds import NEVER_COMPACTED
-from etcdpilot.model.advice import Act, instruct
+from etcdpilot.model.advice import Act, Advice, instruct
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -71,6 +77,12 @@ def force_new_cluster(evidence: ClusterEvidence) -> Iterator[Finding]:
             )
 
 
+def removing(option: str, member: str, evidence: ClusterEvidence) -> Advice:
+    in_own_files = restart_with({option: None}, evidence, member)
+    lead = "It must not be in the cluster file. "
+    return in_own_files or undoing_drift(member, evidence, lead) or REMOVE
+
+
 def no_fsync(evidence: ClusterEvidence) -> Iterator[Finding]:
     for name, options in with_files(evidence).items():
         if is_on(options, "unsafe-no-fsync"):
@@ -79,7 +91,7 @@ def no_fsync(evidence: ClusterEvidence) -> Iterator[Finding]:
                 name,
                 "The member was started with `--unsafe-no-fsync`.",
                 "It acknowledges writes before they are on the disk. A power cut loses them, and can damage its data.",
-                restart_with({"unsafe-no-fsync": None}, evidence, name) or REMOVE,
+                removing("unsafe-no-fsync", name, evidence),
             )
 
 
@@ -91,7 +103,7 @@ def no_strict_check(evidence: ClusterEvidence) -> Iterator[Finding]:
                 name,
                 "The member was started with `--strict-reconfig-check=false`.",
                 "etcd then accepts membership changes that cost the quorum.",
-                restart_with({"strict-reconfig-check": None}, evidence, name) or REMOVE,
+                removing("strict-reconfig-check", name, evidence),
             )
 
 

@@ -8,6 +8,7 @@ from etcdpilot.diagnosing.start_faults import entries_of, failed_members
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.advice import REPAIR_ON_HOSTS, Act, Advice, Command, Remedy, instruct
 from etcdpilot.model.etcd.peer_urls import options_contradict, other_peer_url, urls_in
+from etcdpilot.model.facts import DRIFT, Ailment, AilmentKind
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
@@ -72,15 +73,14 @@ def outdated_peer_urls(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 def correction(name: str, listed: str, real: MemberUrl, evidence: ClusterEvidence) -> Advice:
     if evidence.managed:
-        return Remedy("Give it the URLs of the cluster file:", Command("apply"))
+        return DRIFT.steps("Give it the URLs of the cluster file")
     if real.is_loopback and not any(each.is_loopback for each in urls_in(listed)):
         return instruct(
             f"No other host reaches that URL. Restart the member with {quoted(listed)} in `listen-peer-urls`.",
             Act.RESTART,
         )
-    return Remedy(
-        "Correct the member list:",
-        Command("member update {} {}", name, real),
+    return Ailment(AilmentKind.OLD_PEER_URL, name, str(real)).steps(
+        "Correct the member list",
         instruct(
             "If the list is right, restart the member with that URL in `listen-peer-urls` instead.",
             Act.RESTART,

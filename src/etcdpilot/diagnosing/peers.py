@@ -18,6 +18,7 @@ from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import is_address
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
+from etcdpilot.model.facts import DRIFT, Ailment, AilmentKind
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
@@ -37,13 +38,13 @@ def other_scheme(evidence: ClusterEvidence) -> Iterator[Finding]:
         urls = {name: url for name, url in switched.items() if url.startswith(f"{listed_as}:")}
         if not urls:
             continue
-        updates = (
-            Command("member update {} {}", name, real + url.removeprefix(listed_as))
+        first, *others = (
+            Ailment(AilmentKind.OLD_PEER_URL, name, real + url.removeprefix(listed_as))
             for name, url in urls.items()
         )
-        remedy = Remedy("Correct the member list:", *updates)
+        remedy: Remedy = first.steps("Correct the member list", *(each.command for each in others))
         if evidence.managed:
-            remedy = Remedy("Give them the URLs of the cluster file:", Command("apply"))
+            remedy = DRIFT.steps("Give them the URLs of the cluster file")
         elif not quorum_of(evidence).holds:
             remedy = Remedy(
                 instruct(
@@ -55,7 +56,7 @@ def other_scheme(evidence: ClusterEvidence) -> Iterator[Finding]:
                     f"restart it with {real}.",
                     Act.RESTART,
                 ),
-                *Remedy(*remedy.commands).lines(),
+                *(each.command for each in (first, *others)),
                 edits=[x for name in urls for x in listening_with(listed_as, name, evidence).edits],
             )
         yield Finding(
@@ -147,7 +148,7 @@ def other_authority(evidence: ClusterEvidence) -> Iterator[Finding]:
             member.name,
             f"The member has no leader, and its peer certificate is from another CA than that of {listed(others)}.",
             f"{issuers} Two members connect only if each trusts the CA of the other.",
-            Remedy("Give it the certificates of this cluster:", Command("apply"))
+            DRIFT.steps("Give it the certificates of this cluster")
             if evidence.managed
             else instruct(
                 f"{doubt}Issue its certificates with the CA of {others[0]}, and give it the "

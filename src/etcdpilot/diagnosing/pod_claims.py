@@ -31,7 +31,7 @@ def with_claims(found: list[Finding], evidence: ClusterEvidence) -> list[Finding
         why = "As soon as such a pod is deleted or evicted, it loses its volume."
         remedy = Remedy("Delete no pod.", *steps_to_keep(doomed, manager))
         cause = Finding(DELETED_CLAIM, Severity.CRITICAL, CLUSTER, what, why, remedy)
-        return [cause, *(replace(each, remedy=FIRST_KEEP) for each in found)]
+        return [cause, *(each.instead(FIRST_KEEP) for each in found)]
     return [*scaled_down(manager, evidence), *found]
 
 
@@ -61,7 +61,7 @@ def with_own_claims(found: list[Finding], evidence: ClusterEvidence) -> list[Fin
     if not causes:
         return found
     others = (each for each in found if each.rule != DELETED_CLAIM)
-    waiting = (replace(x, remedy=FIRST_KEEP) if x.where in causes else x for x in others)
+    waiting = (x.instead(FIRST_KEEP) if x.where in causes else x for x in others)
     return [*causes.values(), *waiting]
 
 

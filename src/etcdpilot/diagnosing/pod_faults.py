@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Iterator
-from dataclasses import replace
 from datetime import timedelta
 
 from etcdpilot.diagnosing.cluster_state import quorum_of, standing, statuses_of
@@ -121,16 +120,16 @@ def with_kubectl(
     pod, kubectl = pods.of(found.where), pods.kubectl.command
     if found.rule in OF_CLUSTER and causes:
         first = f"First follow the findings of {', '.join(causes)}."
-        return replace(found, remedy=Remedy(first, found.remedy if found.rule == "CLU-003" else ""))
+        return found.instead(Remedy(first, found.remedy if found.rule == "CLU-003" else ""))
     if pod is None or found.where in causes:
         return found
     if found.rule == FROM_HERE and not needs_credentials(found.where, evidence):
         forward = kubectl.plus("port-forward pod/{} :2379", pod.name)
         way = "The API server must reach the kubelet of its node. To see why it does not:"
-        return replace(found, remedy=Remedy(way, forward))
+        return found.instead(Remedy(way, forward))
     if found.rule in OF_MEMBER:
         log = kubectl.plus("logs {} -c {} --tail 50", pod.name, pod.container)
-        return replace(found, remedy=Remedy(found.remedy, "Its log:", log))
+        return found.reworded(Remedy(found.remedy, "Its log:", log))
     return found
 
 

@@ -2,7 +2,6 @@
 
 import re
 from collections.abc import Iterable, Iterator
-from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import membership_of
 from etcdpilot.diagnosing.membership import is_left_behind, unlisted_members
@@ -33,7 +32,7 @@ def with_judged_steps(findings: Iterable[Finding], evidence: ClusterEvidence) ->
     judged = []
     for finding in findings:
         about = [each for each in re.split(", | and ", finding.where) if each in names]
-        judged.append(replace(finding, remedy=judged_advice(finding.remedy, cluster, about)))
+        judged.append(finding.reworded(judged_advice(finding.remedy, cluster, about)))
     return judged
 
 

@@ -5,6 +5,7 @@ from urllib.parse import urlsplit
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.facts import DRIFT
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.member_refs import MemberRole, role_of
 from etcdpilot.model.next_step import USE_REPAIR
@@ -53,7 +54,7 @@ def remedy(names: tuple[str, ...], evidence: ClusterEvidence) -> Remedy:
         )
     voters = [each.name for each in members_of(evidence) if each.is_voter and each.name in names]
     if not voters:
-        return Remedy("Stop the old members and rename their data:", Command("apply"))
+        return DRIFT.steps("Stop the old members and rename their data")
     return USE_REPAIR
 
 

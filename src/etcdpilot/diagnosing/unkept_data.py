@@ -47,7 +47,7 @@ def with_unkept_data(found: list[Finding], evidence: ClusterEvidence) -> list[Fi
         finding = Finding(NO_VOLUME, worst, member.name, what, why)
         if awaited and member.name not in awaited:
             wait = f"Leave it running. First bring back {listed(awaited)}. Then run: "
-            waiting.append(replace(finding, remedy=wait + Command("doctor")))
+            waiting.append(finding.instead(wait + Command("doctor")))
             continue
         uncreated = re.search(r"mkdir (\S+): ", own.failure.line) if own and own.failure else None
         has_data = not (
@@ -55,7 +55,7 @@ def with_unkept_data(found: list[Finding], evidence: ClusterEvidence) -> list[Fi
         )
         is_paused = own is not None and "unpause" in own.seen.resume
         steps = moving(member, engine, has_data=has_data, is_paused=is_paused)
-        urgent.append(replace(finding, remedy=Remedy(member.host and f"On {member.host}:", steps)))
+        urgent.append(finding.instead(Remedy(member.host and f"On {member.host}:", steps)))
     return [*urgent, *found, *waiting]
 
 
@@ -69,7 +69,7 @@ def without_restart(finding: Finding, name: str) -> Finding:
     """All other advice for this member waits, because prose may ask for a restart too."""
     is_harmful = finding.rule in ABOUT_RELEASES or restarts(Remedy(finding.remedy))
     if (is_harmful or finding.where == name) and finding.rule != DETACHED:
-        return replace(finding, remedy=f"First follow the finding {DETACHED}.")
+        return finding.instead(f"First follow the finding {DETACHED}.")
     return finding
 
 
@@ -79,9 +79,9 @@ def without_loss(finding: Finding, engine: Engine) -> Finding:
     if finding.rule == UNUSED_DATA:  # it has no keys to lose
         return finding
     if is_inside or (engine.stop_deletes_data and restarts(remedy)):
-        return replace(finding, remedy=f"First follow the finding {NO_VOLUME}.")
+        return finding.instead(f"First follow the finding {NO_VOLUME}.")
     if finding.rule in ABOUT_RELEASES and (engine.is_lasting or engine.unkept):
-        return replace(finding, remedy=Remedy(remedy, engine.with_changes))
+        return finding.reworded(Remedy(remedy, engine.with_changes))
     return finding
 
 

@@ -15,6 +15,7 @@ from etcdpilot.model.advice import Advice, Command, Remedy, cleaned
 from etcdpilot.model.sentences import clean
 
 if TYPE_CHECKING:
+    from etcdpilot.model.facts import Ailment
     from etcdpilot.model.losses import LossReport
     from etcdpilot.model.next_step import NextStep
 
@@ -25,11 +26,13 @@ class EtcdpilotError(Exception):
 
     exit_code: ClassVar[int] = 1
     promise = ""  # the code of the promise that is at stake, such as I2
+    ailment: Ailment | None = None  # of the cluster, if that is the reason
     next_step: NextStep | None = None  # if the cluster needs a repair
     loss: LossReport | None = None  # if it asks for the consent to one
 
     def __init__(self, what: str, *, why: str = "", remedy: Advice = "") -> None:
         self.what, self.why, self.advice = clean(what), clean(why), cleaned(remedy)
+        self.edits = self.advice.edits  # that would end it, however it is reworded
         self.facts: dict[str, Any] = {}
         self.failed_logins: dict[tuple[str, int], str] = {}  # why, by host and port
         super().__init__(self.what)

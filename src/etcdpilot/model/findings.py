@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import field, replace
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
+from etcdpilot.model.facts import FindingFacts
+
+UNSTATED = FindingFacts()
 
 
 class Severity(Enum):
@@ -59,6 +62,12 @@ class Finding:
     container: str = ""  # of the member in `where`
     # The question that it answers with no although the members work. It blocks no backup or repair.
     denies: HealthQuestion | None = None
+    # Decisions read these, and never `remedy`. By default, those from which that was rendered.
+    facts: FindingFacts = field(default=UNSTATED, compare=False)
+
+    def __post_init__(self) -> None:
+        if self.facts is UNSTATED:
+            object.__setattr__(self, "facts", FindingFacts.behind(self.remedy))
 
     @property
     def is_present_fault(self) -> bool:
@@ -84,8 +93,16 @@ class Finding:
     def critical(rule: str, where: str, what: str, why: str = "", remedy: Advice = "") -> Finding:
         return Finding(rule, Severity.CRITICAL, where, what, why, remedy)
 
+    def reworded(self, remedy: Advice) -> Finding:
+        """Change only what people read."""
+        return replace(self, remedy=remedy)
+
+    def instead(self, remedy: Advice) -> Finding:
+        """Withdraw its cure, for people and for `repair`, in favour of this one."""
+        return replace(self, remedy=remedy, facts=FindingFacts.behind(remedy))
+
     def because_of(self, cause: Finding, remedy: Advice) -> Finding:
-        return replace(self, cause=(cause.rule, cause.where), remedy=remedy)
+        return replace(self.instead(remedy), cause=(cause.rule, cause.where))
 
     def __str__(self) -> str:
         return f"{self.severity.value} {self.rule} {self.where}: {self.what}"

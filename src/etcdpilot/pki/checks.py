@@ -11,6 +11,7 @@ from datetime import datetime, timedelta
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
+from etcdpilot.model.facts import DRIFT
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.spec.certificates import (
     CLIENT_AUTH,
@@ -22,7 +23,7 @@ from etcdpilot.model.spec.certificates import (
     name_text,
 )
 from etcdpilot.model.units import time_text
-from etcdpilot.pki.remedies import APPLY, IssuedBy, issue_again, replace_authority
+from etcdpilot.pki.remedies import IssuedBy, issue_again, replace_authority
 
 ANY_USAGE = "any"
 
@@ -129,7 +130,7 @@ def names(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> Ite
             what = f"does not cover {', '.join(missing)}"
             why += " Connections to any other name or address fail."
             cure = "Issue it again with every address that the member advertises or listens on"
-            lack = use.finding("TLS-003", severity, what, why, issue_again(use.issuer, cure, APPLY))
+            lack = use.finding("TLS-003", severity, what, why, issue_again(use.issuer, cure, DRIFT))
             yield replace(lack, stops=severity is Severity.ERROR)
 
 
@@ -144,7 +145,7 @@ def allowed_name(
             f"has {own}, but peers accept only {use.common_name}",
             "etcd refuses every connection of this member to its peers.",
             issue_again(
-                use.issuer, f"Issue it again with the common name {use.common_name}", APPLY
+                use.issuer, f"Issue it again with the common name {use.common_name}", DRIFT
             ),
         )
 
@@ -163,7 +164,7 @@ def sources(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> I
         if covers(leaf, source):
             continue
         what = f"does not cover {source}, from which this member connects to its peers"
-        remedy = issue_again(use.issuer, f"Issue it again with the address {source}", APPLY)
+        remedy = issue_again(use.issuer, f"Issue it again with the address {source}", DRIFT)
         if leaf.dns_names:
             why = "Peers accept the certificate only while the reverse DNS name of this address is in the certificate."
             yield use.finding("TLS-006", Severity.WARNING, what, why, remedy)
@@ -182,7 +183,7 @@ def usages(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> It
         for usage in EXTENDED_USAGES[use.purpose]:
             if usage not in leaf.extended_usages:
                 why = _WITHOUT[use.purpose, usage]
-                remedy = issue_again(use.issuer, f"Issue it again with the usage “{usage}”", APPLY)
+                remedy = issue_again(use.issuer, f"Issue it again with the usage “{usage}”", DRIFT)
                 # In a server certificate only etcd's HTTP gateway needs the usage for clients.
                 stops = (use.purpose, usage) != (Purpose.SERVER, CLIENT_AUTH)
                 lack = use.blocker(rule, f"lacks the usage “{usage}”", why, remedy)
@@ -277,7 +278,7 @@ def key_pair(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> 
     """Whether the key next to it belongs to it, and who can read the key."""
     if use.key is not None and use.key != leaf.public_key:
         why = "etcd does not start with these files, and a running etcd refuses every handshake."
-        remedy = issue_again(use.issuer, "Issue it again, with a new key", APPLY)
+        remedy = issue_again(use.issuer, "Issue it again, with a new key", DRIFT)
         what = "does not belong to its key"
         yield use.blocker("TLS-009", what, why, remedy)
     # Installers often let etcd read its key through a group. Their cluster needs no repair.
@@ -288,9 +289,9 @@ def key_pair(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> 
             else "Its group has access to the key."
         )
         what = f"has a key file with mode {use.key_mode & 0o7777:04o}"
-        remedy = "Give the key file the mode 0600" + (
-            ": " + APPLY if use.issuer is IssuedBy.ETCDPILOT else ", with `chmod 600`."
-        )
+        remedy = "Give the key file the mode 0600, with `chmod 600`."
+        if use.issuer is IssuedBy.ETCDPILOT:
+            remedy = DRIFT.advice("Give the key file the mode 0600")
         if use.key_is_installed:
             remedy = "Let etcd's user own the key file, and give it the mode 0600."
         severity = Severity.WARNING if use.key_is_installed else Severity.ERROR

@@ -5,10 +5,7 @@ from __future__ import annotations
 from enum import Enum
 
 from etcdpilot.model.advice import Advice, Command, Remedy
-
-RENEW = Command("pki renew")
-APPLY = Command("apply")
-RESCUE = Command("pki rescue")
+from etcdpilot.model.facts import AGING_CA, BAD_CERTIFICATE, DRIFT, EXPIRED_CA, LOCKED_OUT, Ailment
 
 
 class IssuedBy(Enum):
@@ -27,16 +24,25 @@ class IssuedBy(Enum):
         return cls.ETCDPILOT if issued_here else cls.USER
 
 
-def issue_again(issuer: IssuedBy, what: str = "Issue it again", command: Command = RENEW) -> Advice:
+def issue_again(
+    issuer: IssuedBy, what: str = "Issue it again", ailment: Ailment = BAD_CERTIFICATE
+) -> Advice:
+    """State the ailment only if etcdpilot can cure it."""
+    if issuer in (IssuedBy.ETCDPILOT, IssuedBy.KUBEADM):
+        return ailment.advice(what)
+    return issue_by(issuer, what, ailment.command)
+
+
+def issue_by(issuer: IssuedBy, what: str, command: Command) -> Advice:
     match issuer:
         case IssuedBy.ETCDPILOT | IssuedBy.KUBEADM:
             return f"{what}: " + command
         case IssuedBy.USER:
-            return f"{what}, replace the old files, and run: " + APPLY
+            return DRIFT.advice(f"{what}, replace the old files, and run")
         case IssuedBy.REQUEST:
             request, import_ = Command("pki request"), Command("pki import FILES…")
             return Remedy(
-                f"{what}. Have its request signed, and import it:", request, import_, APPLY
+                f"{what}. Have its request signed, and import it:", request, import_, DRIFT.command
             )
         case IssuedBy.OTHER:
             return f"{what}, and replace the old files. No restart is needed."
@@ -46,7 +52,7 @@ def issue_again(issuer: IssuedBy, what: str = "Issue it again", command: Command
 
 def replace_authority(issuer: IssuedBy, *, expired: bool) -> Advice:
     if issuer is IssuedBy.KUBEADM and expired:
-        return "Renew it with the same key, and restart the members: " + RESCUE
+        return LOCKED_OUT.advice("Renew it with the same key, and restart the members")
     if issuer in (IssuedBy.USER, IssuedBy.REQUEST, IssuedBy.OTHER, IssuedBy.KUBEADM):
         return (
             "Create a new CA. First let all members and clients trust both, then issue all certificates from the "
@@ -54,6 +60,6 @@ def replace_authority(issuer: IssuedBy, *, expired: bool) -> Advice:
         )
     if expired:
         what = "Create a new CA, which issues all certificates again"
-        return issue_again(issuer, what, Command("pki rescue --new-ca"))
+        return issue_again(issuer, what, EXPIRED_CA)
     what = "Replace the CA"
-    return issue_again(issuer, what, Command("pki rotate-ca"))
+    return issue_again(issuer, what, AGING_CA)

@@ -52,7 +52,7 @@ def with_mistakes(found: list[Finding], evidence: ClusterEvidence) -> list[Findi
             found = [*found, own]  # the fatal line stays first, and keeps its advice
             continue
         causes.append(own)
-        if remedy.edits and not any(each.is_guess for each in remedy.edits):
+        if own.facts.edits and not own.facts.is_guess:
             names = (member.name, member.failed.name if member.failed else "")
             found = [
                 waiting_for(own, x)
@@ -66,7 +66,7 @@ def with_mistakes(found: list[Finding], evidence: ClusterEvidence) -> list[Findi
 def waiting_for(cause: Finding, consequence: Finding) -> Finding:
     wait = f"First correct the cause, {cause.rule}. Then run: " + Command("doctor")
     if consequence.rule.startswith("DATA-"):  # it may be a second fault
-        return replace(consequence, remedy=wait)
+        return consequence.instead(wait)
     return consequence.because_of(cause, wait)
 
 

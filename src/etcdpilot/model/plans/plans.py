@@ -8,6 +8,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.answers import MemberEntry
+from etcdpilot.model.facts import Ailment, FindingFacts
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.files import Files
@@ -77,6 +78,12 @@ class Refusal:
     code: str
     members: tuple[str, ...] = ()
     facts: dict[str, Any] = field(default_factory=dict, compare=False)
+    # By default, the one from which `remedy` was rendered.
+    ailment: Ailment | None = field(default=None, compare=False)
+
+    def __post_init__(self) -> None:
+        if self.ailment is None:
+            object.__setattr__(self, "ailment", FindingFacts.behind(self.remedy).ailment)
 
     @property
     def invariant(self) -> str:
@@ -87,7 +94,7 @@ class Refusal:
     def error(self) -> Refused:
         number = f" [{self.invariant}]" if self.invariant else ""
         error = Refused(self.what + number, code=self.code, why=self.why, remedy=self.remedy)
-        error.promise = self.invariant
+        error.promise, error.ailment = self.invariant, self.ailment
         return error.with_facts(**self.facts)
 
 

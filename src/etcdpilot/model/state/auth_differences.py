@@ -4,6 +4,7 @@ from collections.abc import Iterator, Mapping
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.facts import DRIFT
 from etcdpilot.model.sentences import listed, quoted
 from etcdpilot.model.spec.users import ROOT, AuthObservation, AuthSpec
 
@@ -45,7 +46,7 @@ def auth_differences(
     sentences += [
         f"The password of {quoted(name)} is not the one in its file." for name in other_passwords
     ]
-    remedy = Remedy("To make authentication match the cluster file:", Command("apply"))
+    remedy = DRIFT.steps("To make authentication match the cluster file")
     return AuthDifferences(tuple(sentences), remedy) if sentences else None
 
 

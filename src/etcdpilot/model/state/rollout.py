@@ -4,15 +4,15 @@ import hashlib
 from dataclasses import field, replace
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.facts import DRIFT
 from etcdpilot.model.spec.cluster import ClusterSpec
 
 TAKE_BACK = (
     "Take the change back in the cluster file, or correct it. If etcd crashed for another reason, "
     "raise etcd.watch-after-change to try the change again."
 )
-CORRECT_OR_RETRY = Remedy(f"{TAKE_BACK} Then run:", Command("apply"))
+CORRECT_OR_RETRY = DRIFT.steps(f"{TAKE_BACK} Then run")
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,8 +11,9 @@ from datetime import datetime
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.facts import BAD_CERTIFICATE, DRIFT, EXPIRED_CA, LOCKED_OUT, Prescription
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Absent, Known, Unknown, known_values
 from etcdpilot.model.reports.certificate_rows import (
@@ -33,11 +34,7 @@ from etcdpilot.observing.certificates.consumer_certificates import (
     of_consumers_beside,
     of_listed_consumer,
 )
-from etcdpilot.observing.certificates.host_certificates import (
-    CertificateInput,
-    Shown,
-    collect_host,
-)
+from etcdpilot.observing.certificates.host_certificates import CertificateInput, Shown, collect_host
 from etcdpilot.observing.certificates.member_hosts import Hosts, look_at_hosts
 from etcdpilot.observing.certificates.used_certificates import collect_used, is_of_another_cluster
 from etcdpilot.observing.certificates.verdicts import (
@@ -51,7 +48,7 @@ from etcdpilot.observing.probes.handshake import HandshakeTarget, shake_hands
 from etcdpilot.observing.probes.served_certificates import PORTS
 from etcdpilot.pki.certificate_parser import chain_or_nothing, key_matches, read_certificate
 from etcdpilot.pki.checks import CertificateContext
-from etcdpilot.pki.remedies import APPLY, RENEW, RESCUE, issue_again
+from etcdpilot.pki.remedies import issue_again, issue_by
 from etcdpilot.rendering.certificate_files import certificate_files, client_authority
 from etcdpilot.state.clients import issued_clients
 from etcdpilot.state.directory import StateFolder
@@ -112,7 +109,7 @@ def collect_listed_consumer(
 ) -> list[Collected]:
     if isinstance(file, Unknown):
         return [(consumer.title, file.why)]
-    remedy = issue_again(inputs.issuer, command=APPLY) if inputs.wanted.issues_certificates else ""
+    remedy = issue_again(inputs.issuer, ailment=DRIFT) if inputs.wanted.issues_certificates else ""
     return list(collect_used(consumer.title, (file,), remedy=remedy))
 
 
@@ -136,7 +133,7 @@ async def collect_unlisted_consumers(
     places[THIS_MACHINE] = list(of_consumers_here(listed_on("")))
     remedy: Advice = ""
     if wanted.issues_certificates:
-        remedy = "List its client under `consumers` in the cluster file, and renew it: " + APPLY
+        remedy = DRIFT.advice("List its client under `consumers` in the cluster file, and renew it")
     collected: list[Collected] = []
     for place, files in places.items():
         ours = [file for file in files if not is_of_another_cluster(file, trusted)]
@@ -153,22 +150,24 @@ async def with_working_remedies(
     """`pki renew` needs a quorum, and that all members use the files of etcdpilot."""
     wanted, instead = inputs.wanted, {}
     if any(isinstance(each, Known) and each.value.original != Absent() for _, each in looked):
-        instead = {RENEW: APPLY}
+        instead = {BAD_CERTIFICATE: DRIFT}
     vital = [row for row in rows if row.has_expired(inputs.now) and is_vital(row)]
     if wanted.tls.issuer.renews_on_hosts and any(row.has_expired(inputs.now) for row in rows):
-        instead = {RENEW: RESCUE}
+        instead = {BAD_CERTIFICATE: LOCKED_OUT}
     elif vital and wanted.issues_certificates:
         is_of_authority = any(row.facts and row.facts.is_ca for row in vital)
         if is_of_authority:
-            instead = dict.fromkeys((RENEW, APPLY, RESCUE), Command("pki rescue --new-ca"))
+            instead = dict.fromkeys((BAD_CERTIFICATE, DRIFT, LOCKED_OUT), EXPIRED_CA)
         elif not membership(wanted.roster, await ask(connection), inputs.recorded).quorum.holds:
-            instead = dict.fromkeys((RENEW, APPLY), RESCUE)
+            instead = dict.fromkeys((BAD_CERTIFICATE, DRIFT), LOCKED_OUT)
 
     def working(finding: Finding) -> Finding:
-        if not instead or finding.rule != LIFETIME:
+        mild = finding.facts.ailment
+        if mild is None or mild not in instead or finding.rule != LIFETIME:
             return finding
-        remedy = Remedy(finding.remedy).replacing(lambda each: instead.get(each, each))
-        return replace(finding, remedy=remedy)
+        real = instead[mild]
+        wording = Remedy(finding.remedy).replacing(lambda _: real.command)
+        return finding.instead(Prescription(real, wording))
 
     return [replace(row, findings=tuple(map(working, row.findings))) for row in rows]
 
@@ -258,7 +257,7 @@ def client_findings(
     client: IssuedClient, signer: AuthorityKept | None, inputs: CertificateInput
 ) -> Iterator[Finding]:
     where = f"client {client.name}"
-    remedy = issue_again(inputs.issuer, command=client.renewal)
+    remedy = issue_by(inputs.issuer, "Issue it again", client.renewal)
     ends = datetime.fromisoformat(client.not_after)
     left = (ends - inputs.now).days
     rotation = inputs.recorded.rotation

@@ -114,7 +114,7 @@ def as_served(finding: Finding, leaf: CertificateFacts) -> Finding:
     if leaf.issuer != (("CN", kubeadm.AUTHORITY_NAME),):
         return finding
     of_kubeadm = kubeadm.renewal("If kubeadm has issued it, run this as root on its node:")
-    return replace(finding, remedy=Remedy(finding.remedy, of_kubeadm))
+    return finding.reworded(Remedy(finding.remedy, of_kubeadm))
 
 
 def with_kubeadm_remedy(report: CertificateReport, here: CertificatesHere) -> CertificateReport:
@@ -132,6 +132,6 @@ def with_kubeadm_remedy(report: CertificateReport, here: CertificatesHere) -> Ce
     def advised(row: CertificateRow) -> CertificateRow:
         if row not in of_kubeadm or row.purpose == "authority":
             return row
-        return replace(row, findings=tuple(replace(each, remedy=remedy) for each in row.findings))
+        return replace(row, findings=tuple(each.instead(remedy) for each in row.findings))
 
     return replace(report, rows=tuple(map(advised, report.rows)))

@@ -6,8 +6,9 @@ from datetime import datetime
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import host_part
-from etcdpilot.model.advice import Advice, Command
+from etcdpilot.model.advice import Advice
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.facts import DRIFT, LOCKED_OUT, ORIGINAL_FILES
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.reports.certificate_rows import LIFETIME
@@ -31,7 +32,7 @@ from etcdpilot.observing.certificates.used_certificates import collect_used
 from etcdpilot.observing.certificates.verdicts import Collected, CollectedCertificate
 from etcdpilot.pki.certificate_parser import chain_or_nothing, read_certificates
 from etcdpilot.pki.checks import CertificateContext
-from etcdpilot.pki.remedies import APPLY, RESCUE, IssuedBy, issue_again
+from etcdpilot.pki.remedies import IssuedBy, issue_again
 from etcdpilot.rendering.certificate_files import (
     certificate_files,
     client_authority,
@@ -123,12 +124,11 @@ def replacing_originals(
             return kubeadm.renewal(introduction, directory)
         return issue_again(IssuedBy.OTHER)
     if not inputs.wanted.tls.issuer.issues_here:
-        return "Install the certificates of the cluster file: " + APPLY
+        return DRIFT.advice("Install the certificates of the cluster file")
     if any(file.purpose and file.has_expired(inputs.now) for file in files):
-        return "Restart the members with new certificates: " + RESCUE
-    return (
-        "The member still uses the certificates with which it was adopted. A rolling restart replaces them: "
-        + Command("restart")
+        return LOCKED_OUT.advice("Restart the members with new certificates")
+    return ORIGINAL_FILES.advice(
+        "The member still uses the certificates with which it was adopted. A rolling restart replaces them"
     )
 
 
@@ -207,7 +207,7 @@ def key_path(member: MemberSpec, path: str, given_role: str, wanted: ClusterSpec
 
 def missing(place: str, path: str, damaged: bool) -> Finding:
     what = "is not a certificate" if damaged else "is missing"
-    return Finding.error("TLS-009", f"{place} {path}", what, "", "Write it: " + Command("apply"))
+    return Finding.error("TLS-009", f"{place} {path}", what, "", DRIFT.advice("Write it"))
 
 
 def collect_bundle(
@@ -241,7 +241,7 @@ def collect_bundle(
                 f"{place} {path}",
                 f"does not contain {kept.name}",
                 "After its next restart, the member rejects certificates of this CA.",
-                "Write it: " + Command("apply"),
+                DRIFT.advice("Write it"),
             )
             yield CollectedCertificate(place, path, kept.name, used_by, None, findings=(finding,))
 
@@ -252,7 +252,7 @@ def unknown_authority(place: str, path: str, facts: CertificateFacts) -> Finding
         f"{place} {path}",
         f"contains a CA that does not belong to this cluster: {facts.common_name}",
         "The member accepts every certificate that this CA signs.",
-        "Remove this CA from the file: " + Command("apply"),
+        DRIFT.advice("Remove this CA from the file"),
     )
 
 

@@ -73,5 +73,6 @@ def adapt_findings(
             continue
         if certificate.amend:
             finding = certificate.amend(finding)
-        stops = finding.stops and certificate.is_vital
-        yield replace(finding, stops=stops, remedy=certificate.remedy or finding.remedy)
+        if certificate.remedy:
+            finding = finding.instead(certificate.remedy)
+        yield replace(finding, stops=finding.stops and certificate.is_vital)

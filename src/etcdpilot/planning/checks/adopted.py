@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.releases import fits_data
+from etcdpilot.model.facts import LOCKED_OUT
 from etcdpilot.model.knowledge import Absent, Known, Unknown
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
@@ -184,7 +185,7 @@ def futile_start(
 def renewing_originals(inputs: PlanningInput, names: tuple[str, ...]) -> Remedy:
     if any(inputs.wanted.member(name).is_static_pod for name in names):
         return Remedy("Let kubeadm renew their certificates. To see how:", Command("pki status"))
-    return Remedy("Restart them together with new certificates:", Command("pki rescue"))
+    return LOCKED_OUT.steps("Restart them together with new certificates")
 
 
 def static_pod_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:

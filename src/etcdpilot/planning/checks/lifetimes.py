@@ -10,6 +10,7 @@ from datetime import UTC, datetime, timedelta
 
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.etcd.capabilities import Capability
+from etcdpilot.model.facts import BAD_CERTIFICATE, DRIFT
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.certificates import PEER_AUTHORITY, SERVER_AUTH, CertificateFacts
@@ -188,9 +189,9 @@ def is_ending(facts: CertificateFacts, now: datetime) -> bool:
 def about_to_end(
     step: Step, member: str, path: str, facts: CertificateFacts, inputs: PlanningInput
 ) -> Refusal:
-    remedy = Remedy("Renew them first. This does not restart members:", Command("pki renew"))
+    remedy = BAD_CERTIFICATE.steps("Renew them first. This does not restart members")
     if not (inputs.wanted.tls.issuer.issues_here or inputs.wanted.tls.issuer.renews_on_hosts):
-        remedy = Remedy("Replace them first. This does not restart members:", Command("apply"))
+        remedy = DRIFT.steps("Replace them first. This does not restart members")
     return Refusal(
         f"Cannot {step.title}: certificates have expired or are about to expire.",
         f"{path} of {member}: {ends(facts, inputs.now)}. Connected members stay connected, but a member that restarts or joins "

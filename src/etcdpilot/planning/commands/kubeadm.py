@@ -4,6 +4,7 @@ options, so no plan changes those."""
 from collections.abc import Iterator
 
 from etcdpilot.model.advice import Act, Advice, Command, Remedy, mention
+from etcdpilot.model.facts import LOCKED_OUT
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.spec import kubeadm
@@ -118,7 +119,7 @@ def expired_authority_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
         yield Refusal(
             f"The CA of {inputs.wanted.name} has expired.",
             "Certificates that it signs are rejected.",
-            Remedy("Renew it, and restart the members:", Command("pki rescue")),
+            LOCKED_OUT.steps("Renew it, and restart the members"),
             "I12",
         )
 

@@ -50,7 +50,7 @@ async def diagnose_unopened(wanted: ClusterSpec, root: Path, error: EtcdpilotErr
         survey = await survey_stores(wanted, root)
         error.advice = Remedy(await survey.advice(), error.advice)
     first = Finding.error("TOOL-007", CLUSTER, error.what, error.why, error.advice)
-    later = (replace(each, remedy="First solve TOOL-007.") for each in diagnosis.findings)
+    later = (each.instead("First solve TOOL-007.") for each in diagnosis.findings)
     unchecked = ("certificates, backups and the cluster file: see TOOL-007", *diagnosis.unchecked)
     step = ManualTask(first, Remedy(first.remedy), dict(error.facts))
     return replace(diagnosis, findings=(first, *later), unchecked=unchecked, next_step=step)
