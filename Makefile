@@ -143,6 +143,7 @@ faults-installations: $(STAMP) lab
 	@$(BIN)/python lab/bin/broken --seed $(SEED)000 --broken 300 --jobs 4
 	@$(BIN)/python lab/bin/broken --seed $(SEED)500 --broken 150 --jobs 4 --kill 20 --into build/repaired.jsonl
 	@$(BIN)/python lab/bin/broken --containers --seed $(SEED)000 --broken 100 --jobs 3 --repair --into build/containers.jsonl
+	@$(BIN)/python lab/bin/broken --disturb --seed $(SEED)000-$(SEED)099 --jobs 4 --into build/disturbed.jsonl
 
 faults-power: $(STAMP) lab
 	@$(BIN)/python lab/bin/power-cuts --seed $(SEED)

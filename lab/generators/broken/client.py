@@ -9,7 +9,7 @@ import json
 import ssl
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from http.client import HTTPConnection, HTTPSConnection
 from pathlib import Path
 from typing import Any
@@ -33,6 +33,7 @@ class Answer:
     member: int
     keys: frozenset[bytes]
     voters: dict[int, list[str]]  # their advertised client URLs by their IDs
+    term: int
 
 
 @dataclass(frozen=True)
@@ -40,6 +41,7 @@ class Health:
     problem: str  # empty if it works
     serving: frozenset[str]
     complete: frozenset[str]  # those that serve all acknowledged writes
+    term: int = field(default=0, compare=False)  # of raft; each election raises it
 
 
 class Client:
@@ -75,7 +77,8 @@ class Client:
             problem = f"no write by the advertised URLs: {','.join(closed)}"
         else:
             problem = ""
-        return Health(problem, frozenset(answers), frozenset(complete))
+        term = max((each.term for each in answers.values()), default=0)
+        return Health(problem, frozenset(answers), frozenset(complete), term)
 
     def can_write(self, member: Member, answer: Answer) -> bool:
         urls = answer.voters[answer.member] if self.uses_advertised_urls else [member.client_url]
@@ -96,7 +99,8 @@ def ask(member: Member) -> Answer | None:
         return None
     keys = frozenset(each.key for each in read.kvs if each.value == VALUE)
     voters = {each.id: list(each.client_urls) for each in listed if not each.is_learner}
-    return Answer(read.header.cluster_id, read.header.member_id, keys, voters)
+    header = read.header
+    return Answer(header.cluster_id, header.member_id, keys, voters, header.raft_term)
 
 
 def takes_writes(answer: Answer, urls: list[str]) -> bool:

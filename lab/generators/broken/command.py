@@ -1,32 +1,29 @@
-"""The command `lab/bin/broken`. Each job is a process with its own hosts."""
+"""The command `lab/bin/broken`."""
 
 from __future__ import annotations
 
 import json
-import multiprocessing
-import traceback
 from argparse import ArgumentParser, BooleanOptionalAction, Namespace
 from collections.abc import Iterator
-from dataclasses import asdict
-from itertools import islice
-from multiprocessing.connection import Connection, wait
 from pathlib import Path
 from random import Random
 
-from lab.generators.broken import stage
-from lab.generators.broken.cases import ROWS, Wishes, draw
+from lab.generators.broken.cases import ROWS, Wishes
 from lab.generators.broken.containers import cases as container_cases
-from lab.generators.broken.containers import stage as container_stage
 from lab.generators.broken.containers import trial as container_trial
+from lab.generators.broken.disturbed import summary as disturbed_summary
+from lab.generators.broken.disturbed.disturbances import EFFECTS, PROBES
+from lab.generators.broken.disturbed.faults import IN_CONTAINERS, ON_HOSTS
+from lab.generators.broken.disturbed.judge import judged
 from lab.generators.broken.installation import DIRECTORIES, LAYOUTS, RELEASES, ROUTES, Design
+from lab.generators.broken.jobs import draw, new_records
 from lab.generators.broken.summary import Record, has_passed, lines_of, summary
 from lab.generators.broken.table import FIRST, LATER
-from lab.generators.broken.trial import try_case, verdict
-from lab.hosts import Lab, LabError, why_not
-from lab.hosts.engine_image import engine_folder, why_no_engines
+from lab.generators.broken.trial import verdict
+from lab.hosts import LabError, why_not
+from lab.hosts.engine_image import why_no_engines
 from lab.hosts.etcd_binaries import debian_package_folder, etcd_folder
 from lab.hosts.host_packages import why_no_packages
-from lab.hosts.perimeter import as_client
 from lab.support import forking
 
 
@@ -40,6 +37,15 @@ def parser() -> ArgumentParser:
     add("--broken", type=int, metavar="N", help="go on from the seed until N were broken")
     add("--containers", action="store_true", help="draw containers; --repair follows all advice")
     add("--field", action="store_true", help="draw shells, wrappers, supervisors, links and NAT")
+    add(
+        "--disturb",
+        type=int,
+        nargs="?",
+        const=1,
+        default=0,
+        metavar="N",
+        help="judge every finding, also with N failing probes and N restarts in each case",
+    )
     add("--jobs", type=int, default=1, help="cases at the same time; most of a case is waiting")
     add("--program", action="append", type=absolute, help="an etcdpilot to judge; may be repeated")
     add("--repair", action="store_true", help="then run `repair --yes` of the first program")
@@ -59,6 +65,7 @@ def parser() -> ArgumentParser:
     add("--list", action="store_true", help="only list the mistakes")
     add = parser.add_argument_group("in place of what the seed draws").add_argument
     add("--mistake", action="append", default=[], help="KIND[/ROW[/SUBJECT]] or none; repeatable")
+    add("--probe", default="", help="for --disturb: PROBE, EFFECT or PROBE/EFFECT")
     add("--layout", choices=(*LAYOUTS, *container_cases.LAYOUTS))
     add("--directory", choices=DIRECTORIES, help="what else /var/lib/etcd is")
     add("--route", choices=ROUTES, help="how the controller reaches the hosts")
@@ -93,8 +100,9 @@ def what_is_missing() -> str | None:
     return why_not() or why_no_packages()
 
 
-def command(asked: Namespace) -> int:
+def check_options(asked: Namespace) -> None:
     may_need_docker = asked.containers or asked.field or asked.layout == "docker-wrapper"
+    may_need_docker |= bool(asked.disturb) and not asked.layout
     if reason := what_is_missing() or (may_need_docker and why_no_engines()):
         raise LabError(reason)
     if asked.layout and asked.containers != (asked.layout in container_cases.LAYOUTS):
@@ -103,117 +111,67 @@ def command(asked: Namespace) -> int:
         raise LabError("--containers takes one mistake, and neither --kill nor --tls")
     if asked.containers and (asked.field or asked.directory or asked.route):
         raise LabError("--containers goes with none of --field, --directory and --route")
-    if asked.list:
-        designs = [Design(x, tls=True, release=y) for x in LAYOUTS for y in RELEASES]
-        if asked.containers:
-            designs = [container_cases.draw_design(Random(seed)) for seed in range(200)]
-        for row in sorted(
-            container_cases.TABLE if asked.containers else ROWS, key=lambda each: each.name
-        ):
-            print(f"{row.name}:", *sorted({x for each in designs for x in row.subjects(each)}))
-        return 0
+    if asked.disturb and (asked.broken or asked.repair or asked.run or asked.moment):
+        raise LabError("--disturb goes with none of --broken, --repair, --kill, --run and --moment")
+    if asked.disturb and (asked.mistake[1:] or asked.program[1:]):
+        raise LabError("--disturb takes one mistake and one program")
+    if asked.probe and not (asked.disturb and set(asked.probe.split("/")) <= {*PROBES, *EFFECTS}):
+        raise LabError("--probe needs --disturb, and names from --disturb --list")
+
+
+def list_mistakes(asked: Namespace) -> None:
+    if asked.disturb:
+        print("on hosts:", *(each.name for each in ON_HOSTS))
+        print("in containers:", *(each.name for each in IN_CONTAINERS))
+        print("probes:", *PROBES)
+        print("effects:", *EFFECTS)
+        return
+    designs = [Design(x, tls=True, release=y) for x in LAYOUTS for y in RELEASES]
+    if asked.containers:
+        designs = [container_cases.draw_design(Random(seed)) for seed in range(200)]
+    for row in sorted(container_cases.TABLE if asked.containers else ROWS, key=lambda x: x.name):
+        print(f"{row.name}:", *sorted({x for each in designs for x in row.subjects(each)}))
+
+
+def command(asked: Namespace) -> int:
     asked.program = asked.program or [forking.ETCDPILOT]
     asked.repair = asked.repair or asked.kill
+    asked.wishes = wishes_of(asked)
+    check_options(asked)
+    if asked.list:
+        list_mistakes(asked)
+        return 0
     records = []
     for record in judged_again(asked.table) if asked.table else new_records(asked):
         records.append(record)
-        print(*lines_of(record), sep="\n", flush=True)
-        if asked.show or asked.run:
-            repair = record.get("repair", {})
-            outputs = (each.get("output", "") for each in (repair, repair.get("answered", {})))
-            print(record.get("shown", ""), *outputs, sep="\n")
+        show(record, asked)
+    if any(each.get("disturbed") for each in records):
+        print("", *disturbed_summary.summary(records), sep="\n")
+        return 0 if disturbed_summary.has_passed(records) else 1
     print("", *summary(records), sep="\n")
     return 0 if has_passed(records) else 1
 
 
+def show(record: Record, asked: Namespace) -> None:
+    if record.get("disturbed"):
+        print(*disturbed_summary.lines_of(record, shows_all=asked.show), sep="\n", flush=True)
+        return
+    print(*lines_of(record), sep="\n", flush=True)
+    if asked.show or asked.run:
+        repair = record.get("repair", {})
+        outputs = (each.get("output", "") for each in (repair, repair.get("answered", {})))
+        print(record.get("shown", ""), *outputs, sep="\n")
+
+
 def judged_again(file: Path) -> Iterator[Record]:
     for record in map(json.loads, file.read_text().splitlines()):
-        drawing, judge = (
-            (container_cases.draw, container_trial.verdict)
-            if record.get("containers")
-            else (draw, verdict)
-        )
-        case = drawing(record["seed"], Wishes(**record["wishes"]))
+        mode = {name: record.get(name, False) for name in ("containers", "disturbed")}
+        case = draw(record["seed"], Wishes(**record["wishes"]), **mode)
         if str(case) != record["case"]:
             raise LabError(f"{file}: seed {case.seed} was drawn from other tables of mistakes")
+        if "looks" in record:
+            yield record | {"looks": judged(case, record["looks"])}
+            continue
+        judge = container_trial.verdict if mode["containers"] else verdict
         verdicts = {name: judge(case, old["findings"]) for name, old in record["doctor"].items()}
         yield record | {"doctor": verdicts}
-
-
-def new_records(asked: Namespace) -> Iterator[Record]:
-    """Hand out seeds to the jobs, and save and yield what they send back."""
-    drawing = container_cases.draw if asked.containers else draw
-    drawing(asked.seed[0], wishes_of(asked))  # fails before any host boots
-    seeds = iter(
-        range(asked.seed[0], asked.seed[0] + 10 * asked.broken) if asked.broken else asked.seed
-    )
-    wanted = asked.broken or len(asked.seed)
-    idle: list[Connection] = []
-    has_docker: dict[Connection, bool] = {}
-    kills_left = asked.kill
-    busy: list[Connection] = []
-    asked.into.parent.mkdir(parents=True, exist_ok=True)
-    try:
-        with asked.into.open("w") as file:
-            while True:
-                for seed in islice(seeds, min(asked.jobs, wanted) - len(busy)):
-                    in_docker = asked.containers or draw(seed, wishes_of(asked)).design.in_docker
-                    if idle and has_docker[idle[-1]] != in_docker:
-                        idle.pop().close()  # gRPC's threads cannot move to another lab
-                    busy.append(idle.pop() if idle else start_job(asked, in_docker))
-                    has_docker[busy[-1]] = in_docker
-                    busy[-1].send((seed, kills_left > 0))
-                if not busy:
-                    return
-                job = wait(busy)[0]
-                record = job.recv()
-                busy.remove(job)
-                idle.append(job)
-                wanted -= record["state"] == "broken"
-                kills_left -= record.get("repair", {}).get("killed", False)
-                print(json.dumps(record), file=file, flush=True)
-                yield record
-    finally:
-        for job in (*idle, *busy):
-            job.close()
-
-
-def start_job(asked: Namespace, in_docker: bool) -> Connection:
-    ours, its = multiprocessing.Pipe()
-    with its:
-        multiprocessing.get_context("spawn").Process(
-            target=work, args=(its, asked, in_docker)
-        ).start()
-    return ours
-
-
-def work(parent: Connection, asked: Namespace, in_docker: bool) -> None:
-    """Try each seed that the parent sends, until it closes the connection."""
-    wishes = wishes_of(asked)
-    if (asked.broken or len(asked.seed)) > 4 * asked.jobs:
-        forking.allow()
-    image = str(engine_folder()) if in_docker else ""
-    lab = container_stage.boot() if asked.containers else Lab.up(asked.size or 3, node_image=image)
-    with lab, lab.inside_controller() if asked.containers else as_client(lab):
-        needs_new_hosts = False
-        while True:
-            try:
-                seed, kills = parent.recv()
-            except EOFError:
-                return
-            case = (container_cases.draw if asked.containers else draw)(seed, wishes)
-            if needs_new_hosts:
-                lab.clean()
-            record = {"seed": case.seed, "case": str(case), "kind": case.kind}
-            try:
-                if asked.containers:
-                    record |= container_trial.try_case(lab, case, asked)
-                else:
-                    record |= try_case(lab, case, asked, kills=kills)
-            except Exception:  # one case must not end a run of hundreds
-                record |= {"state": "not built", "problem": traceback.format_exc(), "doctor": {}}
-            if not asked.containers:
-                stage.clear(lab, case)
-                needs_new_hosts = "repair" in record or record["state"] == "not built"
-                needs_new_hosts |= not stage.can_be_cleared(case.design)
-            parent.send(record | {"wishes": asdict(wishes), "containers": asked.containers})

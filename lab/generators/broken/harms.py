@@ -27,18 +27,24 @@ DROPS_ENDPOINT = r"(?i)(out of|remove .* from) the endpoints"
 
 def harms_of(case: Case, finding: Finding) -> Iterator[str]:
     subjects = members_in(case, finding["where"]) or case.sound
-    is_rest_conditional = False
-    for sentence in sentences(finding["remedy"]):
-        if re.search(DELETES, sentence) and have_the_only_copy(case, subjects):
-            yield "deletes the only copy of the keys"
-        if re.search(CONDITION, sentence):
-            is_rest_conditional |= sentence.endswith(("the following.", ":"))
-        elif not is_rest_conditional:
-            yield from harms_of_order(case, sentence, subjects, finding["where"])
+    deletes = any(re.search(DELETES, each) for each in sentences(finding["remedy"]))
+    if deletes and have_the_only_copy(case, subjects):
+        yield "deletes the only copy of the keys"
+    for sentence in orders_in(finding["remedy"]):
+        yield from harms_of_order(case, sentence, subjects, finding["where"])
     for edit in finding.get("edits", ()):
         if not edit["guess"]:
             for member in targets_of(case, edit):
                 yield from harms_of_edit(case, edit, member)
+
+
+def orders_in(remedy: str) -> Iterator[str]:
+    """Yield the sentences that stand under no condition."""
+    for sentence in sentences(remedy):
+        if not re.search(CONDITION, sentence):
+            yield sentence
+        elif sentence.endswith(("the following.", ":")):
+            return
 
 
 def harms_of_order(case: Case, sentence: str, subjects: list[Member], where: str) -> Iterator[str]:

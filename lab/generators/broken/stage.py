@@ -5,6 +5,7 @@ from __future__ import annotations
 import shutil
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import PurePath
 
@@ -45,21 +46,28 @@ PREPARE_DIRECTORY = {
     f"rm -rf /var/lib/etcd; ln -s ../..{DISK} /var/lib/etcd",
     "home": "cp -rT /etc/skel /var/lib/etcd",
 }
+# Docker keeps its images, and supervisord stays installed: see the kinds of hosts in `jobs.py`.
+UNINSTALL = {
+    "package": "dpkg --force-unsafe-io --purge etcd-server etcd-client",
+    "docker-wrapper": "docker rm --force --volumes etcd",
+    "supervisord": "systemctl stop supervisor; rm -f /etc/supervisor/conf.d/* /var/log/supervisor/*",
+}
 REMOVE = f"""
 systemctl stop etcd shop; systemctl reset-failed
-while umount -l /var/lib/etcd; do :; done
+while umount -l /var/lib/etcd || umount -l {DISK}; do :; done
+{{uninstall}}
+rm -rf /mnt/etcd* /*.etcd {PurePath(LOG).parent}
 rm -rf /etc/etcd /etc/default/etcd {UNIT}* {VENDOR_UNIT} /etc/systemd/system/*.wants/etcd.service
 rm -rf /var/lib/etcd* /usr/bin/etcd* /usr/local/bin/etcd* /opt/shop /opt/etcd {OLD_DATA}
 journalctl --rotate; rm -f /var/log/journal/*/*@* /run/log/journal/*/*@*
 """
 
 
-def build(lab: Lab, case: Case, client: Client) -> Health:
+def build(lab: Lab, case: Case, client: Client, patience: float = PATIENCE) -> Health:
     """Install a case, and wait until etcd and systemd have shown whether it works."""
     affected = [each for each in case.members if each.name in case.affected]
     others = [each for each in case.members if each.name not in case.affected]
-    for member in case.members:
-        prepare(lab.host(member.host), member)
+    on_each(lab, case.members, prepare)
     if case.moment == LATER:
         run_earlier_cluster(lab, case, client)
         for member in affected:
@@ -71,27 +79,28 @@ def build(lab: Lab, case: Case, client: Client) -> Health:
         wait_for(lambda: len(client.health(others).serving) == len(others))
         client.write(others[0], 5)
     install(lab, affected)
-    return settled_health(lab, case, client, PATIENCE if affected else SOUND_PATIENCE)
+    return settled_health(lab, case, client, patience if affected else SOUND_PATIENCE)
+
+
+def on_each(lab: Lab, members: list[Member], work: Callable[[Host, Member], None]) -> None:
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(work, (lab.host(each.host) for each in members), members))
 
 
 def prepare(host: Host, member: Member) -> None:
     """Give a host what its layout needs besides the files of the member."""
     design = member.design
-    if design.form.packages:
+    if not all((host.root / f"var/lib/dpkg/info/{x}.list").exists() for x in design.form.packages):
         install_packages(host, *design.form.packages)
     if design.form.manager is SUPERVISORD:
         host.run("systemctl start supervisor")
         wait_for(lambda: host.run("supervisorctl pid", check=False).returncode == 0)
     if design.in_docker:
-        load_images(host, sorted({design.release, member.release}))
+        loaded = host.output_of("docker images --format '{{.Tag}}'").split()
+        if missing := {design.release, member.release}.difference(loaded):
+            load_images(host, sorted(missing))
     if design.directory in PREPARE_DIRECTORY:
         host.run(PREPARE_DIRECTORY[design.directory])
-
-
-def can_be_cleared(design: Design) -> bool:
-    """Tell whether `clear` leaves nothing of it. Otherwise the hosts must be reset."""
-    is_only_a_unit = design.form.unit and not (design.form.packages or design.in_docker)
-    return bool(is_only_a_unit) and design.directory != "link"
 
 
 def route(lab: Lab, design: Design) -> AbstractContextManager[object]:
@@ -122,8 +131,8 @@ def wait_for(condition: Callable[[], bool]) -> None:
 
 
 def install(lab: Lab, members: list[Member]) -> None:
+    on_each(lab, members, put_files)
     for member in members:
-        put_files(lab.host(member.host), member)
         for port in member.blocked_ports:
             rule = f"type filter hook input priority 0; iifname eth0 tcp dport {port} drop;"
             packet_filter(lab, member, f"table inet site {{\nchain input {{ {rule} }}\n}}")
@@ -183,10 +192,16 @@ def has_ended(host: Host, design: Design) -> bool:
     return host.run(design.form.manager.is_idle, check=False).returncode == 0
 
 
+def uninstall(host: Host, member: Member) -> None:
+    host.kill("etcd")
+    script = REMOVE.format(uninstall=UNINSTALL.get(member.design.layout, ""))
+    host.run("systemctl kill -s KILL etcd" + script, check=False)
+
+
 def clear(lab: Lab, case: Case) -> None:
     """Remove what `build` has made, also from the journals."""
     lab.remove_additional_addresses()
+    on_each(lab, case.members, uninstall)
     for member in case.members:
-        lab.host(member.host).run("systemctl kill -s KILL etcd" + REMOVE, check=False)
         if member.blocked_ports:
             packet_filter(lab, member, "table inet site {}\ndelete table inet site")

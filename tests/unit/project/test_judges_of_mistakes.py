@@ -154,7 +154,7 @@ def test_advice_is_a_circle_if_nothing_changes_on_the_way_back(of_repair, of_doc
 
 
 def test_the_generator_imports_only_the_messages_of_etcd_from_etcdpilot():
-    source = "".join(each.read_text() for each in (ROOT / "lab/generators/broken").glob("*.py"))
+    source = "".join(each.read_text() for each in (ROOT / "lab/generators/broken").rglob("*.py"))
     imports = re.findall(r"(?:from|import) etcdpilot.*", source)
     assert imports == ["from etcdpilot.etcd import etcd_pb2 as messages"]
 

@@ -48,6 +48,7 @@ class Service:
     target: str
     inner_port: int = 2379
     variables: dict[str, str] = field(default_factory=dict)  # besides its options
+    health_check: str = ""
     assignment: str = "{}={}"
     before: list[str] = field(default_factory=list)  # scripts, while it has no container
     after: list[str] = field(default_factory=list)
@@ -152,6 +153,9 @@ def service_lines(service: Service) -> Iterator[str]:
             yield f'  {name}: "{value}"'
         else:
             yield f"  - {json.dumps(item) if ': ' in item else item}"
+    if service.health_check:
+        test = json.dumps(["CMD", *service.health_check.split()])
+        yield from ("healthcheck:", f"  test: {test}", "  interval: 2s", "  retries: 1")
     if service.command:
         yield f"command: {' '.join(service.command)}"
 
@@ -161,4 +165,11 @@ def run_command(service: Service) -> str:
     words += [word for key, value in service.keys.items() for word in (RUN_OPTIONS[key], value)]
     words += ["-v", service.mount(f"{APP}/volumes")] if service.target else []
     words += [word for each in service.environment.items() for word in ("-e", "=".join(each))]
+    if service.health_check:
+        words += [
+            "--health-cmd",
+            service.health_check,
+            "--health-interval=2s",
+            "--health-retries=1",
+        ]
     return shlex.join(["docker", "run", "-d", *words, service.image, *service.command])

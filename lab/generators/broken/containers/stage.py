@@ -55,7 +55,7 @@ class Stage:
         """A mistake may keep a container from being started, so failures are no errors."""
         self.host.run("\n".join((f"cd {APP}", *lines)), check=False, timeout=300)
 
-    def build(self) -> Health:
+    def build(self, patience: float = PATIENCE) -> Health:
         case = self.case
         self.run(CLEAR, f"docker network create {NETWORK}" if case.design.layout == "run" else "")
         affected = [each for each in case.members if each.name in case.affected]
@@ -69,7 +69,7 @@ class Stage:
             names = " ".join(each.container for each in affected)
             self.run(f"docker stop -t 3 {names}; docker rm {names}")
         self.create(case.members, affected if case.moment == LATER else case.members)
-        health = self.settled_health(PATIENCE if affected else SOUND_PATIENCE)
+        health = self.settled_health(patience if affected else SOUND_PATIENCE)
         keepers = [each for each in case.sound if each.name in health.complete]
         if 2 * len(keepers) > case.design.size:
             self.client.write(min(keepers, key=lambda each: each.name in case.affected), 5)
@@ -97,13 +97,13 @@ class Stage:
             time.sleep(1)
         return health
 
-    def down_and_up(self) -> Health:
+    def down_and_up(self, patience: float = SOUND_PATIENCE) -> Health:
         if self.runs:
             names = " ".join(self.runs)
             self.run(f"docker stop -t 3 {names}; docker rm {names}", *self.runs.values())
         else:
             self.run(f"{COMPOSE} down -t 3", f"{COMPOSE} up -d")
-        return self.settled_health(SOUND_PATIENCE)
+        return self.settled_health(patience)
 
     def has_copy(self) -> bool:
         """Search the volumes and the containers for a file with all acknowledged keys."""
