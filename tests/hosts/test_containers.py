@@ -55,7 +55,7 @@ def fill_until_unhealed(site, key, repair, size=700_000):
         fill_up(site, key, size)
         if (done := site.pilot(repair, code=None)).returncode:
             break
-    return done.stderr
+    return done.stdout + done.stderr
 
 
 @only_long

@@ -59,3 +59,10 @@ def test_a_learner_that_runs_on_another_host_is_not_promoted(user):
 def test_the_advice_leads_from_a_learner_of_others_to_a_healthy_cluster(site, seed):
     run = live(site, learners.draw_learner(seed))
     assert run.ending == HEALTHY, f"{run.problem}\n{run.transcript}"
+
+
+def test_certificates_are_renewed_beside_a_learner_of_others(begin):
+    user = begin(members=1)
+    learners.add_by_hand(user)
+    must(user, "pki renew")
+    assert len(user.world.leader.store.members) == 2

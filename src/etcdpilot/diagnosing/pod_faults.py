@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator
 from datetime import timedelta
 
-from etcdpilot.diagnosing.cluster_state import quorum_of, standing, statuses_of
+from etcdpilot.diagnosing.cluster_state import quorum_of, standing
 from etcdpilot.diagnosing.pod_rollouts import depends_on_data, has_untried_image
 from etcdpilot.diagnosing.start_faults import has_run_less
 from etcdpilot.diagnosing.starts import OF_CLUSTER, OF_MEMBER, following
@@ -101,10 +101,7 @@ def chart_advice(evidence: ClusterEvidence, *, is_full: bool) -> Advice:
         return ""
     if not (manager.has_claims or quorum_of(evidence).holds):
         return Remedy("Pods without claims cannot be rebuilt in place.", manager.recovery)
-    if not is_full:
-        return manager.refusal
-    quota = 2 * max((each.db_size for each in statuses_of(evidence).values()), default=0)
-    return f"To keep all keys, set ETCD_QUOTA_BACKEND_BYTES={quota} (Bitnami's `extraEnvVars`), and run this again."
+    return "" if is_full else manager.refusal
 
 
 def needs_credentials(name: str, evidence: ClusterEvidence) -> bool:

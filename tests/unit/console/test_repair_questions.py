@@ -11,7 +11,8 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.next_step import ACCEPT_LOSS, REBUILD, Question, Repair, Topic
 from etcdpilot.workflows.repair.guesses import question_about_guess
 from etcdpilot.workflows.repair.next_step import needing
-from etcdpilot.workflows.repair.symptoms import ways_to_free_space
+from etcdpilot.workflows.repair.space import ways_to_free_space
+from tests.unit.doctor_evidence import cluster_evidence
 
 TARGET = EditTarget("a", "", "etcd.service")
 AGAIN = Command("repair --yes")
@@ -35,7 +36,7 @@ def about_hosts(option, *names):
     [
         (about_hosts(REBUILD, "a", "b"), "--lost a, --lost b"),
         (about_hosts(ACCEPT_LOSS, "a"), "--lost a, --accept-data-loss"),
-        (list(ways_to_free_space(fault()))[-1], "--delete-history"),
+        (list(ways_to_free_space(fault(), cluster_evidence()))[-1], "--delete-history"),
         (question_about_guess(fault(Rejoin(TARGET, True))), "--accept-data-loss"),
         (question_about_guess(fault(FileEdit(TARGET, "/f", "x", "y", True))), "--accept-guess"),
     ],

@@ -2,6 +2,9 @@
 `status`, `doctor`, `defrag` and `recover nospace` all ask here."""
 
 from collections.abc import Mapping
+from enum import Enum
+
+from etcdpilot.libs.values import dataclass
 
 MIB = 2**20
 DEFAULT_QUOTA = 2 << 30  # bytes; etcd's own, when no option names another
@@ -31,3 +34,42 @@ def is_worth_defragmenting(size: int, in_use: int, quota: int | None) -> bool:
 def quota_in(options: Mapping[str, str]) -> int:
     given = options.get(QUOTA_OPTION, "")
     return (given.isdecimal() and int(given)) or DEFAULT_QUOTA
+
+
+class Compaction(Enum):
+    """Its value is the number of revisions that it keeps. A defragmentation follows each."""
+
+    OLD_HISTORY = 1000
+    ALL_HISTORY = 0  # needs consent, because it cancels watches
+
+
+@dataclass(frozen=True, slots=True)
+class SpaceForecast:
+    """Says how many bytes each compaction would leave on the fullest member."""
+
+    quota: int
+    file: int
+    after: dict[Compaction, int]
+    has_alarm: bool
+    tried: frozenset[Compaction] = frozenset()
+    may_delete_history: bool = False
+
+    @property
+    def choice(self) -> Compaction | None:
+        """Return the compaction to make, or None if only a larger quota or fewer keys help.
+
+        The mildest one that leaves room to grow is best. But writes do not wait for an answer if
+        the mild one brings them back.
+        """
+        enough = [each for each in Compaction if self.after[each] < NEARLY_FULL * self.quota]
+        helpful = [each for each in Compaction if self.brings_relief(each)]
+        if self.has_alarm and Compaction.OLD_HISTORY in helpful and not self.may_delete_history:
+            return Compaction.OLD_HISTORY
+        return next(iter((*enough, *helpful)), None)
+
+    def brings_relief(self, compaction: Compaction) -> bool:
+        if self.tried & {compaction, Compaction.ALL_HISTORY}:
+            return False
+        if self.has_alarm:
+            return self.after[compaction] < FULL * self.quota
+        return self.file - self.after[compaction] >= RELIEF * self.quota

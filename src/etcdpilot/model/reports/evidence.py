@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command
+from etcdpilot.model.etcd.space import SpaceForecast
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.client_paths import Addresses, ClientAdmission, ClientApi
 from etcdpilot.model.state.generations import Outdatedness
@@ -310,6 +311,7 @@ class ClusterEvidence:
     admission: ClientAdmission = UNKNOWN_ADMISSION
     contents: Known[Contents] | Unknown = NOT_ASKED  # only `doctor --deep` reads all keys
     write: Proof | None = None  # and tests a write
+    space: SpaceForecast | None = None  # of a full database, which only `repair` measures
     installed: tuple[
         InstalledMember, ...
     ] = ()  # members on machines that were read, without a file

@@ -75,10 +75,13 @@ def room_remedy(
             "To keep the history short, write less often, or compact sooner: `auto-compaction-retention` of etcd, or "
             "`--etcd-compaction-interval` of kube-apiserver.",
         )
+    return Remedy(quota_remedy(in_use, wanted), way_to_fewer_keys(contents.value, needed, quota))
+
+
+def way_to_fewer_keys(contents: Contents, needed: int, quota: int) -> Remedy:
     return Remedy(
-        quota_remedy(in_use, wanted),
         f"Or delete at least {size(needed - NEARLY_FULL * quota)} of keys; etcd accepts deletes even if it is full.",
-        what_to_delete(contents.value),
+        what_to_delete(contents),
         "Then free their space:",
         COMPACT_ALL,
     )

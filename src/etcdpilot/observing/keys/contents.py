@@ -43,11 +43,33 @@ async def look_at_contents(client: CoreClient, *, only_sizes: bool) -> Known[Con
         return Unknown(cause_of(error))
 
 
-async def scan(client: CoreClient, *, only_sizes: bool) -> Contents:
+async def estimate_compaction(client: CoreClient, revision: int) -> tuple[Contents, int]:
+    """Return the present keys, and the bytes that a compaction at this revision leaves at least.
+
+    It keeps the keys of that revision, also those that were deleted since, and all later changes.
+    """
+    contents = await scan(client, only_sizes=True, since=revision)
+    now, then = [
+        await client.kv.range(
+            END_OF_KEYS, range_end=END_OF_KEYS, revision=each, count_only=True, timeout=SECONDS
+        )
+        for each in (0, revision)
+    ]
+    earlier = 0
+    if then.count > now.count:
+        async for page in client.kv.pages(
+            END_OF_KEYS, range_end=END_OF_KEYS, revision=revision, timeout=SECONDS
+        ):
+            earlier += sum(map(stored_bytes, page))
+    return contents, max(earlier, sum(each.record_bytes for each in contents.prefixes))
+
+
+async def scan(client: CoreClient, *, only_sizes: bool, since: int = 0) -> Contents:
+    """Read all keys, and count their history from `since`, or else from the last compaction."""
     # The leases come first: one that is granted during the scan would seem to have no key.
     leases = None if only_sizes else await lease_ids(client)
     granted = len(leases or ())
-    tree, search, oldest = PrefixTree(), DamageSearch(), await oldest_revision(client)
+    tree, search, oldest = PrefixTree(), DamageSearch(), since or await oldest_revision(client)
     async for page in all_pages(client):
         for kv, records in zip(page, await kept_records(client, page, oldest), strict=True):
             stored = stored_bytes(kv)

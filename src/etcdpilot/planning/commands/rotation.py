@@ -43,6 +43,8 @@ from etcdpilot.planning.converge.consumers import (
 )
 from etcdpilot.planning.converge.existing_cluster import last_successor
 from etcdpilot.planning.converge.last_certificates import has_last_certificates, last_renewal_plan
+from etcdpilot.planning.converge.members import without_member
+from etcdpilot.planning.converge.membership import is_added_by_others
 from etcdpilot.planning.converge.services import rolling_steps
 from etcdpilot.rendering.certificate_files import client_authority, with_certificates
 
@@ -69,7 +71,7 @@ def renewal_plan(inputs: PlanningInput, clients: Clients = ()) -> Plan:
     if has_last_certificates(inputs):
         return last_renewal_plan(inputs, last_program_renewals(inputs), everything=True)
     wanted = inputs.wanted
-    rest = apply_plan(inputs)
+    rest = apply_plan(without_learners_of_others(inputs))
     if rest.refusals:
         return rest
     recorded = replace(inputs.recorded, rotation=None)
@@ -83,6 +85,14 @@ def renewal_plan(inputs: PlanningInput, clients: Clients = ()) -> Plan:
         *renewals(clients),
     )
     return planned(inputs, steps)
+
+
+def without_learners_of_others(inputs: PlanningInput) -> PlanningInput:
+    """Leave them out of a renewal, which keeps the CAs and the member list, and restarts nobody."""
+    for name in inputs.observed.membership.learners:
+        if is_added_by_others(name, inputs):
+            inputs = replace(inputs, observed=without_member(name, inputs))
+    return inputs
 
 
 def as_found_refusal(inputs: PlanningInput) -> Refusal | None:

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from etcdpilot.applying.space import explain_size, fuller_than, with_quotas
 from etcdpilot.model.errors import LeftUnhealthy
-from etcdpilot.model.etcd.space import NEARLY_FULL
+from etcdpilot.model.etcd.space import NEARLY_FULL, Compaction
 from etcdpilot.model.plans.plans import Plan, PlanningInput
 from etcdpilot.model.reports.clearance import Clearance
 from etcdpilot.model.state.recorded_state import RecordedState
@@ -20,7 +20,7 @@ from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.members.restart import require_members
 
-KEPT_REVISIONS = 1000  # of the history, when a full database is compacted
+KEPT_REVISIONS = Compaction.OLD_HISTORY.value
 
 
 async def look(context: ClusterContext, recorded: RecordedState) -> PlanningInput:

@@ -4,14 +4,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
-from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.data_remedies import is_dispensable
 from etcdpilot.diagnosing.histories import answering_copies
-from etcdpilot.diagnosing.option_edits import restart_with
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.hosts.foreign_member import ForeignMember
 from etcdpilot.hosts.member_data import BLOCKER, MemberData
-from etcdpilot.model.advice import Remedy
 from etcdpilot.model.edits import FileEdit
 from etcdpilot.model.next_step import (
     ACCEPT_GUESS,
@@ -28,7 +25,6 @@ from etcdpilot.model.repair_picture import (
     Picture,
     Seat,
 )
-from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.state.directory import LockedState
 from etcdpilot.workflows.change.failed_starts import question_about
@@ -160,9 +156,3 @@ class ContainerMembers(VolumeMembers):
         assert member is not None
         supervisor = EngineSupervisor({member.name: member})
         return ContainerRejoin(self.rebuild.members[member.name], client, supervisor)
-
-
-def larger_quota(evidence: ClusterEvidence) -> Remedy:
-    largest = max((each.db_size for each in statuses_of(evidence).values()), default=0)
-    steps = restart_with({"quota-backend-bytes": str(2 * largest)}, evidence)
-    return steps and Remedy("If you need all keys, raise the quota, and run this again.", steps)

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from etcdpilot.diagnosing.histories import sides_of
 from etcdpilot.diagnosing.pod_faults import chart_advice
+from etcdpilot.diagnosing.quota import way_to_larger_quota
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.next_step import (
     REPAIR,
@@ -21,7 +22,7 @@ from etcdpilot.model.reports.histories import History
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s
 from etcdpilot.workflows.repair.adoption import ADOPT, MORE_ACCESS
 from etcdpilot.workflows.repair.chart_pods import chart_of
-from etcdpilot.workflows.repair.containers import ContainerMembers, larger_quota, rebuild_of
+from etcdpilot.workflows.repair.containers import ContainerMembers, rebuild_of
 from etcdpilot.workflows.repair.embedded import EmbeddedMembers
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.going_back import GOING_BACK, must_go_back
@@ -100,9 +101,8 @@ def worded_for_volumes(step: NextStep | None, platform: VolumeMembers) -> NextSt
         return replace(step, code=step.cause.rule if is_difference else VOLUME_CODES[step.topic])
     if isinstance(step, ManualTask):
         evidence, is_full = platform.diagnosis.evidence, step.cause.rule in FULL
-        quota = (
-            larger_quota(evidence) if is_full and isinstance(platform, ContainerMembers) else None
-        )
+        is_measured = evidence.space is not None and evidence.space.choice is None
+        quota = way_to_larger_quota(evidence) if is_full and not is_measured else None
         advice = chart_advice(evidence, is_full=is_full)
         works = platform.picture.has_quorum and all(x.works for x in platform.picture.members)
         is_only_risk = works and all(each.rule in UNKEPT_DATA for each in platform.faults)

@@ -71,12 +71,12 @@ from etcdpilot.workflows.repair.guesses import is_guess, question_about_guess
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
 from etcdpilot.workflows.repair.next_step import ABOUT_HISTORIES
 from etcdpilot.workflows.repair.own_changes import disarming
+from etcdpilot.workflows.repair.space import ways_to_free_space
 from etcdpilot.workflows.repair.symptoms import (
     FULL,
     INTERRUPTED,
     WITHOUT_CAUSE,
     cause_of,
-    ways_to_free_space,
 )
 
 OF_CERTIFICATES = ("TLS-", "CLU-003", "CLU-026", "CLU-036")  # also members without a leader
@@ -157,7 +157,7 @@ class ForeignMembers:
             case Cure.PROMOTE:  # a new learner may be somebody's work in progress
                 yield from self.by_api("member promote")
             case Cure.FREE_SPACE:
-                yield from ways_to_free_space(cause)
+                yield from ways_to_free_space(cause, self.diagnosis.evidence)
             case Cure.DISARM:
                 yield Repair.by(cause, REPAIR, "Compare the members, and clear the alarm")
             case Cure.RENEW:
@@ -227,7 +227,7 @@ class ForeignMembers:
         yield from self.by_api("defrag")
         for fault in self.faults:
             if fault.rule in FULL:
-                yield from ways_to_free_space(fault)
+                yield from ways_to_free_space(fault, self.diagnosis.evidence)
             elif needs_cluster_file(fault):
                 yield from self.adopting(fault)
 

@@ -29,6 +29,8 @@ from etcdpilot.workflows.repair.report import RepairReport
 if TYPE_CHECKING:
     from etcdpilot.workflows.members.adopt import AdoptionOptions
 
+MOST_COMPACTIONS = 3  # of one kind, if crashes of a member interrupt them
+
 
 class RepairPlatform(Protocol):
     """Stands for one look at a cluster. It says how a move is made there, never which."""
@@ -107,6 +109,10 @@ class Attempts:
 
     def has_tried(self, platform: RepairPlatform, repair: Repair) -> bool:
         """Tell whether this repair was tried in the same state. That keeps the loop finite."""
+        if repair.move.cure is Cure.FREE_SPACE:  # a crash loop gives each look another state
+            attempts = sum(repair.is_same(each) for *_, each in self.made)
+            if attempts >= MOST_COMPACTIONS:
+                return True
         now = (platform.picture, faults_of(platform))
         return any(tuple(then) == now and repair.is_same(each) for *then, each in self.made)
 
@@ -139,6 +145,7 @@ class RepairRun:
     report: RepairReport = field(default_factory=RepairReport)
     has_allowed_lossy_start: bool = False  # by an answer, which covers no other question
     has_chosen_history: bool = False  # by an answer
+    full_at: int = 0  # the revision at which it has first measured a full database
     has_tried_other_hosts: bool = False  # than those that the user has named
 
     @property

@@ -43,6 +43,7 @@ from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.model.reports.way_back import by_restore
 from etcdpilot.planning.checks.suspects import FAILED_BEFORE
 from etcdpilot.state.records import GIVEN_UP
+from etcdpilot.workflows.context.external import open_endpoints
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
 from etcdpilot.workflows.doctor.external import diagnose_external_cluster
@@ -61,6 +62,7 @@ from etcdpilot.workflows.repair.losses import REBUILDS, explained, kept_for
 from etcdpilot.workflows.repair.next_step import ABOUT_HISTORIES, require_choice_honoured
 from etcdpilot.workflows.repair.own_step import own_platform, own_step, without_ca_key
 from etcdpilot.workflows.repair.report import MadeMove
+from etcdpilot.workflows.repair.space import can_be_measured, with_space_forecast
 from etcdpilot.workflows.repair.symptoms import task_for
 
 MOST_ROUNDS = 40
@@ -163,6 +165,9 @@ class RepairLoop:
             diagnosis = await diagnose_external_cluster(
                 cluster.config, cluster.name, effort=effort, probes_ports=True
             )
+            if can_be_measured(diagnosis):
+                async with open_endpoints(cluster.config) as connection:
+                    diagnosis = await with_space_forecast(diagnosis, connection, run)
             is_settled = time.monotonic() > self.settled_at
             return await foreign_step(cluster, diagnosis, run.attempts, run, is_settled=is_settled)
         try:

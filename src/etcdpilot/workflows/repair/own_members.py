@@ -170,6 +170,8 @@ class OwnMembers:
         return plan
 
     def has_failed_to_free_space(self) -> bool:
+        if self.diagnosis.evidence.space:  # a measurement outranks the last run
+            return False
         last = next(runs(self.context.state.root, 1), None)
         has_room = any(is_worth_it(x, Worth()) for x in self.inputs.observed.etcd.answers.values())
         return bool(last and last.error and last.command == "recover nospace" and not has_room)

@@ -48,6 +48,7 @@ from etcdpilot.workflows.repair.next_step import next_step
 from etcdpilot.workflows.repair.own_members import OwnMembers
 from etcdpilot.workflows.repair.own_picture import keeping_put_back, own_picture
 from etcdpilot.workflows.repair.own_ways import NEW_CA, OwnWays
+from etcdpilot.workflows.repair.space import with_space_forecast
 from etcdpilot.workflows.repair.symptoms import (
     INTERRUPTED,
     cause_of,
@@ -80,6 +81,8 @@ async def own_platform(
                 run.user.log_in(context.connection)
             diagnosis = await diagnose_cluster(context, effort=effort, reads_volumes=bool(effort))
             inputs = await input_for_plans(context, diagnosis)
+        if run is not None:
+            diagnosis = await with_space_forecast(diagnosis, context.connection, run)
         operations = tuple(binding_operations(context.state, inputs.observed.membership))
         if not diagnosis.is_bad and (rest := unfinished(context.state)) and rest.started:
             operations += (OpenOperation.of_restore(rest),)  # interrupted in its last checks

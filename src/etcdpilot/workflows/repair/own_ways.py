@@ -48,12 +48,12 @@ from etcdpilot.planning.commands.space import disarm_steps
 from etcdpilot.planning.converge.encryption import needs_tls_migration
 from etcdpilot.planning.converge.members import voting
 from etcdpilot.planning.converge.membership import is_added_by_others
+from etcdpilot.workflows.repair.space import ways_to_free_space
 from etcdpilot.workflows.repair.symptoms import (
     DISK_FAULT,
     FULL,
     cause_of,
     faults_in,
-    ways_to_free_space,
 )
 
 LOSSES = {
@@ -99,7 +99,7 @@ class OwnWays:
             case Cure.FREE_SPACE:
                 if any(disarm_steps(self.inputs)):
                     yield Repair.by(cause, APPLY, "Raise the quota, and clear the alarm")
-                yield from ways_to_free_space(cause)
+                yield from ways_to_free_space(cause, self.diagnosis.evidence)
             case Cure.DISARM:
                 yield Repair.by(cause, REPAIR, "Compare the members, and clear the alarm")
             case Cure.FINISH_REBUILD:
@@ -298,7 +298,7 @@ class OwnWays:
         command = first_repair(fault.remedy) or Command()
         if fault.rule in FULL:
             yield from [Repair.by(fault, command)] if command.verb == "defrag" else ()
-            yield from ways_to_free_space(fault)
+            yield from ways_to_free_space(fault, self.diagnosis.evidence)
         elif fault.rule == RESTARTED:
             restart = Command("restart --member {}", fault.where)
             reset = Repair.by(fault, restart, "If so, a restart resets the count")

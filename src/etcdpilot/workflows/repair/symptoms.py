@@ -1,22 +1,21 @@
 """Reads from a diagnosis the parts of the picture that are the same on all platforms."""
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 
 from etcdpilot.applying.ca_signer import SET_SIGNER_BACK, SignerChanged
 from etcdpilot.diagnosing.data import raised
 from etcdpilot.diagnosing.histories import sides_of
 from etcdpilot.diagnosing.start_faults import FailedMember, failed_members, is_full
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.next_step import ManualTask, Question, Repair, Topic
+from etcdpilot.model.next_step import ManualTask
 from etcdpilot.model.repair_picture import Cure, Data, MemberPicture, Move, Picture, ServiceState
 from etcdpilot.model.reports.certificate_rows import is_blocking
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.raft_logs import Relation
-from etcdpilot.model.reports.room import COMPACT_ALL, DELETE_HISTORY
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.state.member_state import Standing
 from etcdpilot.workflows.repair.interface import Attempts
@@ -94,13 +93,6 @@ def cause_of(diagnosis: Diagnosis, move: Move) -> Finding:
         Finding.error("CLU-004", x, "The member does not vote.", "", "") for x in move.members
     )
     return next(iter((*causes, *absent)), INTERRUPTED)
-
-
-def ways_to_free_space(cause: Finding) -> Iterator[Repair | Question]:
-    yield Repair.by(cause, Command("recover nospace"))
-    text = "May the history of the keys be deleted (compacted)? Their current values stay."
-    answer = Repair(cause, DELETE_HISTORY, COMPACT_ALL, options=(("--delete-history",),))
-    yield Question(cause, Topic.CONSENT, text, (answer,))
 
 
 def task_for(cause: Finding, error: EtcdpilotError) -> ManualTask:

@@ -1,0 +1,129 @@
+"""Measures a full database, so that `repair` makes only the compaction that frees enough.
+
+That may read all keys. So `status` and `doctor` do without it, and name the mild way first.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from etcdpilot.diagnosing.cluster_state import statuses_of
+from etcdpilot.diagnosing.data import quota_of, raised
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.etcd.answers import AlarmType, MemberStatus
+from etcdpilot.model.etcd.space import Compaction, SpaceForecast, is_nearly_full
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.next_step import Question, Repair, Topic
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.room import (
+    COMPACT_ALL,
+    DELETE_HISTORY,
+    quota_remedy,
+    usage_text,
+    way_to_fewer_keys,
+)
+from etcdpilot.model.units import size
+from etcdpilot.workflows.repair.guesses import question_about_guess
+from etcdpilot.workflows.repair.interface import RepairRun
+from etcdpilot.workflows.repair.symptoms import FULL
+
+if TYPE_CHECKING:
+    from etcdpilot.etcd.client import CoreClient
+    from etcdpilot.etcd.cluster_connection import ClusterConnection
+
+COMMANDS = {Compaction.OLD_HISTORY: Command("recover nospace"), Compaction.ALL_HISTORY: COMPACT_ALL}
+CONSENT = ("--delete-history",)
+
+
+def ways_to_free_space(cause: Finding, evidence: ClusterEvidence) -> Iterator[Repair | Question]:
+    forecast = evidence.space
+    compactions = [forecast.choice] if forecast else [*Compaction]
+    if Compaction.OLD_HISTORY in compactions:
+        yield Repair.by(cause, COMMANDS[Compaction.OLD_HISTORY])
+    if Compaction.ALL_HISTORY in compactions:
+        text = "May the history of the keys be deleted (compacted)? Their current values stay."
+        answer = Repair(cause, DELETE_HISTORY, COMPACT_ALL, options=(CONSENT,))
+        yield Question(cause, Topic.CONSENT, text, (answer,))
+    if forecast and forecast.choice is None:
+        edits = quota_remedy(forecast.file, evidence.wanted).edits
+        if edits:
+            question = question_about_guess(replace(cause, remedy=Remedy(*edits)))
+            yield replace(question, text="May the quota be raised? That takes disk and memory.")
+
+
+def can_be_measured(diagnosis: Diagnosis) -> bool:
+    is_full = any(each.rule in FULL and each.severity.is_bad for each in diagnosis.findings)
+    return is_full and diagnosis.quorum.is_complete
+
+
+async def with_space_forecast(
+    diagnosis: Diagnosis, connection: ClusterConnection, run: RepairRun
+) -> Diagnosis:
+    """Return the diagnosis as it is if no database is full, or if its keys cannot be read."""
+    if can_be_measured(diagnosis) and (fullest := fullest_member(diagnosis.evidence)):
+        with suppress(EtcdpilotError):
+            evidence = await measured(diagnosis.evidence, *fullest, connection.client(), run)
+            findings = (explained(x, evidence) if x.rule in FULL else x for x in diagnosis.findings)
+            return replace(diagnosis, evidence=evidence, findings=tuple(findings))
+    return diagnosis
+
+
+def fullest_member(evidence: ClusterEvidence) -> tuple[MemberStatus, int] | None:
+    """Return its status and its quota."""
+    known = []
+    for name, status in statuses_of(evidence).items():
+        if (quota := quota_of(name, status, evidence) or 0) > 0:
+            known.append((status, quota))
+    return max(known, key=lambda each: each[0].most_in_use / each[1], default=None)
+
+
+async def measured(
+    evidence: ClusterEvidence, status: MemberStatus, quota: int, client: CoreClient, run: RepairRun
+) -> ClusterEvidence:
+    """Estimate both sizes. Once this run has made a compaction, its real result counts instead."""
+    from etcdpilot.observing.keys.contents import estimate_compaction
+    from etcdpilot.observing.keys.key_history import oldest_revision
+
+    made = [repair.command for *_, repair in run.attempts.made]
+    tried = frozenset(each for each in Compaction if COMMANDS[each] in made)
+    after = dict.fromkeys(Compaction, status.most_in_use)
+    run.full_at = run.full_at or status.revision
+    if is_nearly_full(status.most_in_use, quota):  # otherwise a defragmentation is enough
+        oldest = await oldest_revision(client)
+        kept_from = max(oldest, status.revision - Compaction.OLD_HISTORY.value)
+        contents, with_history = await estimate_compaction(client, kept_from)
+        evidence = replace(evidence, contents=Known(contents))
+        done = {each for each in tried if oldest >= run.full_at - each.value}
+        if Compaction.ALL_HISTORY not in done:
+            after[Compaction.ALL_HISTORY] = min(status.most_in_use, contents.live_bytes)
+        if kept_from > 1 and not done:  # without any compaction, etcd's own figure is exact
+            after[Compaction.OLD_HISTORY] = min(status.most_in_use, with_history)
+    has_alarm = any(each.type is AlarmType.NOSPACE for each in raised(evidence))
+    forecast = SpaceForecast(quota, status.db_size, after, has_alarm, tried, CONSENT in run.options)
+    return replace(evidence, space=forecast)
+
+
+def explained(finding: Finding, evidence: ClusterEvidence) -> Finding:
+    """Add what fills the database. If no compaction helps, advise what does."""
+    from etcdpilot.diagnosing.printed_steps import with_judged_steps
+    from etcdpilot.diagnosing.quota import way_to_larger_quota
+
+    forecast, fullest = evidence.space, fullest_member(evidence)
+    if not (forecast and fullest and isinstance(evidence.contents, Known)):
+        return finding
+    contents = evidence.contents.value
+    why = usage_text(contents, fullest[0].most_in_use)
+    if forecast.choice is not None:
+        return replace(finding, why=f"{finding.why} {why}")
+    left = forecast.after[Compaction.ALL_HISTORY]
+    why += f" Without any history, about {size(left)} of {size(forecast.quota)} would stay in use."
+    remedy = Remedy(
+        way_to_larger_quota(evidence), way_to_fewer_keys(contents, left, forecast.quota)
+    )
+    return with_judged_steps([replace(finding, why=why, remedy=remedy)], evidence)[0]
