@@ -114,6 +114,8 @@ def wrong_bootstrap(member: MemberViews) -> Iterator[Mistake]:
     is_split = len(ids - {""}) > 1 and member.installed.manager.can_be_adopted
     if is_discovered or not (is_new or is_split) or StartFault.LOST_DATA in member.faults:
         return
+    if member.state.works and member.is_listed_elsewhere:
+        return  # its first start is outdated, and only a rejoin brings the others in
     if member.value("initial-cluster-state") == "existing":
         if ids == {""} and member.crash and len(member.first_peers) == len(everyone):
             yield member.differs(

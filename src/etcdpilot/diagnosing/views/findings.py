@@ -1,6 +1,6 @@
 """Turns the mistakes of each member into findings, and puts causes before their consequences."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER
@@ -14,7 +14,7 @@ from etcdpilot.diagnosing.option_edits import (
 from etcdpilot.diagnosing.options import is_on
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.diagnosing.views import comparisons, surroundings, whole_files
-from etcdpilot.diagnosing.views.member import MemberViews, Mistake
+from etcdpilot.diagnosing.views.member import MemberViews, Mistake, acquainted
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.edits import MemberEdit, ServiceEdit
 from etcdpilot.model.findings import Finding, Severity
@@ -32,12 +32,17 @@ def with_mistakes(found: list[Finding], evidence: ClusterEvidence) -> list[Findi
     members, causes = views_of(evidence), []
     if shared := shared_name(members, worst):
         return [shared, *(waiting_for(shared, x) if x.severity.is_bad else x for x in found)]
+    if not all(each.state.works for each in members) and (
+        apart := with_loopback(found, members, worst)
+    ):
+        return apart
+    own_mistakes = all_mistakes(members)
     for member in members:
         if member.failed and member.failed.seen.is_detached:
             continue  # every edit implies a restart, and only its process has its data
         if member.failed and member.failed.seen.resume:
             continue  # that explains why it does not work
-        mistakes = [*surroundings.unset_variables(member), *mistakes_of(member)]
+        mistakes = own_mistakes[member]
         if of_container := container_mistake(member, mistakes):
             mistakes = [of_container]
             found = [x for x in found if (x.rule, x.where) != (of_container.rule, member.name)]
@@ -61,6 +66,38 @@ def with_mistakes(found: list[Finding], evidence: ClusterEvidence) -> list[Findi
                 for x in found
             ]
     return [*causes, *found]
+
+
+def all_mistakes(members: Sequence[MemberViews]) -> Mapping[MemberViews, list[Mistake]]:
+    mistakes = {x: [*surroundings.unset_variables(x), *mistakes_of(x)] for x in members}
+    if not any(each.changes for own in mistakes.values() for each in own):
+        return mistakes
+    from etcdpilot.diagnosing.views.together import checked_together
+
+    return checked_together(mistakes)
+
+
+def with_loopback(
+    found: list[Finding], members: Sequence[MemberViews], severity: Severity
+) -> list[Finding]:
+    """Put loopback peer URLs first, or return nothing if they keep no member out.
+
+    Advice for the members that are kept out waits, because it would be made from these URLs.
+    """
+    from etcdpilot.diagnosing.views.loopback import kept_out_by, loopback_finding
+
+    causes, waiting = [], set[str]()
+    for member in sorted(members, key=lambda each: each.installed.name):
+        if outside := kept_out_by(member):
+            causes.append(loopback_finding(member, outside, severity))
+            waiting.update(each.name for each in outside)
+    if not causes:
+        return []
+    reported = {(each.rule, each.where) for each in causes}
+    rest = [each for each in found if (each.rule, each.where) not in reported]
+    return causes + [
+        waiting_for(causes[0], x) if x.severity.is_bad and x.where in waiting else x for x in rest
+    ]
 
 
 def waiting_for(cause: Finding, consequence: Finding) -> Finding:
@@ -112,9 +149,7 @@ def views_of(evidence: ClusterEvidence) -> list[MemberViews]:
         for each in evidence.installed
         if each.files and not each.has_unknown_options and "etcd" in (each.program or "etcd")
     ]
-    for member in members:
-        member.others = [each for each in members if each is not member]
-    return members
+    return acquainted(members)
 
 
 def mistakes_of(member: MemberViews) -> list[Mistake]:
@@ -168,7 +203,7 @@ def remedy_for(member: MemberViews, mistakes: Sequence[Mistake]) -> Remedy:
     edits: list[MemberEdit] = list(file_edits(installed, corrected, is_guess=is_guess))
     edits += (replace(edit, is_guess=is_guess) for each in mistakes for edit in each.edits)
     by_hand = [x.linted.remedy for x in mistakes if x.linted and not (x.changes or x.linted.edits)]
-    by_hand += [each.todo for each in mistakes if not edits]
+    by_hand += [each.todo for each in mistakes if not (edits and each.changes)]
     remedy = Remedy(
         "Check first that this is what you meant." if is_guess else "", *edits, *by_hand
     )

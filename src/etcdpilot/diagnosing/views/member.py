@@ -12,9 +12,10 @@ from etcdpilot.diagnosing.cluster_state import standing
 from etcdpilot.diagnosing.options import is_on
 from etcdpilot.diagnosing.start_faults import NOT_READ, FailedMember, entries_of
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.edits import MemberEdit
+from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.etcd.etcd_options import BY_NAME
 from etcdpilot.model.etcd.etcd_values import why_not_meant
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS, urls_in
@@ -142,7 +143,60 @@ class MemberViews:
         votes = [*dict.fromkeys(url for name, url in peers if name == self.name)]
         votes += urls_in(*self.failed.stored_urls) if self.failed else ()
         votes += urls_in(self.options.get("initial-advertise-peer-urls", ""))
-        return self.elected(votes, self.urls("listen-peer-urls"))
+        url = self.elected(votes, self.urls("listen-peer-urls"))
+        is_stated = bool(votes) and url.is_loopback
+        if is_stated and self.address and self.remote_peers:
+            return replace(url, host=self.address)
+        return url
+
+    @cached_property
+    def entry(self) -> MemberEntry | None:
+        return next((x for x in entries_of(self.evidence) if x.name == self.installed.name), None)
+
+    @cached_property
+    def remote_peers(self) -> list[MemberViews]:
+        """Return the members on other hosts that it must meet, and cannot through loopback.
+
+        They can if members on two hosts work with such URLs: then tunnels join the hosts.
+        """
+        tunnelled = {
+            each.installed.host
+            for each in (self, *self.others)
+            if each.entry and each.state.works
+            if all(url.is_loopback for url in urls_in(*each.entry.peer_urls))
+        }
+        if len(tunnelled) > 1:
+            return []
+        remote = (each for each in self.others if each.installed.host != self.installed.host)
+        return [each for each in remote if self.expects(each) or each.expects(self)]
+
+    @property
+    def is_listed_elsewhere(self) -> bool:
+        """Tell whether `member update` has changed the peer URL of its first start."""
+        first = {url for name, url in self.first_peers if name == self.installed.name}
+        return bool(self.entry and first and first.isdisjoint(urls_in(*self.entry.peer_urls)))
+
+    def expects(self, other: MemberViews) -> bool:
+        name = other.installed.name
+        return name != self.installed.name and name in dict(self.first_peers)
+
+    @property
+    def uses_host_network(self) -> bool:
+        return self.installed.engine is None or self.installed.engine.address is None
+
+    @property
+    def address(self) -> str:
+        """Return the address at which other hosts can call it, if there is no doubt about it."""
+        host = self.installed.host
+        if self.installed.engine:  # the addresses of its host were not read
+            return host if self.uses_host_network and is_address(host) else ""
+        if len(self.seen.addresses) == 1:
+            return min(self.seen.addresses)
+        return host if host in self.seen.addresses else ""
+
+    def listener_for(self, url: MemberUrl) -> MemberUrl:
+        """etcd binds only addresses that its host has."""
+        return url if url.host in self.seen.addresses else replace(url, host="0.0.0.0")
 
     @property
     def has_moved_properly(self) -> bool:
@@ -160,9 +214,17 @@ class MemberViews:
         return bool(self.urls("initial-advertise-peer-urls")) or not self.peer_url.is_loopback
 
     @property
+    def client_port(self) -> int:
+        """Keep the port of its options, which its clients know. If they disagree, 2379 wins."""
+        names = ("listen-client-urls", "advertise-client-urls")
+        urls = urls_in(*(self.options.get(each, "") for each in names))
+        ports = [each.port for each in urls if each.port != self.peer_url.port]
+        return ports[0] if ports and 2379 not in ports else 2379
+
+    @property
     def client_url(self) -> MemberUrl:
         is_secure = self.value("cert-file") or is_on(self.options, "auto-tls")
-        usual = MemberUrl("https" if is_secure else "http", self.peer_url.host, 2379)
+        usual = MemberUrl("https" if is_secure else "http", self.peer_url.host, self.client_port)
         listeners = self.urls("listen-client-urls")
         votes = [
             *self.urls("advertise-client-urls"),
@@ -220,3 +282,10 @@ class MemberViews:
         value = self.options.get(option) or "not set"
         what = f"`{option}` is {value}, but {why}."
         return Mistake("CLU-070", what, "", {option: right or None}, **traits)
+
+
+def acquainted(members: list[MemberViews]) -> list[MemberViews]:
+    """Give each member the views of the others."""
+    for member in members:
+        member.others = [each for each in members if each is not member]
+    return members

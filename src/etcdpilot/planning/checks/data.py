@@ -123,7 +123,7 @@ def of_somebody(wanted: ClusterSpec, member: MemberSpec, host: HostObservation) 
 
 
 def lost_data(inputs: PlanningInput) -> dict[str, str]:
-    """Members that are down because their data is missing or too old, and what is wrong with it."""
+    """Members that are down because their data is missing, too old or not theirs, and which."""
     wanted, observed = inputs.wanted, inputs.observed
     found = {}
     elsewhere = data_elsewhere(wanted, observed)
@@ -138,9 +138,20 @@ def lost_data(inputs: PlanningInput) -> dict[str, str]:
             continue
         elif not host.data.has_member:
             found[member.name] = "missing"
+        elif owner := other_owner(inputs, member.name):
+            found[member.name] = f"that of {owner}"
         elif host.data.last_index < expected_index(inputs, member.name):
             found[member.name] = "older than when it was last observed"
     return found
+
+
+def other_owner(inputs: PlanningInput, name: str) -> str:
+    """Name the member whose data was copied or moved here. A start would give its ID two votes."""
+    ids, data = dict(inputs.recorded.member_ids), inputs.observed.reachable[name].data
+    if name not in ids or data.cluster_id != inputs.recorded.cluster_id:
+        return ""
+    owners = (plain_name(each) for each in ids if ids[each] == data.member_id != ids[name])
+    return next((each for each in owners if each != plain_name(name)), "")
 
 
 def crashing_members(inputs: PlanningInput) -> set[str]:

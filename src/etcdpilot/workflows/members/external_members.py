@@ -189,7 +189,29 @@ async def listens_at(urls: tuple[str, ...], name: str, context: ClusterContext) 
 
     evidence = await look_at_members(context.connection, effort=Effort.NONE)
     real = (real_peer_url(each, evidence) for each in evidence.members if each.name == name)
-    return any(str(url) in urls for url in real)
+    return any(str(url) in urls for url in real) or await host_serves(urls, name, context)
+
+
+async def host_serves(urls: tuple[str, ...], name: str, context: ClusterContext) -> bool:
+    """Tell whether the member listens at these URLs of its host too, as with 0.0.0.0.
+
+    That is no proof for https, because its certificate may lack the address.
+    """
+    from etcdpilot.model.etcd.peer_urls import may_lead_to, urls_in
+    from etcdpilot.observing.installed.host_views import with_host_view
+    from etcdpilot.workflows.change.peer_reach import has_own_network, try_connection
+
+    members = [each for each in context.installed if each.name == name]
+    if len(members) != 1 or has_own_network(members[0]):
+        return False
+    member = await with_host_view(members[0])
+    listeners = urls_in(*member.urls("listen-peer-urls"))
+    for url in urls_in(*urls):
+        is_own = url.scheme == "http" and url.host in (member.host, *member.seen.addresses)
+        if is_own and any(may_lead_to(url, each) for each in listeners):
+            barriers = [await try_connection(each, url) for each in context.installed]
+            return not any(barriers)
+    return False
 
 
 def find(context: ClusterContext, name: str) -> MemberSpec | None:
