@@ -76,7 +76,7 @@ def test_the_quorum_is_corrected_first_and_the_rejoin_waits_for_a_connection():
         pilot(lab, "repair --yes")
         members = etcdctl(lab, 1, "member list")
         assert "localhost" not in members and len(members.splitlines()) == 3
-        edit_files(lab.host("h2"), findings(lab)[0]["remedy"])
+        edit_files(findings(lab)[0], lab.host("h2"))
         lab.host("h2").run("cd /srv && docker compose up -d", timeout=300)
 
         lab.isolate("h2", keep=["ctl"])

@@ -64,5 +64,5 @@ def test_the_advice_leads_from_a_learner_of_others_to_a_healthy_cluster(site, se
 def test_certificates_are_renewed_beside_a_learner_of_others(begin):
     user = begin(members=1)
     learners.add_by_hand(user)
-    must(user, "pki renew")
+    assert "The new certificates are valid" in user.type("pki renew").text
     assert len(user.world.leader.store.members) == 2

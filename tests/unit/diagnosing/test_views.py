@@ -10,6 +10,9 @@ from pathlib import Path
 import pytest
 
 from etcdpilot.diagnosing.rules import diagnose
+from etcdpilot.diagnosing.views.findings import views_of
+from etcdpilot.diagnosing.views.member import Mistake
+from etcdpilot.diagnosing.views.together import checked_together
 from etcdpilot.lint.texts import Document
 from etcdpilot.model.edits import Rejoin, member_edits
 from etcdpilot.model.etcd.versions import Version
@@ -428,3 +431,44 @@ def test_the_member_list_outvotes_the_options_of_the_first_start(tmp_path, liste
     start = start_of(second, data={"stored": stored}, runs=True)
     findings = diagnose(all_down(start, installed=(second,)))
     assert any(each.rule == "CLU-070" for each in findings) is is_blamed
+
+
+def test_a_corrected_client_url_keeps_its_port(tmp_path: Path) -> None:
+    wrong = {
+        "listen-client-urls": "https://10.0.0.13:10805",
+        "advertise-client-urls": "https://localhost:10805",
+    }
+    first, *_ = with_second(tmp_path, member(tmp_path, 2, wrong), ENDS)
+    options = after_edits(tmp_path / "h2", first.remedy.edits).options
+    assert {options[each] for each in wrong} == {"https://10.0.0.12:10805"}
+
+
+@pytest.mark.parametrize(
+    ("changes", "of_third", "is_offered"),
+    [
+        ({"name": "m3"}, {}, False),
+        ({"initial-advertise-peer-urls": "https://10.0.0.13:2380"}, {}, False),
+        ({"initial-advertise-peer-urls": "https://localhost:2380"}, {}, False),
+        ({"snapshot-count": "9"}, {}, False),
+        ({"snapshot-count": "9"}, {"snapshot-count": "9"}, True),
+    ],
+)
+def test_a_correction_must_fit_those_of_the_others(tmp_path, changes, of_third, is_offered) -> None:
+    installed = tuple(member(tmp_path, n) for n in (1, 2, 3))
+    first, second, third = views_of(cluster_evidence(installed=installed))
+    own, other = (Mistake("CLU-070", "", "", each) for each in (changes, of_third))
+    (checked,) = checked_together({first: [], second: [own], third: [other]})[second]
+    assert (bool(checked.changes), bool(checked.todo)) == (is_offered, not is_offered)
+
+
+@pytest.mark.parametrize("local", [(1,), (1, 3)], ids=["one host", "tunnels between two"])
+def test_a_loopback_peer_url_is_reported_at_the_member_that_has_it(tmp_path, local) -> None:
+    installed = tuple(member(tmp_path, n) for n in (1, 2, 3))
+    entries = tuple(
+        replace(entry(n), peer_urls=(f"https://localhost:238{n}",)) if n in local else entry(n)
+        for n in (1, 2, 3)
+    )
+    starts = (start_of(installed[1], ENDS, data=EMPTY),)
+    evidence = cluster_evidence(dead(2), installed=installed, starts=starts, entries=Known(entries))
+    first, *_ = diagnose(evidence)
+    assert first.where == ("m1" if len(local) == 1 else "m2")

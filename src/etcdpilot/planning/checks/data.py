@@ -134,12 +134,12 @@ def lost_data(inputs: PlanningInput) -> dict[str, str]:
             continue
         if host.data.cluster_id in inputs.recorded.former_ids:
             found[member.name] = BEFORE
+        elif owner := other_owner(inputs, member.name):
+            found[member.name] = f"that of {owner}"
         elif host.runs:
             continue
         elif not host.data.has_member:
             found[member.name] = "missing"
-        elif owner := other_owner(inputs, member.name):
-            found[member.name] = f"that of {owner}"
         elif host.data.last_index < expected_index(inputs, member.name):
             found[member.name] = "older than when it was last observed"
     return found

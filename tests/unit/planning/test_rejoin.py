@@ -1,0 +1,64 @@
+"""The one order of a rejoin, and members that have the data of another."""
+
+from dataclasses import replace
+
+import pytest
+
+from etcdpilot.model.knowledge import Absent
+from etcdpilot.model.steps.member_steps import RemoveMember
+from etcdpilot.model.steps.step_facts import DataEffect, affected
+from etcdpilot.planning.checks.data import lost_data
+from etcdpilot.planning.converge.members import OwnJoiner
+from etcdpilot.planning.converge.membership import occupied_host_refusals
+from etcdpilot.planning.converge.rejoin import Departure, rejoin_steps
+from etcdpilot.planning.repair.volumes import VolumeJoiner
+from tests.unit.planning.checks.inputs import DATA, A, B, inputs, marker, running, status, stopped
+
+LEAVES = Departure((), RemoveMember(A, "a5", ""))
+OF_B = replace(DATA, member_id=f"{1001:x}")
+
+
+@pytest.mark.parametrize("leaves", [True, False])
+def test_the_data_of_a_voter_is_set_aside_only_after_its_removal(leaves):
+    given = inputs(states="dvv")
+    joiner = OwnJoiner(given.wanted.member(A), {}, given)
+    steps = list(rejoin_steps(given.observed.membership, [LEAVES] * leaves, joiner))
+    assert (steps[0] == LEAVES.removal) == leaves
+    assert (A in affected(steps, DataEffect.SETS_ASIDE)) == leaves
+
+
+@pytest.mark.parametrize(
+    ("states", "can_learn", "votes"),
+    [
+        ("dvv", True, False),
+        ("dvv", False, True),
+        ("vv", False, False),
+        ("vvvd", False, False),
+        ("dvvvd", False, True),
+    ],
+)
+def test_a_newcomer_votes_at_once_only_if_it_must_and_is_spare(states, can_learn, votes):
+    members = inputs(states=states).observed.membership
+    _, *steps = rejoin_steps(members, [LEAVES], VolumeJoiner(A, (), can_learn))
+    assert any(each.as_voter for each in steps) == votes
+
+
+@pytest.mark.parametrize(
+    ("host", "is_refused"),
+    [
+        (stopped(data=OF_B, marker=marker(member=A)), False),
+        (stopped(data=OF_B, marker=Absent()), False),
+        (running(data=OF_B, marker=marker(member=B)), True),
+        (running(data=OF_B, marker=Absent()), True),
+    ],
+    ids=["a copy", "a copy on an adopted host", "a second address", "that of an adopted host"],
+)
+def test_a_copy_of_its_data_does_not_make_a_member_the_owner_of_a_host(host, is_refused):
+    given = inputs(host, running(data=OF_B), states="-vv", answers=[None, status(1), status(2)])
+    assert any(occupied_host_refusals(given)) == is_refused
+
+
+@pytest.mark.parametrize(("data", "lost"), [(DATA, []), (OF_B, [A])])
+def test_no_member_starts_with_the_data_of_another(data, lost):
+    given = inputs(stopped(data=data), states="dvv", member_ids=((A, "a5"), (B, OF_B.member_id)))
+    assert list(lost_data(given)) == lost
