@@ -316,7 +316,7 @@ def on_this_machine(missing: cluster_selection.NoClusterFile) -> ExternalCluster
     or if this user cannot use it."""
     from etcdpilot.observing.installed.own_machine import (
         access_to,
-        choosing_url,
+        choice_line,
         find_own_members,
         has_engine,
         is_of_stranger,
@@ -356,7 +356,9 @@ def on_this_machine(missing: cluster_selection.NoClusterFile) -> ExternalCluster
         if selection().verb in ("doctor", "repair"):
             missing.advice = Remedy(missing.advice, search.last_resort)
     else:
-        ways = (f"    --endpoints {choosing_url(x)}    # {x.where}" for x in found[:MOST_SHOWN])
+        if len(found) > 1:
+            missing.what = f"This machine has members of {len(found)} clusters. {missing.what}"
+        ways = map(choice_line, found[:MOST_SHOWN])
         choice = "Choose one of the clusters that have members on this machine:"
         missing.advice = Remedy(choice, *ways, missing.advice)
     raise missing

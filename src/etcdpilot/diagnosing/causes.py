@@ -1,6 +1,6 @@
 """Puts a cause before its consequence, although the consequence is the more severe finding."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import quorum_of, standings_of_voters
@@ -69,6 +69,30 @@ def with_other_ca_first(found: list[Finding]) -> list[Finding]:
         else:
             rest.append(each)
     return [*causes, *rest]
+
+
+def without_accusing_others(found: list[Finding], evidence: ClusterEvidence) -> Iterator[Finding]:
+    """The CA that we trust is that of the named hosts. Unless one of their members belongs to a
+    quorum, it may be the wrong one."""
+    names = tuple(dict.fromkeys(each.name for each in evidence.installed))
+    urls = {url for x in evidence.installed for url in x.urls_or_default("advertise-client-urls")}
+    named = [each for each in evidence.members if each.name in names or each.url in urls]
+    is_doubtful = (
+        named and not evidence.pods and not any(each.signs.proves_quorum for each in named)
+    )
+    others = {each.name for each in evidence.members if is_doubtful and each not in named}
+    for finding in found:
+        member = finding.where.partition(" ")[0]
+        if finding.rule != "TLS-010" or member not in others:
+            yield finding
+            continue
+        compare = Remedy("Change nothing yet. Compare all hosts:", Command("doctor --host HOST…"))
+        yield replace(
+            finding.instead(compare),
+            where=listed(names),
+            what=f"Its CA has not signed the certificate that {member} shows. Either may be the wrong one.",
+            isolates=(),
+        )
 
 
 def merged(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from etcdpilot.diagnosing.cluster_state import CLUSTER, quorum_of, statuses_of
+from etcdpilot.diagnosing.cluster_state import CLUSTER, examination_of, quorum_of, statuses_of
 from etcdpilot.diagnosing.data_remedies import on_host
 from etcdpilot.diagnosing.start_faults import FailedMember, entries_of, failed_members
 from etcdpilot.diagnosing.thresholds import MANY_RESTARTS
@@ -83,13 +83,15 @@ def failing_servers(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 def lost_voters(idle: list[FailedMember], evidence: ClusterEvidence) -> Iterator[Finding]:
     """Take the voters from the data: a survivor that has restarted gives no member list."""
-    waiting = [each for each in idle if each.log.awaits_quorum]
+    waiting = [each for each in idle if each.log.awaits_quorum and not each.seen.resume]
     if not waiting or any(each.answers for each in evidence.members):
         return
     newest = max(waiting, key=lambda each: each.data.logged)
     voters = [each for each in newest.data.stored if not each.is_learner]
     read = {each.data.member_id for each in idle}
-    absent = tuple(sorted(x.name or as_hex(x.id) for x in voters if as_hex(x.id) not in read))
+    examined = {each.asked.name for each in idle if not isinstance(each.seen.data, Known)}
+    others = (x for x in voters if as_hex(x.id) not in read and x.name not in examined)
+    absent = tuple(sorted(each.name or as_hex(each.id) for each in others))
     if absent and 2 * len(absent) >= len(voters):
         yield Finding.critical(
             "CLU-003",
@@ -113,7 +115,7 @@ def blocked_starts(
     exits when its own first write fails. It recovers once the others have disarmed the alarm."""
     manager, has_quorum = evidence.manager, quorum_of(evidence).holds
     is_disarmed = has_quorum and all(each.rule != "DATA-005" for each in found)
-    blocked = [each for each in idle if each.data.is_full and not each.seen.listeners]
+    blocked = [each for each in idle if each.data.is_full and is_closed(each, evidence)]
     if not blocked or (isinstance(manager, K0s) and is_disarmed):
         return
     names, steps = tuple(each.name for each in blocked), manager.recovery
@@ -140,6 +142,14 @@ def blocked_starts(
         "With this alarm, k3s and RKE2 can hang before they start etcd, and k0s crash-loops.",
         steps,
     )
+
+
+def is_closed(member: FailedMember, evidence: ClusterEvidence) -> bool:
+    """Tell whether it is known not to listen: from its host, or else from its client port."""
+    if member.seen.listeners is not None:
+        return not member.seen.listeners
+    asked = (x for x in evidence.members if examination_of(x, evidence) == member.seen)
+    return not (member.seen.resume or any(x.answers or x.signs.client_port.accepts for x in asked))
 
 
 def larger_quota(blocked: list[FailedMember], evidence: ClusterEvidence) -> Iterator[Remedy]:

@@ -491,7 +491,7 @@ def is_left_behind(member: MemberEvidence, evidence: ClusterEvidence) -> bool:
         return False
     listed_ids = listed_ids_of(evidence)
     own_list = member.listed.value if isinstance(member.listed, Known) else ()
-    if own_list and listed_ids.isdisjoint(each.id for each in own_list):
+    if listed_ids.isdisjoint(each.id for each in own_list):
         return False
     statuses = (each for each in statuses_of(evidence).values() if each.member_id in listed_ids)
     return any(each.revision >= member.status.value.revision for each in statuses)

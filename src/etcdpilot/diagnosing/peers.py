@@ -192,6 +192,17 @@ def peers_apart(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def pairs_apart(evidence: ClusterEvidence) -> list[tuple[MemberEvidence, MemberEvidence]]:
+    pairs = unconnected_pairs(evidence)
+    return [pair for pair in pairs if not any(is_new(each, evidence) for each in pair)]
+
+
+def may_be_reconnecting(evidence: ClusterEvidence) -> bool:
+    """Tell whether a connection is missing only to a new process, or beside a full quorum."""
+    members = [each for pair in unconnected_pairs(evidence) for each in pair]
+    return any(is_new(each, evidence) or quorum_of(evidence).is_complete for each in members)
+
+
+def unconnected_pairs(evidence: ClusterEvidence) -> list[tuple[MemberEvidence, MemberEvidence]]:
     ids = {as_hex(each.entry.id): each for each in members_of(evidence) if each.entry is not None}
     by_name = {each.name: each for each in evidence.members}
     apart: dict[frozenset[str], tuple[MemberEvidence, MemberEvidence]] = {}
@@ -199,8 +210,7 @@ def pairs_apart(evidence: ClusterEvidence) -> list[tuple[MemberEvidence, MemberE
         for other, connected in metrics.connected:
             if not connected and other in ids and ids[other].answers:
                 apart.setdefault(frozenset((name, ids[other].name)), (by_name[name], ids[other]))
-    settled = (pair for pair in apart.values() if not any(is_new(x, evidence) for x in pair))
-    return [pair for pair in settled if not has_only_moved(*pair, evidence)]
+    return [pair for pair in apart.values() if not has_only_moved(*pair, evidence)]
 
 
 def is_new(member: MemberEvidence, evidence: ClusterEvidence) -> bool:

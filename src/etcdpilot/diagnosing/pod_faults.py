@@ -211,7 +211,10 @@ class PodAdviser:
             return False
         if has_untried_image(self.pods, failing_pods(evidence)):
             return False
-        fails = pod.script_step or (end and not self.log.version and not self.log.has_served)
+        is_before_etcd = isinstance(pod.log, Known) and not (
+            self.log.version or self.log.has_served
+        )
+        fails = pod.script_step or (end and is_before_etcd)
         if self.crash:
             fails = self.crash.fault not in OF_TEMPLATE_OR_DISK
         return bool(fails) and pod.has_had_its_chance(evidence.now)
@@ -261,6 +264,7 @@ class PodAdviser:
         elif pod.lacks_dns and used and used[1] != domain:
             real = domain or "the one after `svc.` in the /etc/resolv.conf of any pod"
             cause = f"its names in {used[1]} do not resolve. The cluster domain is {real}"
+            cause += "" if domain else ". If that is the same, DNS fails, and no value helps"
             values = [f"clusterDomain={domain or 'DOMAIN'}"]
         else:
             return None

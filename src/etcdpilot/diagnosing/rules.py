@@ -26,6 +26,7 @@ from etcdpilot.diagnosing.causes import (
     with_causes_first,
     with_certificates,
     with_other_ca_first,
+    without_accusing_others,
 )
 from etcdpilot.diagnosing.cluster_state import CLUSTER, has_steps_to_judge, with_workable_advice
 from etcdpilot.diagnosing.histories import with_histories, without_choosing_starts
@@ -123,7 +124,7 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
     found = with_pod_findings(found, evidence)
     if evidence.desired is None or not evidence.desired.restoring:
         found = with_histories(found, evidence)
-    found = with_other_ca_first(found)
+    found = with_other_ca_first(list(without_accusing_others(found, evidence)))
     found.sort(key=lambda each: each.rule != "CLU-050")  # it keeps started members apart
     found.sort(key=lambda each: each.rule != "CLU-014")  # `force-new-cluster` separates histories
     found = with_causes_on_hosts(found, evidence)

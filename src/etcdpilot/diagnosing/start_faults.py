@@ -33,10 +33,12 @@ from etcdpilot.model.reports.starts import (
     StartFault,
     StartQuestion,
 )
-from etcdpilot.model.spec.embedded_etcd import K0s
+from etcdpilot.model.sentences import listed as in_words
+from etcdpilot.model.spec.embedded_etcd import Embedded, K0s
 from etcdpilot.model.units import size
 
 WAL_FILE = 64 * 10**6  # etcd needs room for one at every start
+BEFORE_SERVING = (StartFault.PORT, StartFault.OPTION, StartFault.CERTIFICATE, StartFault.RELEASE)
 NOT_READ = DataReport()
 OPENED = ("/db", ".snap", ".snap.db", ".wal", ".tmp")  # by etcd; people leave copies beside them
 
@@ -203,7 +205,7 @@ def faults_of(member: FailedMember, evidence: ClusterEvidence) -> Iterator[Crash
     if member.must_keep_running and (crash := fault_while_running(member)):
         yield crash
         return
-    logged = logged_fault(member)
+    logged = logged_fault(member, evidence)
     of_data = data_fault(member, evidence)
     if member.seen.is_detached and (member.seen.resume or member.is_empty) and not evidence.managed:
         of_data = Crash("", StartFault.LOST_DATA, "its database or WAL was deleted")
@@ -217,7 +219,11 @@ def faults_of(member: FailedMember, evidence: ClusterEvidence) -> Iterator[Crash
     yield from filter(None, (around, of_data))
 
 
-def logged_fault(member: FailedMember) -> Crash | None:
+def logged_fault(member: FailedMember, evidence: ClusterEvidence) -> Crash | None:
+    """Return what is left of its last failure beside what was observed since.
+
+    This is the one place where an observation outranks the line with which a member has failed.
+    """
     log, seen = member.log, member.seen
     crash = member.failure
     if crash is None or member.changed_file:
@@ -226,13 +232,55 @@ def logged_fault(member: FailedMember) -> Crash | None:
     if crash.fault.spoils_data and crash.fault is not StartFault.LOST_DATA:
         place = f"{member.asked.data}/member"
         is_new = any(x.path == place and x.changed > log.written + LATER for x in seen.files)
-        if member.is_empty or (is_new and not member.data.unchecked and member.data.has_wal):
+        may_be_whole = member.data.has_wal or not isinstance(seen.data, Known)
+        if member.is_empty or (is_new and may_be_whole and not member.data.unchecked):
             return None
     if crash.fault is StartFault.LOST_DATA and member.entry and not member.entry.client_urls:
         return None if member.is_empty else crash  # it was added again
     if crash.fault is StartFault.PORT and seen.listeners == ():
         return None
-    return crash
+    if crash.line and crash.fault in BEFORE_SERVING and has_got_further(member, evidence):
+        return None
+    return failed_join(crash, evidence) if crash.entry.endswith("nobody-to-join") else crash
+
+
+def has_got_further(member: FailedMember, evidence: ClusterEvidence) -> bool:
+    """Tell whether the process that runs now has given us its status, and has logged no failure."""
+    asked, started = member_for(member.asked, evidence), member.seen.started
+    if asked is None or asked.signs.answer is None or started is None or not evidence.asked_at:
+        return False
+    is_same = started < evidence.asked_at.timestamp() - LATER
+    return is_same and max(member.log.written, member.log.failed_at) < started
+
+
+def failed_join(crash: Crash, evidence: ClusterEvidence) -> Crash:
+    """Its log says that nobody answers. Members that answer us in any way need no start."""
+    serving = tuple(each.name for each in evidence.members if isinstance(each.read, Known))
+    running = tuple(
+        each.name
+        for each in evidence.members
+        if each.answers or each.signs.refuses_tls or standing(each, evidence).runs_in_vain
+    )
+    if not (serving or running):
+        return crash
+    others = (
+        f"the serving cluster of {in_words(serving)}"
+        if serving
+        else f"the running etcd of {in_words(running)}"
+    )
+    return replace(
+        crash,
+        sentence=f"it tries to join, but cannot connect to {others}",
+        general_todo="Check their URLs in its `initial-cluster`, its peer certificate and CA, and that its host "
+        "reaches their peer ports.",
+    )
+
+
+def is_failed_join(member: FailedMember, evidence: ClusterEvidence) -> bool:
+    """Tell whether k3s or the like has added it as a member, and it has never taken part."""
+    is_awaited = member.entry is not None and not member.entry.client_urls
+    cannot_join = any(each.entry.endswith("nobody-to-join") for each in member.faults)
+    return isinstance(evidence.manager, Embedded) and (is_awaited or cannot_join)
 
 
 def explained_fault(crash: Crash, member: FailedMember) -> Crash:

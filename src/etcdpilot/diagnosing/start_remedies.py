@@ -3,6 +3,7 @@
 import re
 from dataclasses import replace
 
+from etcdpilot.diagnosing.cluster_state import quorum_of
 from etcdpilot.diagnosing.data_remedies import (
     LOOK_AT_ALL,
     adding,
@@ -17,6 +18,7 @@ from etcdpilot.diagnosing.options import is_on
 from etcdpilot.diagnosing.start_faults import (
     FailedMember,
     denied_path,
+    entries_of,
     is_full,
     is_unfounded,
     member_for,
@@ -34,6 +36,7 @@ from etcdpilot.diagnosing.unit_remedies import (
     service_edits,
     unit_repair,
 )
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct
 from etcdpilot.model.edits import (
     AccessEdit,
@@ -47,6 +50,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import Crash, StartFault
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.embedded_etcd import K0s
 from etcdpilot.model.spec.managers import Kubeadm
 
 OF_HOST = "Find what kills it, such as a watchdog. This finding clears after an hour of uptime."
@@ -130,6 +134,25 @@ def remedy_for(crash: Crash, member: FailedMember, evidence: ClusterEvidence) ->
     is_edited |= any(isinstance(each, FileEdit) for each in member_edits(repair))
     is_edited |= bool(member.asked.log.container) and crash.fault is StartFault.RELEASE
     return Remedy(repair, "Then start it:", start_commands(member, evidence, is_edited=is_edited))
+
+
+def after_failed_join(
+    crash: Crash, member: FailedMember, evidence: ClusterEvidence, manager: K0s
+) -> Remedy:
+    """k0s restarts its etcd by itself, so a way that opens is enough."""
+    urls = [url for each in entries_of(evidence) for url in each.peer_urls] or member.first_peers
+    first: Advice = (
+        f"Check that each controller reaches {listed(tuple(urls))}. These are their `peerAddress`: with several "
+        "interfaces, k0s may have taken the wrong one."
+    )
+    if not crash.entry.endswith("nobody-to-join"):
+        first = Remedy(Remedy(repair_of(crash, member, evidence)).parts)  # an edit implies a start
+    last: Advice = "If it cannot join as it is, follow the finding about the cluster."
+    if member.entry and quorum_of(evidence).holds:
+        last = Remedy(
+            "If it cannot join as it is:", Command("member replace {}", as_hex(member.entry.id))
+        )
+    return Remedy(first, manager.after_failed_join, last)
 
 
 def repair_of(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice:

@@ -1,7 +1,6 @@
 """Reports members that do not start, or crash-loop. That needs access to their hosts."""
 
 from collections.abc import Iterator
-from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import is_forming, quorum_of
 from etcdpilot.diagnosing.data_remedies import (
@@ -15,8 +14,18 @@ from etcdpilot.diagnosing.data_remedies import (
 )
 from etcdpilot.diagnosing.option_edits import change_options, installed_as, target_of
 from etcdpilot.diagnosing.options import is_on
-from etcdpilot.diagnosing.start_faults import FailedMember, failed_members, is_unfounded
-from etcdpilot.diagnosing.start_remedies import remedy_for, rescuing, start_commands
+from etcdpilot.diagnosing.start_faults import (
+    FailedMember,
+    failed_members,
+    is_failed_join,
+    is_unfounded,
+)
+from etcdpilot.diagnosing.start_remedies import (
+    after_failed_join,
+    remedy_for,
+    rescuing,
+    start_commands,
+)
 from etcdpilot.diagnosing.unit_remedies import service_edits
 from etcdpilot.libs.systemd_failures import failures
 from etcdpilot.model.advice import Act, Advice, Command, Remedy
@@ -27,6 +36,7 @@ from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import Crash, StartFault
 from etcdpilot.model.sentences import clean, listed
+from etcdpilot.model.spec.embedded_etcd import K0s
 from etcdpilot.model.spec.managers import Kubeadm
 
 DOWN, NO_ANSWER = "CLU-004", "CLU-022"
@@ -67,9 +77,7 @@ def with_failed_starts(found: list[Finding], evidence: ClusterEvidence) -> list[
     faults.sort(
         key=lambda each: each[1].fault.spoils_data and not can_be_rebuilt(each[0], evidence)
     )
-    causes = [
-        finding(member, as_observed(crash, evidence), failed, evidence) for member, crash in faults
-    ]
+    causes = [finding(member, crash, failed, evidence) for member, crash in faults]
     stopped = [
         only_stopped(x, evidence)
         for x in failed
@@ -85,21 +93,12 @@ def with_failed_starts(found: list[Finding], evidence: ClusterEvidence) -> list[
     own |= {f"{x.entry.id:x}": own[x.name] for x in failed if x.entry and x.name in own}
     # That a member is stopped explains no more than the finding that it does not answer.
     at = next((i for i, each in enumerate(found) if each.rule in (DOWN, NO_ANSWER)), len(found))
-    rest = [following(each, own, has_fault=bool(causes)) for each in found]
-    return [each for each in (*causes, *rest[:at], *stopped, *rest[at:]) if each is not None]
-
-
-def as_observed(crash: Crash, evidence: ClusterEvidence) -> Crash:
-    """Its log says that nobody answers. If others answer us, they need no start."""
-    serving = tuple(each.name for each in evidence.members if isinstance(each.read, Known))
-    if not serving or not crash.entry.endswith("nobody-to-join"):
-        return crash
-    return replace(
-        crash,
-        sentence=f"it tries to join, but cannot connect to the serving cluster of {listed(serving)}",
-        general_todo="Check their URLs in its `initial-cluster`, its peer certificate and CA, and that its host "
-        "reaches their peer ports.",
+    # Mending a failed join may be impossible, so the way back to a quorum stays.
+    has_fault = bool(causes) and not (
+        faults and all(is_failed_join(x, evidence) for x, _ in faults)
     )
+    rest = [following(each, own, has_fault=has_fault) for each in found]
+    return [each for each in (*causes, *rest[:at], *stopped, *rest[at:]) if each is not None]
 
 
 def following(found: Finding, own: dict[str, Finding], *, has_fault: bool) -> Finding | None:
@@ -140,10 +139,14 @@ def finding(
         remedy: Advice = data_remedy(member, failed, evidence)
     elif member.must_keep_running and not (member.works or member.seen.unmounted):
         remedy = Remedy("Do not restart it: only its process has its data.", rescuing(member))
+    elif isinstance(evidence.manager, K0s) and is_failed_join(member, evidence) and crash.line:
+        remedy = after_failed_join(crash, member, evidence, evidence.manager)
     else:
         remedy = remedy_for(crash, member, evidence)
     source = "systemd" if crash.failure in failures() else "Its log"
     why = f"{source} says: {crash.line}" if crash.line else "Its host shows this."
+    if crash.line and not member.works and is_unconfirmed(crash, member):
+        why += "\nIts host could not confirm that this still holds."
     if member.seen.unit.restarts:
         why = f"Restarts by systemd: {member.seen.unit.restarts}. {why}"
     elif member.loop:
@@ -161,6 +164,13 @@ def finding(
         why,
         remedy,
     )
+
+
+def is_unconfirmed(crash: Crash, member: FailedMember) -> bool:
+    """Tell whether the probe has failed that could show this cause to be gone."""
+    if crash.fault is StartFault.PORT:
+        return member.seen.listeners is None and not member.asked.log.container
+    return crash.fault.spoils_data and isinstance(member.seen.data, Unknown)
 
 
 def drift_behind(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> str:
@@ -235,7 +245,11 @@ def suspended(member: FailedMember, evidence: ClusterEvidence) -> Finding:
 
 
 def start_gaps(evidence: ClusterEvidence) -> Iterator[str]:
-    for member in (each for each in failed_members(evidence) if not each.works):
+    for member in failed_members(evidence):
+        if member.works:
+            if isinstance(member.seen.log, Unknown) and not member.seen.is_examined:
+                yield f"the files and restarts of {member.name}: {member.seen.log.why}"
+            continue
         if isinstance(member.seen.log, Unknown):
             yield f"the log of {member.name}: {member.seen.log.why}"
         if isinstance(member.seen.data, Unknown):

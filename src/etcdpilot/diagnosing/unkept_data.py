@@ -6,9 +6,11 @@ from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import ABOUT_RELEASES, standings_of_voters
 from etcdpilot.diagnosing.option_edits import file_edits, recreation
-from etcdpilot.diagnosing.start_faults import failed_members
+from etcdpilot.diagnosing.start_faults import FailedMember, denied_path, failed_members
 from etcdpilot.lint.compose_service import ServiceKey
 from etcdpilot.model.advice import Act, Command, Remedy
+from etcdpilot.model.etcd.releases import flaws_of, without_flaws
+from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
@@ -37,6 +39,7 @@ def with_unkept_data(found: list[Finding], evidence: ClusterEvidence) -> list[Fi
             continue  # only its process has its data, so there is nothing to move or to mount
         if engine := member.engine or member.seen.container:
             found = [x if x.where in others else without_loss(x, engine) for x in found]
+            found = [x if x.where in others else with_image(x, member, engine) for x in found]
         if not (engine and engine.unkept) or member.name in misplaced:
             continue
         place, own = engine.unkept[0], failed.get(member.name)
@@ -55,7 +58,8 @@ def with_unkept_data(found: list[Finding], evidence: ClusterEvidence) -> list[Fi
         )
         is_paused = own is not None and "unpause" in own.seen.resume
         steps = moving(member, engine, has_data=has_data, is_paused=is_paused)
-        urgent.append(finding.instead(Remedy(member.host and f"On {member.host}:", steps)))
+        finding = finding.instead(Remedy(member.host and f"On {member.host}:", steps))
+        (waiting if fails_for_mounted_file(own, engine) else urgent).append(finding)
     return [*urgent, *found, *waiting]
 
 
@@ -80,9 +84,29 @@ def without_loss(finding: Finding, engine: Engine) -> Finding:
         return finding
     if is_inside or (engine.stop_deletes_data and restarts(remedy)):
         return finding.instead(f"First follow the finding {NO_VOLUME}.")
-    if finding.rule in ABOUT_RELEASES and (engine.is_lasting or engine.unkept):
-        return finding.reworded(Remedy(remedy, engine.with_changes))
     return finding
+
+
+def with_image(finding: Finding, member: InstalledMember, engine: Engine) -> Finding:
+    """Say how a container gets another release. Its diff is no edit: `repair` upgrades nothing."""
+    if finding.rule not in ABOUT_RELEASES or not (engine.is_lasting or engine.unkept):
+        return finding
+    change = Remedy(f"Change the `image` of {engine.unit}, which is {engine.image}.")
+    tagged = re.fullmatch(r"(.+:v?)(3\.\d+\.\d+)", engine.image)
+    is_flawed = tagged and finding.rule == "VER-001" and flaws_of(Version.parse(tagged[2]))
+    if tagged and is_flawed and engine.service and not engine.is_bitnami:
+        image = f"{tagged[1]}{without_flaws(Version.parse(tagged[2]))}"
+        edits = file_edits(member, ServiceKey(member.files, "image").with_value(image))
+        change = Remedy(Remedy(*edits).parts) or change
+    return finding.reworded(Remedy(finding.remedy, change, engine.with_changes))
+
+
+def fails_for_mounted_file(member: FailedMember | None, engine: Engine) -> bool:
+    """Tell whether it has never served, and can be cured without a new container."""
+    if member is None or not member.failure or member.log.has_served or engine.stop_deletes_data:
+        return False
+    files = (path for name, path in member.asked.options.items() if name.endswith("-file"))
+    return denied_path(member.failure) in filter(None, map(engine.inside, files))
 
 
 def mount_in_unit(engine: Engine) -> str:

@@ -59,6 +59,7 @@ from etcdpilot.workflows.doctor.diagnose import (
     with_cause,
     with_recent_certificates,
 )
+from tests.unit.diagnosing.failed_probes import invented_causes
 from tests.unit.doctor_evidence import (
     CLUSTER_ID,
     DAY,
@@ -770,6 +771,11 @@ def test_the_first_finding_is_the_cause_of_the_fault(fault: str) -> None:
     found = diagnose(evidence)
     assert [(each.rule, each.where) for each in found[:1]] == [(rule, where)]
     assert found[0].what.endswith(".") and found[0].remedy
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+def test_a_failed_probe_adds_no_cause_to_the_fault(fault: str) -> None:
+    assert list(invented_causes(FAULTS[fault][0])) == []
 
 
 def test_a_healthy_cluster_has_no_findings() -> None:

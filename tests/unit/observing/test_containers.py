@@ -9,13 +9,14 @@ import yaml
 
 from etcdpilot.diagnosing.option_edits import change_options, recreation
 from etcdpilot.diagnosing.rules import diagnose
-from etcdpilot.diagnosing.unkept_data import moving
+from etcdpilot.diagnosing.unkept_data import moving, with_image
 from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.lint.compose_service import ServiceKey
 from etcdpilot.lint.member_files import MemberFiles
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import HostFailed
+from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.starts import ListedFile
 from etcdpilot.model.spec.certificates import Purpose
 from etcdpilot.model.state.installed import FileRole, HostView, StartFile
@@ -410,3 +411,16 @@ async def test_peer_certificates_that_nobody_verifies_are_not_judged(more, count
     ports = tuple(port_at("m2", Purpose.PEER, ["https://127.0.0.1:1"]))
     report = await look_at_external_certificates("c1", ports, None, NOW, members)
     assert len([each for each in report.gaps if "peer port" in str(each)]) == count
+
+
+async def test_a_flawed_release_gets_a_diff_of_the_image_but_no_edit():
+    (member,) = found("etcd", "--data-dir=/d", labels=PROJECT, config="etcd abc data", source=NAMED)
+    file = StartFile(
+        "/p/compose.yml", FileRole.COMPOSE, "services:\n  etcd:\n    image: etcd:v3.5.16\n", "etcd"
+    )
+    engine = replace(member.engine, image="etcd:v3.5.16")
+    finding = Finding.warning("VER-001", member.name, "It has bugs.", "", "Upgrade.")
+
+    remedy = with_image(finding, replace(member, files=(file,)), engine).remedy
+
+    assert "+     image: etcd:v3." in str(remedy) and not remedy.edits

@@ -84,6 +84,8 @@ class MemberViews:
         """Tell whether it has tried to work, in vain. A member that was stopped has not."""
         runs = self.failed is None or self.failed.seen.runs is not False
         runs &= self.installed.engine is None or self.installed.engine.is_up
+        if self.failed and not self.failed.seen.is_examined:  # it may be stopped or suspended
+            runs &= self.state.runs_in_vain
         return self.crash is not None or (runs and not self.state.answers)
 
     @property

@@ -46,6 +46,16 @@ def losses(
     chosen: Survivor, logs: Mapping[str, LogEnd], voters: Collection[str] = ()
 ) -> Iterator[str]:
     """What a recovery from `chosen` lacks, a sentence for each."""
+    gaps = list(gaps_in(chosen, logs, voters))
+    if gaps and chosen.certain == chosen.doubtful == 0:
+        yield (
+            f"No key is left in the data of {chosen.name}, so the cluster would be empty. "
+            "A repair can take a backup instead: --backup FILE."
+        )
+    yield from gaps
+
+
+def gaps_in(chosen: Survivor, logs: Mapping[str, LogEnd], voters: Collection[str]) -> Iterator[str]:
     if chosen.lost:
         ranges = [str(a) if a == b else f"{a} to {b}" for a, b in chosen.lost[:MOST_RANGES]]
         more = ", and more" if chosen.lost[MOST_RANGES:] else ""

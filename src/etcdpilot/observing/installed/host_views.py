@@ -7,7 +7,8 @@ from dataclasses import replace
 from itertools import product
 
 from etcdpilot.hosts.failed_start_scripts import TLS_FILES
-from etcdpilot.hosts.script_output import answers
+from etcdpilot.hosts.same_process import SAME_PROCESS
+from etcdpilot.hosts.script_output import complete_answers
 from etcdpilot.model.addresses import is_address
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.etcd.peer_urls import urls_in
@@ -35,9 +36,10 @@ for name; do
     [ $? = 2 ] && say unresolved "$name" || say name "$name" answer "$answer"
 done
 [ -d "/proc/$pid" ] || [ -z "$unit" ] || pid=$(systemctl show --value -p MainPID -- "$unit")
-cd "/proc/$pid" &&
-    sed -zn '/^ETCD_/s/^/variable\x00/p' environ && sed -z 's/^/word\x00/' cmdline
-exit 0
+life_of "$pid" && cd "/proc/$pid" &&
+    sed -zn '/^ETCD_/s/^/variable\x00/p' environ && sed -z 's/^/word\x00/' cmdline &&
+    still_runs "$pid" "$life" && say same yes
+say end yes
 """
 
 
@@ -50,8 +52,9 @@ async def with_host_view(member: InstalledMember) -> InstalledMember:
     pid = str(member.process.pid if member.process else 0)
     arguments = (member.data.rstrip("/"), member.directory, member.log.unit, pid, *names)
     try:
-        said = answers(await member.machine.run("looking at its etcd", SCRIPT, *arguments))
-    except HostFailed:
+        printed = await member.machine.run("looking at its etcd", SAME_PROCESS + SCRIPT, *arguments)
+        said = complete_answers(printed)
+    except (HostFailed, ValueError):
         return member
     variables = dict(each.partition("=")[::2] for each in said["variable"])
     options = environment_options(variables) | flag_options(tuple(said["word"][1:]))
@@ -63,7 +66,7 @@ async def with_host_view(member: InstalledMember) -> InstalledMember:
         data_folders=frozenset(said["data"]),
         resolved=dict(zip(said["name"], said["answer"], strict=True)),
         log_files=len(said["log"]),
-        running=options if is_comparable else None,
+        running=options if is_comparable and said["same"] else None,
         container=member.seen.container,
     )
     if member.engine:

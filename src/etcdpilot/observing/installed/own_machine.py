@@ -99,6 +99,16 @@ def choosing_url(etcd: InstalledMember) -> str:
     return f"{etcd.engine.unit}:{DEFAULT_PORT}" if etcd.engine else client_url(etcd)
 
 
+def choice_line(etcd: InstalledMember) -> str:
+    """Return the option that selects its cluster, and what the search has seen of its state."""
+    state = ", running" if etcd.process else ""
+    if engine := etcd.engine:
+        state = ", running" if engine.is_up else ", stopped"
+        if engine.is_up and engine.has_failed:
+            state = ", has restarted or is paused"
+    return f"    --endpoints {choosing_url(etcd)}    # {etcd.where}{state}"
+
+
 def access_to(etcd: InstalledMember) -> ClientAccess | None:
     """For a member on this machine. The other members are asked only if this one does not answer:
     the list may be old."""

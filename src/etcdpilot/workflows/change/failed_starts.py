@@ -4,11 +4,17 @@ get only a glance, unless they have just started or that shows signs of a fault.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Iterator
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from functools import wraps
+from typing import TYPE_CHECKING, Any, ParamSpec
 
-from etcdpilot.diagnosing.cluster_state import examination_of, standing
+from etcdpilot.diagnosing.cluster_state import (
+    STARTING_SECONDS,
+    examination_of,
+    is_restarting,
+    standing,
+)
 from etcdpilot.diagnosing.start_faults import entries_of, has_run_less, member_for
 from etcdpilot.diagnosing.thresholds import JUST_STARTED, MANY_RESTARTS
 from etcdpilot.etcd.probe_deadlines import scaled
@@ -27,6 +33,32 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 GLANCE_SECONDS = 5.0
+Arguments = ParamSpec("Arguments")
+
+
+def again_after_restart(
+    diagnose: Callable[Arguments, Coroutine[Any, Any, Diagnosis]],
+) -> Callable[Arguments, Coroutine[Any, Any, Diagnosis]]:
+    """Repeat a diagnosis once if its probes have met different processes of one member."""
+
+    @wraps(diagnose)
+    async def settled(*arguments: Arguments.args, **options: Arguments.kwargs) -> Diagnosis:
+        first = await diagnose(*arguments, **options)
+        if not has_met_restart(first.evidence):
+            return first
+        await asyncio.sleep(STARTING_SECONDS)
+        return await diagnose(*arguments, **options)
+
+    return settled
+
+
+def has_met_restart(evidence: ClusterEvidence) -> bool:
+    from etcdpilot.diagnosing.peers import may_be_reconnecting  # `status` has to be quick
+
+    if evidence.desired and evidence.desired.is_changing:
+        return False
+    is_any_restarting = any(is_restarting(each, evidence) for each in evidence.members)
+    return is_any_restarting or may_be_reconnecting(evidence)
 
 
 async def with_installed_starts(

@@ -36,7 +36,7 @@ from etcdpilot.observing.installed.host_addresses import HostAddresses
 from etcdpilot.observing.installed.installations import MENTIONS, USUAL_FILES
 from etcdpilot.observing.installed.own_machine import (
     access_at,
-    choosing_url,
+    choice_line,
     client_url,
     endpoints_of,
     members_at,
@@ -269,7 +269,7 @@ def chosen_members(
                 f"{each.machine.name} has members of {len(clusters)} clusters.",
                 remedy=Remedy(
                     "Choose one, with one more option:",
-                    *(f"    --endpoints {choosing_url(x)}    # {x.where}" for x in clusters),
+                    *map(choice_line, clusters),
                 ),
             )
     return members

@@ -48,7 +48,7 @@ from etcdpilot.observing.members.signs import with_own_signs, with_reported_sign
 from etcdpilot.observing.members.silent_members import without_waiting_again
 from etcdpilot.state.records import IMPORTING
 from etcdpilot.state.stopped_members import recorded_stops
-from etcdpilot.workflows.change.failed_starts import with_managed_starts
+from etcdpilot.workflows.change.failed_starts import again_after_restart, with_managed_starts
 from etcdpilot.workflows.change.inventory import Inventory, is_in_doubt, with_copies
 from etcdpilot.workflows.change.returned_members import (
     HOST_SECONDS,
@@ -158,6 +158,7 @@ def with_recorded_members(
     return replace(evidence, members=tuple(with_reported_signs(each, members) for each in members))
 
 
+@again_after_restart
 async def diagnose_cluster(
     context: ClusterContext,
     earlier: Diagnosis | None = None,

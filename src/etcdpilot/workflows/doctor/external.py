@@ -35,7 +35,7 @@ from etcdpilot.observing.members.external import require_permission
 from etcdpilot.observing.members.silent_members import without_waiting_again
 from etcdpilot.observing.probes.served_certificates import ports_of
 from etcdpilot.rendering.process_options import command_line_options
-from etcdpilot.workflows.change.failed_starts import with_installed_starts
+from etcdpilot.workflows.change.failed_starts import again_after_restart, with_installed_starts
 from etcdpilot.workflows.change.inventory import is_in_doubt, with_copies
 from etcdpilot.workflows.context.external import open_endpoints
 from etcdpilot.workflows.doctor.diagnose import (
@@ -53,6 +53,7 @@ from etcdpilot.workflows.doctor.earlier_repairs import with_earlier_repairs
 EACH_TIME = ("CLU-011", "CLU-018", "TLS-021")  # unlike the other findings about certificates
 
 
+@again_after_restart
 async def diagnose_external_cluster(
     config: ClientConfig,
     name: str = "",

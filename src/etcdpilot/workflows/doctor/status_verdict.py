@@ -159,6 +159,21 @@ def times_out(row: MemberRow, status: Status) -> bool:
     return is_silent and signs.client_port in (Port.HANGS, Port.NO_CONNECTION)
 
 
+def with_explained_silence(status: Status, diagnosis: Diagnosis) -> Status:
+    """A mute client port suggests a missing leader, unless the diagnosis knows another reason."""
+    from etcdpilot.diagnosing.cluster_state import standings_of_voters
+
+    voters, rows = standings_of_voters(diagnosis.evidence), []
+    for row in status.members:
+        state = voters.get(row.name, Standing.NO_LEADER)
+        if row.state == Standing.NO_LEADER.word and state in (Standing.SILENT, Standing.UNSEEN):
+            mute = ("its client port does not answer",)
+            row = replace(row, state=state.word, works=state.works, errors=mute)
+            status = replace(status, quorum=diagnosis.quorum)
+        rows.append(row)
+    return replace(status, members=tuple(rows))
+
+
 async def diagnosed(
     status: Status,
     look: Callable[[], Awaitable[Status]],
@@ -171,8 +186,11 @@ async def diagnosed(
         meanwhile(status)
     try:
         diagnosis = await diagnose()
-        if may_be_electing and diagnosis.quorum.holds:
+        has_recovered = diagnosis.quorum.is_complete and not status.quorum.is_complete
+        if has_recovered or (may_be_electing and diagnosis.quorum.holds):
             status = await look()
+        elif may_be_electing:
+            status = with_explained_silence(status, diagnosis)
         return replace(status.judged_by(diagnosis.findings), diagnosis=diagnosis)
     except EtcdpilotError as error:  # such as a damaged record that the members do not need
         return replace(status, undiagnosed=error.what)
