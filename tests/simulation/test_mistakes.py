@@ -21,6 +21,18 @@ def test_a_misspelled_option_of_etcd_stops_changes_but_not_a_look(begin):
     assert [user.type(each).code for each in ("plan", "apply", "restart")] == [2, 2, 2]
 
 
+def test_a_mistake_in_the_file_leaves_a_way_to_a_diagnosis(begin):
+    user = begin()
+    with user.site.editing() as document:
+        document["backup"]["schedul"] = "daily"
+    assert "Does it serve?" in user.type("doctor").text
+    with user.site.editing() as document:
+        document["tsl"] = {}
+    for command in ("doctor", "repair"):
+        refused = user.type(command)
+        assert refused.code == 2 and user.members[2]["host"] in refused.text.split("--host")[1]
+
+
 def test_an_empty_list_of_recipients_is_reported_by_a_plan_and_by_a_backup(begin):
     user = begin()
     with user.site.editing() as document:

@@ -1,6 +1,7 @@
 """Loads a cluster file, or reports all its problems with their lines. This is slow,
 so `cache.py` keeps the result."""
 
+from copy import deepcopy
 from pathlib import Path as FilePath
 
 from pydantic import ValidationError
@@ -12,7 +13,7 @@ from etcdpilot.clusterfile.external import check_external, external_spec, is_ext
 from etcdpilot.clusterfile.loaded import Loaded
 from etcdpilot.clusterfile.messages import explain_errors
 from etcdpilot.clusterfile.options import fill_options
-from etcdpilot.clusterfile.partial_parse import parse_readable_part
+from etcdpilot.clusterfile.partial_parse import parse_readable_part, remove_at
 from etcdpilot.clusterfile.pods import with_counted_members
 from etcdpilot.clusterfile.report import Path, Report, path_text
 from etcdpilot.clusterfile.schema import ClusterFile
@@ -28,6 +29,7 @@ SCHEMA_HINT = (
     + Command("init HOST…")
     + " prints a complete cluster file."
 )
+SIDE_SECTIONS = ("backup", "upkeep", "consumers")
 WITHOUT_KEYS = {
     "encrypt-to": "backups are not encrypted",
     "recovery-key": "backups contain no copy of the state directory",
@@ -39,10 +41,14 @@ def load(
     text: str, file_name: str = "cluster.yaml", folder: str = ".", *, skips_options: bool = False
 ) -> Loaded:
     """Load a cluster file from its text. Raises SpecError with all its problems. Paths in the text
-    are relative to `folder`."""
+    are relative to `folder`. `skips_options`: for a look, ignore wrong options of etcd, and
+    mistakes in the sections that do not say where the members are."""
     tree = _tree(text, file_name)
     report = Report(skips_options=skips_options)
     spec = _checked(tree, str(FilePath(folder).absolute()), report)
+    while skips_options and _removes_side_mistakes(tree, report):
+        report = Report(skips_options=True)
+        spec = _checked(tree, str(FilePath(folder).absolute()), report)
 
     def in_order(
         found: list[tuple[Path, str]], *placed: tuple[Path, Mark, str]
@@ -56,6 +62,16 @@ def load(
         many = "one problem" if len(problems) == 1 else f"{len(problems)} problems"
         raise SpecError(f"{file_name} has {many}.", problems=problems)
     return Loaded(spec, in_order(report.warnings))
+
+
+def _removes_side_mistakes(tree: YamlTree, report: Report) -> bool:
+    """Remove the wrong values, or else their sections. Tell whether anything was removed."""
+    assert isinstance(tree.value, dict)
+    before = deepcopy(tree.value)
+    for path, _ in report.problems:
+        if path and path[0] in SIDE_SECTIONS:
+            remove_at(tree.value, path)
+    return tree.value != before
 
 
 def _tree(text: str, file_name: str) -> YamlTree:

@@ -27,7 +27,7 @@ from etcdpilot.workflows.context.dry_run import IS_DRY_RUN
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.context.state_places import state_of
 
-# The ends of the commands that work although the file has an option that etcd does not know.
+# The ends of the commands that work although the file has a mistake without bearing on them.
 ONLY_LOOK = (
     *(" status", " doctor", " health", " logs", " top", " journal", " member list"),
     *(" backup list", " kv get", " kv ls"),
@@ -62,7 +62,7 @@ def select_cluster(
             select(Selection())  # so that the advice repeats the arguments
             name_own_etcd(missing, get_current_context().command_path)
         raise
-    wanted, warnings = read(path)
+    wanted, warnings = read(path, state)
     if resource := resource_of(wanted):  # its spec may have changed since
         return select_cluster(resource, None)
     if path.is_symlink() and is_link_to_cluster(path, wanted):
@@ -258,21 +258,31 @@ def default_state(path: Path, name: str) -> Path:
     return folder if is_local and not (beside / "identity.json").exists() else beside
 
 
-def read(path: Path) -> tuple[ClusterSpec, tuple[Problem, ...]]:
+def read(path: Path, state: str | None = None) -> tuple[ClusterSpec, tuple[Problem, ...]]:
     from etcdpilot.workflows.context.cluster_file import read_file
 
     try:
         return read_file(path)
     except SpecError as error:
         ctx = get_current_context(silent=True)
-        if not (error.problems and ctx and ctx.command_path.endswith(ONLY_LOOK)):
+        if not (error.problems and ctx and ctx.command_path.endswith((*ONLY_LOOK, " repair"))):
             raise
         from etcdpilot.workflows.context.cluster_file import read_without_wrong_options
 
         try:
             found = read_without_wrong_options(path)
         except SpecError:
+            if ctx.info_name in ("doctor", "status", "repair"):
+                from etcdpilot.console.unusable_file import doctor_without
+
+                error.advice = Remedy(error.advice, doctor_without(path, state))
             raise error from None
+        if ctx.info_name == "repair":  # it would save its backups by the wrong settings
+            select_file(path, Path(state) if state else None)
+            error.advice = Remedy(
+                "Correct the file first. This works meanwhile:", Command("doctor")
+            )
+            raise
         for problem in error.problems:
             say(f"! {clean(str(problem))}", err=True)
         return found

@@ -82,8 +82,8 @@ def require_own_places(wanted: ClusterSpec) -> None:
 
 
 def read_without_wrong_options(path: Path) -> tuple[ClusterSpec, tuple[Problem, ...]]:
-    """Read it for a command that only looks. In an outage, a misspelled option of etcd must not
-    stop that. SpecError for every other problem. The result is never cached."""
+    """Read it for a command that only looks. In an outage, a mistake that has no bearing on the
+    look must not stop it. SpecError for every other problem. The result is never cached."""
     from etcdpilot.clusterfile.load import load
 
     loaded = load(read_text(path), str(path), str(folder_of(path)), skips_options=True)
