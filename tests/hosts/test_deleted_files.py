@@ -34,6 +34,7 @@ def test_a_service_is_not_restarted_on_an_older_copy_of_its_data(three_hosts, tm
 
     assert "would lose its data" in site.run("restart", "--yes", code=3).stderr
     assert "/var/lib/etcd.old/member/" in site.run("doctor", code=1).stdout
+    assert "DATA-021" in site.run("status", code=1).stdout
 
     host.run("cd /var/lib; rm etcd; mv etcd.old etcd")
     site.run("restart", "--yes")

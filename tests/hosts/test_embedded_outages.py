@@ -280,6 +280,8 @@ def test_a_deleted_first_server_that_restarts_empty_does_not_accuse_the_others(b
     until(lambda: second.run(delete, check=False).returncode == 0, 60)
     wait_for_voters(emptied, "k3s", 1)
 
+    alone, *_ = problems_over_ssh(user.site, [emptied])
+    assert alone["rule"] == "DATA-031" and "doctor --host" in alone["commands"][0]["line"]
     for hosts in (user.hosts[::-1], user.hosts):
         split, *others = problems_over_ssh(user.site, hosts)
         assert split["rule"] == "CLU-002"

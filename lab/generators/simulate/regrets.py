@@ -85,6 +85,7 @@ def move_by_hand(user, verb, place, member):
     if place.startswith("/"):
         machine.data.setdefault(path, None)
     if verb == "put-back":  # the promises follow one history
+        user.notes.add(verb)
         world.promises.acknowledged &= data.store.writes
     world.settle()
 

@@ -69,7 +69,7 @@ security() {
 
 # Start and Register in pkg/etcd/etcd.go: without a WAL and a server, it begins a new cluster.
 configure() {
-    [ ! -e "$db/etcd/tombstone" ] || mv "$db/etcd" "$db/etcd-old-$(date +%s)"
+    [ ! -e "$db/etcd/tombstone" ] || mv "$db/etcd" "$db/etcd-backup-$(date +%s)"
     mkdir -p "$db/etcd" "$db/snapshots" && chmod 700 "$db/etcd" && rm -f "$db/reset-flag"
     [ -s "$db/etcd/name" ] || new_name >"$db/etcd/name"
     name=$(cat "$db/etcd/name") && setting token >"$top/token"

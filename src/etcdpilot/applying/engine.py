@@ -8,6 +8,7 @@ from typing import Protocol
 from etcdpilot.model.errors import EtcdpilotError, LockLost, StalePlanError
 from etcdpilot.model.plans import events
 from etcdpilot.model.plans.plans import Plan, PlannedStep
+from etcdpilot.model.plans.runs import out_of_service
 from etcdpilot.model.state.locks import Progress
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.steps.step_facts import Trait
@@ -56,7 +57,9 @@ async def carry_out(
     """
     yield events.Planned(len(plan.steps))
     for number, planned in enumerate(plan.steps, 1):
-        progress = Progress(number, len(plan.steps), planned.step.title)
+        progress = Progress(
+            number, len(plan.steps), planned.step.title, out_of_service(plan, planned)
+        )
         observed = await look_before(planned, progress, executor)
         if observed != planned.relies_on and not came_up_meanwhile(planned, observed):
             executor.note("stale", planned.step, f"relied on {planned.relies_on}, saw {observed}")

@@ -24,12 +24,14 @@ from etcdpilot.files.write_behind import WriteBehind
 from etcdpilot.libs.snapshot.arrival import Arrival
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.mvcc import live_count
+from etcdpilot.libs.snapshot.samples import last_puts
 from etcdpilot.libs.snapshot.trailer import Trailer
 from etcdpilot.libs.snapshot.values import Expected, KeysCompared, Manifest, Verdict
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.reports.progress import DownloadProgress, report
+from etcdpilot.model.spec.backups import LastWrite
 from etcdpilot.model.state.generations import Outdatedness
 from etcdpilot.observing.clock import Clock
 
@@ -49,6 +51,7 @@ class Saved:
     warnings: tuple[str, ...] = ()
     keys_compared: KeysCompared = KeysCompared.NOT
     copy: str = ""  # its URL in the second store
+    last_write: LastWrite | None = None
 
 
 async def save_to_store(
@@ -66,6 +69,7 @@ async def save_to_store(
     await store.require_usable()
     with drafts_in(store.drafts(), store.keyring.sealing()) as drafts:
         manifest, verdict = await _take(connection, member, cluster, drafts, clock)
+        last_write = last_write_in(drafts.plain.path)
         export = await v2(manifest)
         outdated = await outdated_check if outdated_check else None
         manifest = with_origin(manifest, store.keyring, outdated.cluster_ids if outdated else None)
@@ -73,7 +77,20 @@ async def save_to_store(
         manifest, v2_file = drafts.finished(manifest, export.content)
         fresh = await keep_backup(store, manifest, drafts.stored.path, v2_file)
     where = f"{store.url}/{manifest.snapshot_name}"
-    return Saved(manifest, where, verdict.notes, fresh, export.warnings, verdict.keys_compared)
+    return Saved(
+        manifest,
+        where,
+        verdict.notes,
+        fresh,
+        export.warnings,
+        verdict.keys_compared,
+        last_write=last_write,
+    )
+
+
+def last_write_in(snapshot: Path) -> LastWrite | None:
+    with BoltFile.open(snapshot) as database:
+        return next(map(LastWrite.of, last_puts(database)), None)
 
 
 def unused_name(file: Path) -> Path:
@@ -112,6 +129,7 @@ async def save_to_file(
             )
     with drafts_in(file.absolute().parent, sealing) as drafts:
         manifest, verdict = await _take(connection, member, cluster, drafts, clock)
+        last_write = last_write_in(drafts.plain.path)
         export = await v2(manifest)
         manifest, v2_file = drafts.finished(replace(manifest, v2=export.copy), export.content)
         try:
@@ -126,7 +144,15 @@ async def save_to_file(
             for path in (file, v2_place):  # otherwise, this name could not be used again
                 path.unlink(missing_ok=True)
             raise not_written(file, error) from None
-    return Saved(manifest, str(file), verdict.notes, True, export.warnings, verdict.keys_compared)
+    return Saved(
+        manifest,
+        str(file),
+        verdict.notes,
+        True,
+        export.warnings,
+        verdict.keys_compared,
+        last_write=last_write,
+    )
 
 
 async def _take(

@@ -53,7 +53,9 @@ async def judge_status(
         config = chosen.config()
         status = await status_verdict.judged_external_cluster(config, chosen.name, meanwhile)
         diagnosis = status.diagnosis and await with_external_step(config, status.diagnosis)
-        return replace(status, next_step=diagnosis.next_step) if diagnosis else status
+        if diagnosis is None:
+            return status
+        return replace(status.judged_by(diagnosis.findings), next_step=diagnosis.next_step)
     async with logged_in(chosen, external) as context:
         return await advised_status(chosen, context, meanwhile)
 

@@ -10,7 +10,13 @@ from typing import Any, NoReturn
 import click
 
 from etcdpilot.console.advice import selection, shown
-from etcdpilot.console.documents import fields_of, finding_document, line, next_step_document
+from etcdpilot.console.documents import (
+    change_document,
+    fields_of,
+    finding_document,
+    line,
+    next_step_document,
+)
 from etcdpilot.console.status import left_to_do, next_step_text, notes_text, quorum_text
 from etcdpilot.console.text import clean, mark, more_about, wrapped
 from etcdpilot.diagnosing.log_events import side_notes
@@ -52,6 +58,7 @@ def answers_of(diagnosis: Diagnosis) -> HealthAnswers:
 def diagnosis_document(diagnosis: Diagnosis, cluster: Selection | None = None) -> dict[str, Any]:
     return {
         "health": answers_document(answers_of(diagnosis)),
+        "running_change": change_document(diagnosis.change),
         "findings": [finding_document(finding, cluster) for finding in diagnosis.findings],
         "next_step": next_step_document(diagnosis.next_step, cluster),
         "unchecked": [rendered(each, cluster or selection()) for each in diagnosis.unchecked],
@@ -135,6 +142,8 @@ def headline(diagnosis: Diagnosis, overall: Overall) -> str:
     lines = [f"{sign} {clean(diagnosis.evidence.name)}: {counted(diagnosis)}"]
     if diagnosis.quorum.voters:
         lines.append(quorum_text(diagnosis.quorum))
+    if diagnosis.change is not None:
+        lines.append(clean(str(diagnosis.change)))
     return "; ".join(lines)
 
 

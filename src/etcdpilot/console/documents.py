@@ -23,7 +23,7 @@ if TYPE_CHECKING:  # most commands that import this module need neither plans no
     from etcdpilot.model.plans.plans import Plan, Refusal
     from etcdpilot.model.reports.backups import Backups
     from etcdpilot.model.reports.health import Health
-    from etcdpilot.model.reports.status import MemberRow, Status
+    from etcdpilot.model.reports.status import MemberRow, RunningChange, Status
     from etcdpilot.model.state.entrances import Entrance
     from etcdpilot.model.state.membership import Membership, Quorum
     from etcdpilot.model.steps.steps import Step
@@ -53,10 +53,17 @@ def status_document(status: Status, cluster: Selection | None = None) -> dict[st
         "members": [member_document(row) for row in status.members],
         "worst": finding_document(status.worst, cluster) if status.worst else None,
         "next_step": next_step_document(status.next_step, cluster),
+        "running_change": change_document(status.change),
     }
     if backups is not None and (backups.newest is not None or backups.wanted_every is not None):
         document["backups"] = backups_document(backups, cluster)
     return document
+
+
+def change_document(change: RunningChange | None) -> dict[str, Any] | None:
+    if change is None:
+        return None
+    return {**fields_of(change, "command", "step", "steps"), "stopped": sorted(change.stopped)}
 
 
 def next_step_document(step: NextStep | None, cluster: Selection | None = None) -> Any:

@@ -104,7 +104,7 @@ class ExternalCluster:
         )
         found = self.in_pods.config if self.in_pods else self.on_hosts
         if found is None:
-            return config_of(access, password)
+            return replace(config_of(access, password), state=self.state)
         return with_given(found, config_of(replace(access, endpoints=()), password))
 
     def log_in(self, connection: ClusterConnection) -> None:

@@ -80,6 +80,8 @@ def reminders_text(status: Status) -> str:
         return ""
     if status.backups and (status.backups.newest or status.backups.wanted_every):
         lines.append(backups_text(status.backups))
+    if status.has_unread_hosts and not status.is_bad:
+        lines.append("  The files and disks of the hosts were not checked; `doctor` does that.")
     if status.has_unseen_consumers:
         check = "  Not every consumer answered. To check their certificates:  " + Command(
             "pki status"
@@ -165,6 +167,10 @@ def summary(status: Status, *, is_bad: bool = False) -> str:
     health = "is healthy" if status.healthy else "is not healthy"
     if status.healthy and is_bad:
         health = "is up, but is not healthy"
+    elif status.healthy and any(each.severity.is_bad for each in status.findings):
+        health = "is up, but would not survive a restart"
+    elif not status.healthy and status.is_as_planned:
+        health = "is being changed"
     facts = [
         f"etcd {clean(status.version or '?')}",
         f"revision {'?' if status.revision is None else status.revision}",
@@ -178,6 +184,8 @@ def summary(status: Status, *, is_bad: bool = False) -> str:
             "something listens at its addresses, but gives no member list",
         )
     verdict = f"{clean(status.name)} {health}: {alarms}{quorum}"
+    if status.change is not None:
+        verdict += f"; {clean(str(status.change))}"
     return marked(status.healthy and not is_bad, verdict) + "\n  " + "    ".join(facts)
 
 

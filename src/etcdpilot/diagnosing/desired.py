@@ -14,7 +14,6 @@ from etcdpilot.diagnosing.cluster_state import (
     standing,
 )
 from etcdpilot.diagnosing.data import raised
-from etcdpilot.diagnosing.histories import answering_copies
 from etcdpilot.diagnosing.membership import obstacle
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.facts import DRIFT
@@ -159,28 +158,6 @@ def backups(evidence: ClusterEvidence) -> Iterator[Finding]:
         yield Finding.warning("BAK-003", CLUSTER, missing.what, "", remedy)
 
 
-def behind_its_backup(evidence: ClusterEvidence) -> Iterator[Finding]:
-    """Members that start by themselves from older disks pass no comparison."""
-    found = evidence.desired.backups if evidence.desired else None
-    if found is None or (backup := found.newest) is None:
-        return
-    own = (x for x in answering_copies(evidence) if x.leader and x.cluster_id == backup.cluster_id)
-    revision = max((each.revision or 0 for each in own), default=backup.revision)
-    if revision < backup.revision:
-        yield Finding.warning(
-            "BAK-016",
-            CLUSTER,
-            f"The cluster is at revision {revision}, but its own backup at {backup.revision}.",
-            "It has lost writes. The disks of its members may have been reset to a snapshot.",
-            Remedy(
-                "To get them back, and give up what was written since the reset:",
-                Command("restore {}", backup.where if "://" not in backup.where else backup.name),
-                "To go on without them:",
-                Command("backup save"),
-            ),
-        )
-
-
 def backup_stores(evidence: ClusterEvidence) -> Iterator[Finding]:
     found = evidence.desired.backups if evidence.desired else None
     if found is None:
@@ -247,7 +224,6 @@ RULES = (
     refused,
     differs,
     backups,
-    behind_its_backup,
     backup_stores,
     *backup_stream.RULES,
     shared_zone,

@@ -11,6 +11,7 @@ from etcdpilot.diagnosing.cluster_state import (
     standings_of_voters,
 )
 from etcdpilot.diagnosing.data import digests_in, raised
+from etcdpilot.diagnosing.past_data import data_answer
 from etcdpilot.diagnosing.reach_answers import clients_answer, restart_answer
 from etcdpilot.model.etcd.comparison import TOO_LARGE, comparable
 from etcdpilot.model.findings import Finding, HealthQuestion
@@ -64,6 +65,8 @@ def service_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
         return HealthAnswer.not_checked("a quorum serves, but its member list was not shown")
     if apart := {name: each for name, each in voters.items() if each.is_out_of_reach}:
         return HealthAnswer.not_checked(f"a quorum serves, but {described(apart)}")
+    if any(each.denied or each.signs.refuses_login for each in evidence.members):
+        return HealthAnswer.not_checked("a quorum serves, but this user may not see its state")
     if isinstance(evidence.alarms, Unknown):
         return unanswered("all voters serve, but the alarms were not read", evidence.alarms)
     if len(voters) == 1:
@@ -72,8 +75,6 @@ def service_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
         return HealthAnswer.yes(f"all {len(voters)} voters serve the same data, without an alarm")
     what = "all voters serve, but their data was not compared"
     for member in evidence.members:
-        if member.name in voters and member.denied:
-            return HealthAnswer.not_checked(f"{what}: this user is not allowed to")
         if member.name in voters and isinstance(member.hash, Unknown):
             return unanswered(what, member.hash)
     return HealthAnswer.in_doubt(f"{what}: their hashes are of different revisions")
@@ -88,6 +89,8 @@ def service_denial(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
         return HealthAnswer.no("the members have different data", faults)
     if alarms := tuple(dict.fromkeys(each.type.value for each in raised(evidence))):
         return HealthAnswer.no(f"etcd has raised {listed(alarms)}", errors(*OF_ALARMS))
+    if {evidence.has_process(each.name) for each in evidence.members} == {False}:
+        return HealthAnswer.no("no member runs", errors("CLU-003", "CLU-022"))
     if quorum.may_hold_elsewhere:
         return None
     if failed := {x: each for x, each in standings_of_voters(evidence).items() if each.has_failed}:
@@ -106,12 +109,6 @@ def unanswered(what: str, cause: Unknown) -> HealthAnswer:
     if cause == TOO_LARGE or cause.kind is NoAnswer.PERMISSION_DENIED:
         return HealthAnswer.not_checked(f"{what}: {cause.why}")
     return HealthAnswer.in_doubt(f"{what}: {cause.why}")
-
-
-def data_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> HealthAnswer:
-    if faults := against(HealthQuestion.DATA, findings, ("BAK-016", "DATA-030")):
-        return HealthAnswer.no("it lacks data that it had", faults)
-    return HealthAnswer.not_checked("older data was not searched for")
 
 
 def restore_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> HealthAnswer:

@@ -30,6 +30,7 @@ from etcdpilot.diagnosing.causes import (
 )
 from etcdpilot.diagnosing.cluster_state import CLUSTER, has_steps_to_judge, with_workable_advice
 from etcdpilot.diagnosing.histories import with_histories, without_choosing_starts
+from etcdpilot.diagnosing.past_data import with_lost_writes
 from etcdpilot.diagnosing.pod_rules import with_pod_findings
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
@@ -152,4 +153,5 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
         from etcdpilot.diagnosing.printed_steps import with_judged_steps
 
         found = with_judged_steps(found, evidence)
+    found = with_lost_writes(found, evidence)
     return tuple(sorted(found, key=lambda finding: finding.severity.rank))

@@ -7,6 +7,7 @@ import ssl
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import field, replace
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.etcd import dialer
@@ -67,6 +68,13 @@ class ClientConfig:
     unread_hosts: tuple[tuple[str, str], ...] = ()  # of --host, each with the reason
     pods: Callable[[Awaitable[bool]], Awaitable[PodsEvidence]] | None = None  # of --pods
     names: tuple[str, ...] = ()  # of the members at the endpoints, if they are known
+    state: Path | None = None  # the state directory, if it has a cluster file
+
+    @property
+    def addresses(self) -> tuple[str, ...]:
+        """Say where it is. Endpoints on other hosts may be their loopback addresses."""
+        hosts = tuple(each.machine.name for each in self.installed if each.machine.is_remote)
+        return hosts or self.endpoints
 
     @property
     def urls(self) -> dict[str, str]:

@@ -12,7 +12,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.reports.kept_copies import KeptCopy
 from etcdpilot.model.reports.pruned_copies import Hold
 from etcdpilot.model.reports.starts import StartQuestion
-from etcdpilot.model.state.rebuild_record import JOIN_MARK, REBUILD_FILE
+from etcdpilot.model.state.rebuild_record import ACCEPTED_MARK, JOIN_MARK, REBUILD_FILE
 
 # $1 the copy, $2 its real folders and files, one a line, $3 the fingerprint from before the
 # question. Then the data directory and the WAL directory of each member on this machine.
@@ -98,7 +98,7 @@ for folder in "$copy/member" "$copy"; do
 done
 cd /
 if [ -e "$copy" ]; then rmdir -- "$copy" 2>/dev/null || say left "$copy"; else rm -f -- "$copy"; fi
-""".replace("@NOTES@", f"{REBUILD_FILE} {JOIN_MARK}*")
+""".replace("@NOTES@", f"{REBUILD_FILE} {ACCEPTED_MARK} {JOIN_MARK}*")
 )
 
 

@@ -327,6 +327,10 @@ def state_home() -> Path:
     return CHOSEN_HOMES[-1] if CHOSEN_HOMES else Path(home) / "etcdpilot"
 
 
+def root_without_file(cluster_id: str) -> Path:
+    return state_home() / "clusters" / cluster_id
+
+
 def released_operations(
     read: Callable[[Record[Any]], Any],
 ) -> Iterator[tuple[Record[Any], OpenOperation]]:

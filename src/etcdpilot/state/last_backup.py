@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
-from etcdpilot.model.spec.backups import LastBackup
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from dataclasses import replace
+
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.spec.backups import BackupMark, LastBackup
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.records import DAMAGED_COPIES, FORMER, LAST_BACKUP
+from etcdpilot.state.records import BACKUP_MARKS, DAMAGED_COPIES, FORMER, LAST_BACKUP
 
 
 def note_backup(state: StateFolder, proved: LastBackup) -> None:
@@ -19,7 +24,66 @@ def note_backup(state: StateFolder, proved: LastBackup) -> None:
             return before if proved.cluster_id in former else proved
         return before if proved.taken_at < before.taken_at <= proved.proved_at else proved
 
+    last = state.read(LAST_BACKUP)
+    is_ahead = last and last.cluster_id == proved.cluster_id and last.revision > proved.revision
+    if last and is_ahead and newest(last) == proved:  # a member lags, or writes are lost
+        add_mark(state, BackupMark(last))
     state.amend(LAST_BACKUP, newest)
+
+
+def marks_of(state: StateFolder, addresses: Collection[str] | None = None) -> list[BackupMark]:
+    """List the backups to compare the cluster with.
+
+    Without a cluster file, pass its `addresses`: unrelated clusters can have the same ID.
+    """
+    try:
+        marks, last = list(state.read(BACKUP_MARKS)), state.read(LAST_BACKUP)
+    except (EtcdpilotError, OSError):
+        return []
+    if addresses is not None:
+        return [each for each in marks if not set(each.addresses).isdisjoint(addresses)]
+    if last and all(each.backup.name != last.name for each in marks):
+        marks.append(BackupMark(last))
+    former = {each.cluster_id for each in state.read(FORMER)}
+    return [each for each in marks if each.backup.cluster_id not in former]
+
+
+def add_mark(state: StateFolder, new: BackupMark) -> None:
+    """Let a backup replace the earlier ones, except those with writes that it may lack."""
+
+    def stays(mark: BackupMark) -> bool:
+        is_ahead = mark.backup.revision > new.backup.revision
+        is_needed = mark.missed_at is not None or is_ahead
+        return is_needed and mark.backup.cluster_id == new.backup.cluster_id
+
+    def with_new(marks: tuple[BackupMark, ...]) -> tuple[BackupMark, ...]:
+        if any(each.backup.name == new.backup.name for each in marks):
+            return marks
+        return (*filter(stays, marks), new)
+
+    with suppress(EtcdpilotError, OSError):  # that must not fail a backup
+        state.amend(BACKUP_MARKS, with_new)
+
+
+def note_marks(state: StateFolder, changed: Sequence[BackupMark]) -> None:
+    """Note the results of a comparison, if this user may write the state."""
+    with suppress(EtcdpilotError, OSError):
+        replace_marks(state, changed)
+
+
+def accept_marks(state: StateFolder, missed: Sequence[BackupMark]) -> None:
+    replace_marks(state, [replace(each, is_accepted=True) for each in missed])
+
+
+def replace_marks(state: StateFolder, changed: Sequence[BackupMark]) -> None:
+    """A consent that was given meanwhile stays."""
+
+    def merged(marks: tuple[BackupMark, ...]) -> tuple[BackupMark, ...]:
+        accepted = (each for each in marks if each.is_accepted)
+        return tuple({each.backup.name: each for each in (*marks, *changed, *accepted)}.values())
+
+    if changed:
+        state.amend(BACKUP_MARKS, merged)
 
 
 def predates_restore(state: StateFolder) -> bool:

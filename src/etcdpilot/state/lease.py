@@ -37,7 +37,7 @@ FRESH_SECONDS = LIFE_SECONDS / 2
 RENEW_SECONDS = 2.0  # also how long another command needs to see that the holder is alive
 LOOK_SECONDS = 0.25
 ATTEMPTS = 5
-OWNER, STEP = f"{GROUP}/owner", f"{GROUP}/step"
+OWNER, STEP, OUT_OF_SERVICE = f"{GROUP}/owner", f"{GROUP}/step", f"{GROUP}/stopped"
 NOTED = "lease"  # in the local folder
 
 LeaseObject = dict[str, Any]
@@ -218,6 +218,7 @@ class ClusterLease:
         if before is not None and identity_in(before) == self.identity:
             spec["acquireTime"] = before["spec"].get("acquireTime")
         notes = {OWNER: self._owner, STEP: self.progress.line if self.progress else ""}
+        notes[OUT_OF_SERVICE] = " ".join(self.progress.stopped if self.progress else ())
         self._ours = self.place.put(before, {"spec": spec}, notes)
         self._renewed = sent
 
@@ -256,4 +257,5 @@ def holder_in(lease: LeaseObject) -> Holder:
         renewed = datetime.fromisoformat(lease["spec"]["renewTime"])
         silent = (datetime.now(UTC) - renewed).total_seconds()
     owner = printable(notes.get(OWNER) or identity_in(lease))
-    return Holder(owner, max(0, int(silent)), Progress.parse(notes.get(STEP, "")))
+    progress = Progress.parse(notes.get(STEP, ""), notes.get(OUT_OF_SERVICE, ""))
+    return Holder(owner, max(0, int(silent)), progress)

@@ -15,7 +15,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.stream import Recording
-from etcdpilot.model.spec.backups import LastBackup, LastCopy
+from etcdpilot.model.spec.backups import BackupMark, LastBackup, LastCopy
 from etcdpilot.model.spec.bootstrap import ResolvedBootstrap
 from etcdpilot.model.state.generations import Generation
 from etcdpilot.model.state.last_run import LastRun
@@ -220,6 +220,14 @@ REPLACED = Record[Mapping[str, str]]("replaced-members.json", dict[str, str], {}
 
 # The newest verified backup, so that `status` does not need to ask the store.
 LAST_BACKUP = Note[LastBackup | None]("last-backup.json", LastBackup, None, if_damaged=None)
+# The backups with which the cluster is compared, and those whose writes it was seen to lack.
+BACKUP_MARKS = Note[tuple[BackupMark, ...]](
+    "backup-marks.json", tuple[BackupMark, ...], (), if_damaged=None
+)
+# The copies beside which the cluster has started empty: see `DataStart.key_of`.
+OLDER_DATA = Note[tuple[str, ...]]("older-data.json", tuple[str, ...], (), if_damaged=None)
+# The members that were last seen to serve from deleted files, or from below a mount point.
+DETACHED = Note[tuple[str, ...]]("detached-members.json", tuple[str, ...], (), if_damaged=None)
 # The cluster ID of the last backup, for a state without an identity, as of an external cluster.
 SAVED_CLUSTER = Note("saved-cluster.json", str, "", if_damaged=None)
 # What is wrong with copies of backups and chains, by their URL.

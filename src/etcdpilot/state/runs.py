@@ -24,7 +24,14 @@ from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.plans.events import Done, Event, Failed, PlanBecameStale, Started, Waiting
 from etcdpilot.model.plans.plans import Plan
-from etcdpilot.model.plans.runs import PlanOutline, RecordedPlan, RecordedRun, StepProgress, outline
+from etcdpilot.model.plans.runs import (
+    PlanOutline,
+    RecordedPlan,
+    RecordedRun,
+    StepProgress,
+    out_of_service,
+    outline,
+)
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.lock import user
 
@@ -49,7 +56,9 @@ class RunRecord:
         if self._file is None:
             with suppress(OSError):
                 self._open()
-        self._write("plan", plan=encode(outline(plan)), leaderless=plan.start.quorum.leaderless)
+        stopped = [out_of_service(plan, each) for each in plan.steps]
+        leaderless = plan.start.quorum.leaderless
+        self._write("plan", plan=encode(outline(plan)), leaderless=leaderless, stopped=stopped)
 
     def _open(self) -> None:
         folder = self.state.root / FOLDER
@@ -168,20 +177,22 @@ def run_of(name: str, lines: list[dict[str, Any]], *, running: bool, stop: bool)
 def plans_of(lines: list[dict[str, Any]]) -> Iterator[RecordedPlan]:
     plan: PlanOutline | None = None
     progress: list[StepProgress] = []
+    stopped: tuple[tuple[str, ...], ...] = ()
     for line in lines:
         at, event = datetime.fromisoformat(line["at"]), line["event"]
         if event == "plan":
             if plan is not None:
-                yield RecordedPlan(plan, tuple(progress))
+                yield RecordedPlan(plan, tuple(progress), stopped)
             plan, progress = decode(PlanOutline, line["plan"]), []
             plan = replace(plan, start=replace(plan.start, leaderless=line.get("leaderless", 0)))
+            stopped = tuple(map(tuple, line.get("stopped", ())))
         elif event == "waiting":
             progress[-1] = StepProgress("started", progress[-1].at, line["on"])
         elif event in ("started", "done", "failed", "stale"):
             del progress[line["number"] - 1 :]
             progress.append(StepProgress(event, at, seconds=line.get("seconds", 0.0)))
     if plan is not None:
-        yield RecordedPlan(plan, tuple(progress))
+        yield RecordedPlan(plan, tuple(progress), stopped)
 
 
 def request_stop(root: Path, name: str) -> bool:

@@ -129,8 +129,12 @@ def test_doctor_tells_that_a_running_cluster_is_behind_its_backup(cluster):
     cluster.run("down", "--yes")
     shutil.rmtree(members)
     image.rename(members)
-    cluster.run("repair", "--yes", "--accept-data-loss")
-    advice = re.search(r"BAK-016.*?etcdpilot (restore [^\n]*)", cluster.run("doctor").out, re.S)
+    for script in members.glob("*/run"):  # machines that boot ask nobody
+        subprocess.run(["sh", "-c", 'sh "$0" >/dev/null 2>&1 &', script], check=True)
+    until(lambda: cluster.run("health", code=None).code == 0)  # its writes pass the old revision
+    said = cluster.run("doctor", code=1).out
+    print(said)
+    advice = re.search(r"BAK-016.*?etcdpilot (restore [^\n]*)", said, re.S)
     cluster.run(*advice[1].split(), "--yes")
     assert value_at(cluster, 0, "later") == b"write"
     assert "BAK-016" not in cluster.run("doctor").out

@@ -20,7 +20,13 @@ from tests.local.stream.recorded_cluster import PATIENCE, Recording
 
 pytestmark = [pytest.mark.local, pytest.mark.timeout(900)]
 STORES = ("first", "second")
-NOTES = ("last-backup.json", "recording.json", "damaged-copies.json", "accepted-losses.json")
+NOTES = (
+    "last-backup.json",
+    "recording.json",
+    "damaged-copies.json",
+    "accepted-losses.json",
+    "backup-marks.json",
+)
 SNAPSHOT, MOMENT = ("--backup", "latest"), ("--at", "latest")
 FILES = {
     "snapshot": ("dev/*.db*", -1, SNAPSHOT),

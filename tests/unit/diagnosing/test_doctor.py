@@ -35,10 +35,11 @@ from etcdpilot.model.reports.contents import Contents, Undecodable
 from etcdpilot.model.reports.evidence import ClusterEvidence, Consumer, LivenessProbe
 from etcdpilot.model.reports.handshakes import Handshake, HandshakeOutcome
 from etcdpilot.model.reports.health import Proof
+from etcdpilot.model.reports.past_data import PastData
 from etcdpilot.model.reports.peers import OpenConnections, PeerListener, SigningCa
 from etcdpilot.model.reports.routes import NeededTunnel, TunnelReason
 from etcdpilot.model.reports.stream import Recording, StreamGap
-from etcdpilot.model.spec.backups import LastBackup, LastCopy
+from etcdpilot.model.spec.backups import BackupComparison, BackupMark, LastBackup, LastCopy
 from etcdpilot.model.state.auth_differences import OPEN, AuthDifferences
 from etcdpilot.model.state.entrances import Entrance, EntranceKind
 from etcdpilot.model.state.member_state import Port, Signs
@@ -585,7 +586,11 @@ FAULTS: dict[str, Fault] = {
         "cluster",
     ),
     "members whose disks are older than their backup": (
-        cluster_evidence(**desired(backups=Backups(LATER_BACKUP, None, None))),
+        cluster_evidence(
+            past=PastData(
+                BackupComparison((BackupMark(LATER_BACKUP, missed_at=5000),)), has_file=True
+            )
+        ),
         "BAK-016",
         "cluster",
     ),
@@ -786,12 +791,6 @@ def test_a_healthy_cluster_has_no_findings() -> None:
         deep,
     )
     assert tuple(gaps(cluster_evidence(**managed(2)))) == (deep,)
-
-
-@pytest.mark.parametrize("other", [{"revision": 5000}, {"cluster_id": "abc"}, {"cluster_id": "0"}])
-def test_a_backup_that_is_not_ahead_in_this_cluster_is_no_finding(other) -> None:
-    backups = Backups(replace(LATER_BACKUP, **other), None, None)
-    assert not diagnose(cluster_evidence(**desired(backups=backups)))
 
 
 def test_an_overdue_backup_is_reported_with_the_exact_schedule() -> None:
@@ -1001,6 +1000,8 @@ def test_every_rule_is_tested_with_a_fault() -> None:
     rules -= {"CONS-012", "CONS-013", "CONS-014"}  # test_metrics.py, and with real members
     rules -= {"CLU-070", "CLU-072"}  # test_views.py, test_log_events.py
     rules -= {"CLU-073", "CLU-074"}  # test_kubeadm_nodes.py
+    rules -= {"DATA-031", "TOOL-008"}  # test_health_questions.py
+    rules -= {"DATA-030", "DATA-022", "LINT-006"}  # the answers only look them up
     rules -= {"REF-060"}  # a refusal of the planner, which is only looked up here
     rules -= {"TOOL-005"}  # needs two machines: tests/simulation/test_outdated_machines.py
     found = {each.rule for evidence, _, _ in FAULTS.values() for each in diagnose(evidence)}

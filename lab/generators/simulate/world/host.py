@@ -10,6 +10,7 @@ from etcdpilot.drivers.log_readers import READ_JOURNAL, RECENT_JOURNAL
 from etcdpilot.drivers.systemd import SIZE
 from etcdpilot.hosts import data_files, v2_store
 from etcdpilot.hosts.connection_errors import unreachable
+from etcdpilot.hosts.data_start import DATA_START
 from etcdpilot.hosts.failed_start_scripts import EXAMINE, GLANCE, READ_BLOCKS
 from etcdpilot.hosts.interface import HostFacts
 from etcdpilot.hosts.lock import STALE_SECONDS, lock_state
@@ -125,6 +126,7 @@ class MemoryHost:
             CLOSED_DIRECTORIES: b"",
             KEEP_ORIGINALS: b"",
             GLANCE: b"",
+            DATA_START: disk.said(("searched", "")),  # no WAL is simulated that began empty
             RECENT_JOURNAL: b"",
             ACTIVITY: b"0",
             v2_store.CHECK_AS_ROOT: b"none",

@@ -7,6 +7,7 @@ import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
@@ -27,6 +28,7 @@ from etcdpilot.state.runs import FOLDER as RUNS
 from etcdpilot.state.runs import read_run
 from etcdpilot.workflows.change.status import status_of_cluster
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.doctor.running_change import with_running_change
 
 if TYPE_CHECKING:
     from etcdpilot.backups.catalogue import StoredBackups
@@ -210,6 +212,8 @@ class WatchedCluster:
         while self._file_mark() == file:
             began = time.time()
             found = await self._confirmed_look(context)
+            since = datetime.fromtimestamp(began, UTC)
+            found = await asyncio.to_thread(with_running_change, found, context.state, since)
             self._take(found, began)
             members = tuple((row.name, row.client_urls) for row in found.members)
             if entries not in (None, members) and not self.is_managed:
@@ -244,7 +248,7 @@ class WatchedCluster:
     def _take(self, found: Status, began: float) -> None:
         self.status, self.status_at, self.problem = found, time.time(), None
         self.writer.saw(found, began)
-        shown = (found.members, found.alarms, found.quorum, found.revision)
+        shown = (found.members, found.alarms, found.quorum, found.revision, found.change)
         if shown != self._told:
             self._told = shown
             self.news.tell()
@@ -303,11 +307,12 @@ class WatchedCluster:
                 await asyncio.sleep(0.5)
 
     def _members(self) -> object:
-        """What changes findings: states, alarms, and a new backup."""
+        """What changes findings: states, alarms, a new backup, and a running change."""
         if self.status is None:
             return None
         rows = [(row.name, row.state, row.version) for row in self.status.members]
-        return rows, self.status.alarms, self.status.backups and self.status.backups.newest
+        backup = self.status.backups and self.status.backups.newest
+        return rows, self.status.alarms, backup, self.status.change is None
 
     def _diagnosis_pause(self) -> float:
         is_fine = self.undiagnosed is None and self.diagnosis and not self.diagnosis.is_bad

@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from etcdpilot.console.space import percent
 from etcdpilot.diagnosing.forecast import TOO_LITTLE_DATA, Forecast, forecast_from
+from etcdpilot.diagnosing.questions import health_answers
+from etcdpilot.diagnosing.running_change import other_faults
 from etcdpilot.diagnosing.thresholds import QUOTA_ERROR, QUOTA_WARNING
 from etcdpilot.features.dashboard.changes import BECOMING, UNSEEN, quorum_word
 from etcdpilot.model.codes.codes import EXPLANATIONS
@@ -70,7 +72,15 @@ def verdict(cluster: WatchedCluster) -> HealthVerdict:
         return HealthVerdict(
             "work", f"Connecting to {cluster.name or 'the cluster'}…", "Connecting"
         )
-    return outage(status) or degradation(status) or good_health(cluster, status)
+    if status.change is None:
+        return outage(status) or degradation(status) or good_health(cluster, status)
+    trouble = outage(status) or degradation(status)
+    if trouble and (other_faults(status.findings) or not status.is_as_planned):
+        return trouble._replace(sentence=f"{trouble.sentence} {status.change}.")
+    sentence = f"{status.name} is being changed: {status.change}."
+    if not status.quorum.holds:
+        return HealthVerdict("warn", f"{sentence} It accepts no writes meanwhile.", "Changing")
+    return HealthVerdict("work", sentence, "Changing")
 
 
 def outage(status: Status) -> HealthVerdict | None:
@@ -131,6 +141,10 @@ def good_health(cluster: WatchedCluster, status: Status) -> HealthVerdict:
     if warnings := [each for each in findings if each.severity is Severity.WARNING]:
         counted, first = plural(len(warnings), "warning"), title_of(warnings[0])
         return HealthVerdict("warn", f"{name} is healthy, with {counted}. {first}.", counted)
+    answers = health_answers(cluster.present_diagnosis.evidence, findings).answers
+    if doubt := next((each for each in answers.values() if each.is_in_doubt), None):
+        sentence = f"The members of {name} are healthy, but a check has failed: {doubt.reason}."
+        return HealthVerdict("warn", sentence, "Not checked")
     for figure in key_figures(cluster):
         if figure.worry and figure.kind in ("bad", "warn"):
             return HealthVerdict("warn", f"{name} is healthy, but {figure.worry}.", "1 warning")

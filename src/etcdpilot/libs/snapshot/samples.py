@@ -23,10 +23,14 @@ def digested(write: KeyValue) -> KeyValue:
 
 
 def newest_writes(database: BoltFile) -> tuple[KeyValue, ...]:
-    """Return them digested, the newest first. A restore leaves a record without a key."""
+    return tuple(map(digested, last_puts(database)))
+
+
+def last_puts(database: BoltFile) -> tuple[KeyValue, ...]:
+    """Return the newest first. A restore leaves a record without a key."""
     recent = records(database, newest_record(database) - SEARCHED_REVISIONS)
     puts = deque((value for name, value in recent if not is_tombstone(name)), SAMPLES)
-    return tuple(digested(each) for each in map(key_value, reversed(puts)) if each.key)
+    return tuple(each for each in map(key_value, reversed(puts)) if each.key)
 
 
 def counterparts_in(

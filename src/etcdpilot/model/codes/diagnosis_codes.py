@@ -488,6 +488,12 @@ DIAGNOSES: dict[str, Explanation] = {
         "The members may work, but no command can repair them.",
         "Do what the finding says. The other findings rest only on the members and their hosts.",
     ),
+    "TOOL-008": Explanation(
+        "A running change has taken a member out of service",
+        "A command of etcdpilot restarts, adds or replaces it at this moment.",
+        "The cluster tolerates fewer failures meanwhile.",
+        "Wait until the command has ended.",
+    ),
     **CONSUMER_CODES,
     **START_CODES,
     **POD_CODES,

@@ -141,6 +141,13 @@ START_CODES: dict[str, Explanation] = {
         "Clients see an empty store.",
         "If it is its data, create the container again with it.",
     ),
+    "DATA-031": Explanation(
+        "The cluster has started empty beside older data",
+        "Its data was renamed or set aside, or `data-dir` has changed. k3s and RKE2 do this to a removed server.",
+        "Clients get only what was written since. The old cluster may still serve on other hosts.",
+        "Go back to the copy, as the finding says. To go on without it: "
+        + Command("repair --accept-data-loss"),
+    ),
     "CLU-080": Explanation(
         "A setting of its container keeps a member from working",
         "The finding names it: a mount, port, network, user or variable.",

@@ -1,5 +1,6 @@
 """The codes of `doctor` for the stores of backups."""
 
+from etcdpilot.model.advice import Command
 from etcdpilot.model.codes.explanation import Explanation
 
 STORE_CODES: dict[str, Explanation] = {
@@ -45,9 +46,10 @@ STORE_CODES: dict[str, Explanation] = {
     ),
     "BAK-016": Explanation(
         "The cluster is behind its own backup",
-        "Its revision is lower than that of the last backup which this machine has verified.",
+        "It was seen at a lower revision than its last verified backup, or without the last write of that backup.",
         "The members have started from older disks. Only backups have the writes in between.",
-        "Restore that backup. To go on without these writes, take a new one.",
+        "Restore that backup, which pruning keeps until you decide. To go on without these writes: "
+        + Command("repair --accept-data-loss"),
     ),
     "BAK-017": Explanation(
         "`latest` would skip other data",

@@ -7,8 +7,10 @@ from datetime import datetime
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
+from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.plans.plans import Plan, PlannedStep
-from etcdpilot.model.state.membership import Membership, Quorum
+from etcdpilot.model.state.membership import Membership, MemberState, Quorum
+from etcdpilot.model.steps.step_facts import DataEffect, affected
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +65,18 @@ def outlined(planned: PlannedStep) -> OutlinedStep:
     )
 
 
+def out_of_service(plan: Plan, planned: PlannedStep) -> tuple[str, ...]:
+    """Name the members that do not vote during a step because of this plan."""
+    before, during = planned.relies_on, planned.step.during(planned.relies_on)
+    names = set(affected([planned.step], DataEffect.STOPS, DataEffect.DISMISSES))
+    for name in plan.start.names | during.names:
+        if {before.state_of(name), during.state_of(name)} != {MemberState.VOTING}:
+            names.add(name)
+    had_failed = {name for name, state in plan.start.states if state is MemberState.DOWN}
+    joining = before.learners | during.learners
+    return tuple(sorted(set(map(plain_name, names - had_failed | joining))))
+
+
 def states_of(membership: Membership) -> tuple[tuple[str, str], ...]:
     return tuple((name, state.value) for name, state in membership.states)
 
@@ -84,6 +98,7 @@ class RecordedPlan:
 
     outline: PlanOutline
     progress: tuple[StepProgress, ...] = ()
+    stopped: tuple[tuple[str, ...], ...] = ()  # for each step, see `out_of_service`
 
 
 @dataclass(frozen=True, slots=True)

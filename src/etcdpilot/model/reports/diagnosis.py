@@ -14,6 +14,7 @@ from etcdpilot.model.state.membership import Quorum
 if TYPE_CHECKING:
     from etcdpilot.model.next_step import NextStep
     from etcdpilot.model.plans.plans import PlanningInput
+    from etcdpilot.model.reports.status import RunningChange
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +27,7 @@ class Diagnosis:
     unchecked: tuple[Advice, ...] = ()
     inputs: PlanningInput | None = field(default=None, repr=False)  # its files may hold passwords
     next_step: NextStep | None = None
+    change: RunningChange | None = None
 
     @property
     def is_bad(self) -> bool:

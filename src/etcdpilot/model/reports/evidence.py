@@ -37,6 +37,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.reports.log_events import LogEvent, RecentLog
     from etcdpilot.model.reports.memory_kills import MemoryKills
     from etcdpilot.model.reports.moved_node import MovedNode
+    from etcdpilot.model.reports.past_data import PastData
     from etcdpilot.model.reports.peers import OpenConnections, PeerListener
     from etcdpilot.model.reports.pods import PodsEvidence
     from etcdpilot.model.reports.routes import NeededTunnel
@@ -323,6 +324,7 @@ class ClusterEvidence:
     pods: PodsEvidence | None = None  # if the members run in pods
     copies: tuple[DataCopy, ...] = ()  # only if their histories were compared
     stops: tuple[tuple[str, datetime], ...] = ()  # by `member stop`
+    past: PastData | None = None  # only if a quorum serves
     logs: tuple[RecentLog, ...] = ()
     sightings: tuple[tuple[str, Sightings], ...] = ()  # by NAME=PEER-URL, of unread hosts
     elections: Elections | None = None  # only if logs were searched for them

@@ -71,6 +71,19 @@ class MemberRow:
 
 
 @dataclass(frozen=True, slots=True)
+class RunningChange:
+    """A command of ours that is at work, and the members that it keeps out of service."""
+
+    command: str
+    step: int
+    steps: int
+    stopped: frozenset[str] = frozenset()
+
+    def __str__(self) -> str:
+        return f"`{self.command}` is running, at step {self.step} of {self.steps}"
+
+
+@dataclass(frozen=True, slots=True)
 class Status:
     """`version` is the lowest that a member runs: what the cluster as a whole can do."""
 
@@ -95,6 +108,17 @@ class Status:
     diagnosis: Diagnosis | None = None  # if the answers gave cause for one
     next_step: NextStep | None = None
     stopped: tuple[str, ...] = ()  # by `member stop`
+    change: RunningChange | None = None
+    has_unread_hosts: bool = False  # `doctor` would log in to them
+
+    @property
+    def failed(self) -> frozenset[str]:
+        return frozenset(row.name for row in self.members if not row.is_fine and row.id)
+
+    @property
+    def is_as_planned(self) -> bool:
+        """Tell whether a running change explains every member that does not vote."""
+        return self.change is not None and self.failed <= self.change.stopped and not self.alarms
 
     def judged_by(self, findings: Iterable[Finding]) -> Status:
         problems = tuple(each for each in findings if each.severity is not Severity.INFO)

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import re
+import zlib
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
+from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.values import dataclass
 
 if TYPE_CHECKING:
@@ -117,6 +119,47 @@ class LastBackup:
     taken_at: datetime
     proved_at: datetime
     cluster_id: str = "0"  # in hex; 0 if it is not known
+
+
+@dataclass(frozen=True, slots=True)
+class LastWrite:
+    """The newest write in a backup. Its checksum is too short to reveal the value."""
+
+    key: str  # in hex
+    revision: int
+    version: int
+    checksum: int
+
+    @staticmethod
+    def of(write: KeyValue) -> LastWrite:
+        checksum = zlib.crc32(write.value) & 0xFFFF
+        return LastWrite(write.key.hex(), write.mod_revision, write.version, checksum)
+
+
+@dataclass(frozen=True, slots=True)
+class BackupMark:
+    """A backup whose writes the cluster must have."""
+
+    backup: LastBackup
+    last_write: LastWrite | None = None
+    addresses: tuple[str, ...] = ()  # at which the cluster was reached
+    missed_at: int | None = None  # the revision of the cluster when it was seen without them
+    is_accepted: bool = False  # a person goes on without them
+
+    @property
+    def is_missed(self) -> bool:
+        return self.missed_at is not None and not self.is_accepted
+
+
+@dataclass(frozen=True, slots=True)
+class BackupComparison:
+    marks: tuple[BackupMark, ...] = ()  # those that members have answered for
+    has_failed: bool = False
+    is_accepted: bool = False  # no backup was taken since a loss was accepted
+
+    @property
+    def missed(self) -> list[BackupMark]:
+        return [each for each in self.marks if each.is_missed]
 
 
 def duration_of(text: str) -> timedelta | None:

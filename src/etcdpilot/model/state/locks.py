@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from dataclasses import field
 from datetime import datetime
 
 from etcdpilot.libs.values import dataclass
@@ -20,12 +21,14 @@ class Progress:
     number: int
     total: int
     step: str
+    stopped: tuple[str, ...] = field(default=(), compare=False)  # members; only a lease has them
 
     @classmethod
-    def parse(cls, text: str) -> Progress | None:
+    def parse(cls, text: str, stopped: str = "") -> Progress | None:
         """What `line` has written; None for anything else."""
         match = PROGRESS.fullmatch(printable(text.strip()))
-        return cls(int(match[1]), int(match[2]), match[3]) if match else None
+        names = tuple(printable(stopped).split())
+        return cls(int(match[1]), int(match[2]), match[3], names) if match else None
 
     @property
     def line(self) -> str:

@@ -8,9 +8,10 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.state.installed import InstalledMember
 
-# Both are in the directory `member`, so they leave with the data that they describe.
+# These are in the directory `member`, so they leave with the data that they describe.
 REBUILD_FILE = "etcdpilot-rebuild.json"
 JOIN_MARK = "etcdpilot-joined-as-"  # an empty file, whose name ends with the member ID
+ACCEPTED_MARK = "etcdpilot-accepted-loss"  # an empty file: this data may lack that beside it
 
 
 @dataclass(frozen=True, slots=True)

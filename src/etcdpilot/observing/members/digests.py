@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 
 from google_crc32c import extend
 
-from etcdpilot.etcd.errors import Compacted, Unsupported
+from etcdpilot.etcd.errors import Compacted, Denied, Unsupported
 from etcdpilot.etcd.keys import key_range
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.etcd.range_pages import FIRST_PAGE, PAGE_BYTES, Pager
@@ -36,6 +36,7 @@ from etcdpilot.model.etcd.comparison import (
 from etcdpilot.model.etcd.deadlines import seconds_for
 from etcdpilot.model.knowledge import Known, Unknown, known_values
 from etcdpilot.model.reports.progress import DownloadProgress, report
+from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.members.member_status import cause_of, read_a_key
 
 if TYPE_CHECKING:
@@ -141,9 +142,14 @@ async def etcds_hashes(members: Mapping[str, AnsweringMember], within: float) ->
         except (Compacted, Unsupported):
             return None
         except ClusterFailed as error:
-            hashes[name] = Unknown(cause_of(error), error.advice)
+            hashes[name] = without_digest(error)
     known = known_values(hashes.items())
     return hashes if len(known) < 2 or known in comparable(known) else None
+
+
+def without_digest(error: ClusterFailed) -> Unknown:
+    kind = NoAnswer.PERMISSION_DENIED if isinstance(error, Denied) else None
+    return Unknown(cause_of(error), error.advice, kind=kind)
 
 
 async def hashes_of_snapshots(members: Mapping[str, AnsweringMember]) -> Digests | None:
@@ -248,7 +254,7 @@ class PageByPage:
             except Compacted:
                 raise
             except ClusterFailed as error:
-                self._give_up(name, Unknown(cause_of(error), error.advice))
+                self._give_up(name, without_digest(error))
                 continue
             if not pages:  # one more key than the first member has is enough to differ
                 end, limit = self._pager.covered_by(page)[1], len(page.kvs) + 1
@@ -262,7 +268,7 @@ class PageByPage:
             try:
                 revisions.append((await client.maintenance.status(timeout=self._within)).revision)
             except ClusterFailed as error:
-                self._give_up(name, Unknown(cause_of(error), error.advice))
+                self._give_up(name, without_digest(error))
         self._revision = min(revisions, default=self._revision)
 
     def _give_up(self, name: str, why: Unknown) -> None:

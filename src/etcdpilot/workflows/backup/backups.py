@@ -22,11 +22,12 @@ from etcdpilot.backups.save import Saved, save_to_file, save_to_store
 from etcdpilot.backups.second_store import with_copy
 from etcdpilot.backups.source import choose_source, other_leaders, statuses_of
 from etcdpilot.backups.v2_keys import v2_exporter
+from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.etcd.v2_api import v2_store_of
 from etcdpilot.files.permissions import make_private_directory
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.values import Manifest
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import (
     Busy,
     EtcdpilotError,
@@ -37,12 +38,13 @@ from etcdpilot.model.errors import (
 from etcdpilot.model.etcd.releases import OLDEST_LINE
 from etcdpilot.model.etcd.v2_api import REMOVED, V2Store
 from etcdpilot.model.etcd.versions import PATTERN, Version
-from etcdpilot.model.spec.backups import LastBackup
+from etcdpilot.model.spec.backups import BackupMark, LastBackup
 from etcdpilot.model.spec.cluster import Automatic, ClusterSpec
 from etcdpilot.model.state.generations import Outdatedness
 from etcdpilot.model.state.restore_record import V2_ELSEWHERE, V2_IS_MISSING, V2_IS_NOT_SAVED
-from etcdpilot.state.directory import StateFolder, state_home
-from etcdpilot.state.last_backup import note_backup, note_damage
+from etcdpilot.observing.members.own_backups import compare_with_backups
+from etcdpilot.state.directory import StateFolder, root_without_file, state_home
+from etcdpilot.state.last_backup import add_mark, marks_of, note_backup, note_damage
 from etcdpilot.state.places import DRILL
 from etcdpilot.state.records import SAVED_CLUSTER
 from etcdpilot.state.schedules import note_scheduled_run
@@ -120,9 +122,12 @@ def with_signer(saved: Saved, wanted: ClusterSpec) -> Saved:
 
 def note_verified(root: Path, manifest: Manifest, where: str) -> None:
     """For `status`, which asks no store."""
+    note_backup(StateFolder(root), as_last_backup(manifest, where))
+
+
+def as_last_backup(manifest: Manifest, where: str) -> LastBackup:
     now, cluster_id = datetime.now(UTC), as_hex(manifest.cluster_id or 0)
-    found = LastBackup(manifest.name, where, manifest.revision, manifest.taken_at, now, cluster_id)
-    note_backup(StateFolder(root), found)
+    return LastBackup(manifest.name, where, manifest.revision, manifest.taken_at, now, cluster_id)
 
 
 async def save(
@@ -134,7 +139,29 @@ async def save(
 ) -> Saved:
     """Take a snapshot of `member`, or of the healthiest one, verify and store it.
 
-    The cluster file's `keep` applies only to `scheduled` ones."""
+    The cluster file's `keep` applies only to `scheduled` ones. The cluster is compared with its
+    last backup before the new one takes that place."""
+    state, endpoints = (
+        context.state,
+        context.wanted.access.endpoints if context.wanted.access else (),
+    )
+    addresses = ClientConfig(endpoints, installed=context.installed).addresses
+    has_file = context.wanted.has_hosts or state.root != root_without_file(context.wanted.name)
+    marks = marks_of(state, None if has_file else addresses)
+    compared = await compare_with_backups(marks, context.connection, state)
+    saved = await save_snapshot(context, place, member, scheduled=scheduled)
+    where = str(place.absolute()) if isinstance(place, Path) else saved.where
+    add_mark(state, BackupMark(as_last_backup(saved.manifest, where), saved.last_write, addresses))
+    lacking = (
+        f"This backup lacks writes of the earlier one, {each.backup.where}. See {mention('doctor')}."
+        for each in compared.missed
+    )
+    return replace(saved, warnings=(*saved.warnings, *lacking))
+
+
+async def save_snapshot(
+    context: ClusterContext, place: SnapshotStore | Path, member: str, *, scheduled: bool
+) -> Saved:
     cluster, connection = context.wanted.name, context.connection
     source = member or await choose_source(connection)
     # The first records of an adopted cluster. A restore needs them when no member runs.

@@ -30,7 +30,7 @@ from etcdpilot.model.spec.backups import StreamSpec
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.planning.commands.retention import Kept, displacing, is_worth_reading, kept
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.last_backup import forget_backup, note_damage
+from etcdpilot.state.last_backup import forget_backup, marks_of, note_damage
 from etcdpilot.state.lock import locked
 from etcdpilot.state.records import FORMER
 from etcdpilot.state.restores import unfinished
@@ -103,6 +103,7 @@ async def prune(
     holder = backup_of(next(reversed(stored.state_copies), ""))
     expired = await expired_segments(chains, (stream or StreamSpec()).keep)
     protections: dict[str, Protection] = {}
+    missed = {each.backup.name for each in marks_of(StateFolder(root)) if each.is_missed}
 
     async def why_needed(manifest: Manifest) -> str:
         if (file := manifest.snapshot_name) not in protections:
@@ -110,6 +111,7 @@ async def prune(
             protections[file] = await store.protection(file) if is_there else Protection()
         is_needed = restore and not restore.started and restore.is_of(manifest.sha256)
         reason = IN_USE if is_needed else protections[file].lock
+        reason = reason or ("has writes that the cluster lost" if manifest.name in missed else "")
         reason = reason or ("recorded changes need it" if expired.needs(manifest) else "")
         return reason or ("has the newest copy of the state" if manifest.name == holder else "")
 

@@ -23,7 +23,7 @@ from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.observing.clock import Clock, SystemClock
 from etcdpilot.observing.recorded_state import open_connection
-from etcdpilot.state.directory import LockedState, StateFolder, state_home
+from etcdpilot.state.directory import LockedState, StateFolder, root_without_file
 from etcdpilot.state.records import ADDRESSES, BOOTSTRAP, LAST_BACKUP, Identity
 from etcdpilot.workflows.context.machines import former_machines, with_kept_timers
 from etcdpilot.workflows.context.state_places import state_of
@@ -230,7 +230,7 @@ async def open_external(
         ids = tuple((entry.name, entry.id) for entry in found.members)
         context = ClusterContext(
             wanted,
-            StateFolder(root or state_home() / "clusters" / known),
+            StateFolder(root or root_without_file(known)),
             hosts_of(wanted),
             connection,
             external_identity=Identity(wanted.name, "", known, ids, formed=True),

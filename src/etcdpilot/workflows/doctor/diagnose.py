@@ -56,6 +56,8 @@ from etcdpilot.workflows.change.returned_members import (
     look_at_old_hosts,
 )
 from etcdpilot.workflows.context.machines import left_machines
+from etcdpilot.workflows.doctor.past_data import note_detached, past_of_cluster
+from etcdpilot.workflows.doctor.running_change import running_change
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import PlanningInput
@@ -189,7 +191,7 @@ async def diagnose_cluster(
     if importing := context.state.read(IMPORTING):
         raise refusal_by(importing, context.wanted.name).error
     known = with_recent_certificates(earlier)
-    backups = known_backups(context)  # first, so that none is newer than the members' answers
+    backups = known_backups(context)
     recorded = with_provided(context, remember(context.state, context.identity))
     files = all_files(context.wanted, recorded)
     schedules = kept_schedules(context.wanted, recorded)
@@ -256,7 +258,11 @@ async def diagnose_cluster(
     )
     evidence = await with_names_and_elections(evidence, known, context.connection, context)
     examining = with_managed_starts(evidence, context, earlier)
-    evidence = await with_logs(evidence, examining, context, deep=deep)
+    evidence, past = await asyncio.gather(
+        with_logs(evidence, examining, context, deep=deep), past_of_cluster(evidence, context)
+    )
+    evidence = replace(evidence, past=past)
+    note_detached(evidence, context.state)
     evidence = await with_full_disks_searched(evidence, known, context.connection, context)
     if is_in_doubt(evidence):
         evidence = await with_copies(
@@ -264,7 +270,8 @@ async def diagnose_cluster(
         )
     if deep:
         evidence = await look_deeper(evidence, context.connection)
-    return replace(diagnosis_of(evidence), inputs=inputs)
+    change = None if context.lock else running_change(context.state, evidence.now)
+    return replace(diagnosis_of(evidence), inputs=inputs, change=change)
 
 
 async def closed_client_ports(context: ClusterContext) -> tuple[Finding, ...]:

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from etcdpilot.diagnosing.cluster_state import metrics_of, standing
+from etcdpilot.diagnosing.cluster_state import metrics_of, standing, statuses_of
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.diagnosing.thresholds import LAST_HOUR
 from etcdpilot.etcd.cluster_connection import ClientConfig
@@ -49,6 +49,8 @@ from etcdpilot.workflows.doctor.diagnose import (
     with_recent_certificates,
 )
 from etcdpilot.workflows.doctor.earlier_repairs import with_earlier_repairs
+from etcdpilot.workflows.doctor.past_data import external_state, past_of_external
+from etcdpilot.workflows.doctor.running_change import running_change
 
 EACH_TIME = ("CLU-011", "CLU-018", "TLS-021")  # unlike the other findings about certificates
 
@@ -116,10 +118,13 @@ async def diagnose_external_cluster(
         consumers=tuple(x for place, each in files.items() for x in consumers_in(place, each)),
         probes=tuple(x for at, each in files.items() if here or hosts for x in probes_in(at, each)),
     )
+    past = asyncio.ensure_future(past_of_external(evidence, config))
     kills = asyncio.ensure_future(look_for_kills(evidence))
     evidence = await with_names_and_elections(evidence, known_before, connection)
     evidence = await with_logs(evidence, with_installed_starts(evidence, earlier), None, deep=deep)
-    evidence = replace(evidence, sightings=await sightings, memory_kills=await kills)
+    evidence = replace(
+        evidence, sightings=await sightings, memory_kills=await kills, past=await past
+    )
     if isinstance(evidence.manager, Kubeadm):
         from etcdpilot.observing.installed.moved_nodes import moved_nodes
 
@@ -145,6 +150,9 @@ async def diagnose_external_cluster(
         async with open_endpoints(config) as connection:
             evidence = await with_copies(evidence, connection)
     found = diagnosis_of(await with_earlier_repairs(evidence, config, always=deep or probes_ports))
+    if statuses_of(evidence):
+        change = running_change(external_state(evidence, config), evidence.now)
+        found = replace(found, change=change)
     unread = (f"the host {host}: {why}" for host, why in config.unread_hosts)
     return replace(found, unchecked=(*unread, *found.unchecked))
 

@@ -10,20 +10,26 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.state.member_state import Port, Standing
+from etcdpilot.state.directory import StateFolder, root_without_file
 from etcdpilot.state.journal import unfinished_step
+from etcdpilot.state.last_backup import marks_of
+from etcdpilot.state.records import DETACHED, OLDER_DATA
 from etcdpilot.workflows.change.status import (
     status_of_cluster,
     status_of_external_cluster,
     unfinished_work,
 )
 from etcdpilot.workflows.doctor import status_certificates
+from etcdpilot.workflows.doctor.running_change import with_running_change
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig
@@ -36,7 +42,12 @@ Meanwhile = Callable[["Status"], None]
 
 
 async def judged_cluster(context: ClusterContext, meanwhile: Meanwhile) -> Status:
-    status = await status_of_cluster(context, with_hosts=True)
+    async def look() -> Status:
+        since = datetime.now(UTC)
+        status = await status_of_cluster(context, with_hosts=True)
+        return status if context.lock else with_running_change(status, context.state, since)
+
+    status = await look()
     if seems_misled(status, context):
         from etcdpilot.workflows.change.outdated_copies import HINT_SECONDS, find_outdatedness
 
@@ -47,11 +58,11 @@ async def judged_cluster(context: ClusterContext, meanwhile: Meanwhile) -> Statu
     if not (work.destruction or work.restore or is_interrupted or gives_cause(status)):
         status, is_due = await status_certificates.of_cluster(status, context)
         is_due = is_due or await has_faulty_route(context)
+        is_due = is_due or await may_lack_data(status, context)
         if not (is_due or runs_on_deleted_data(context) or await may_lose_volumes(status, context)):
-            return status
+            return replace(status, has_unread_hosts=context.wanted.abilities.uses_ssh)
     from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
 
-    look = partial(status_of_cluster, context, with_hosts=True)
     diagnose = partial(diagnose_cluster, context, effort=Effort.NONE)
     return await diagnosed(status, look, diagnose, meanwhile)
 
@@ -63,6 +74,42 @@ async def has_faulty_route(context: ClusterContext) -> bool:
     from etcdpilot.workflows.doctor.firewalls import hidden_by_tunnels
 
     return bool(await hidden_by_tunnels(context.hosts))
+
+
+async def may_lack_data(status: Status, context: ClusterContext) -> bool:
+    """Use what needs no new login: the notes of earlier looks, the backups, and open sessions."""
+    state = context.state
+    if not status.quorum.holds:
+        return False
+    if state.read(OLDER_DATA) or state.read(DETACHED):
+        return True
+    if marks := marks_of(state):
+        from etcdpilot.observing.members.own_backups import compare_with_backups
+
+        if (await compare_with_backups(marks, context.connection, state)).missed:
+            return True
+    names = [each.member for each in context.hosts.routes.needed]
+    if not (names and status.healthy):
+        return False
+    from etcdpilot.drivers.registry import driver_of
+    from etcdpilot.workflows.change.failed_starts import shows_signs
+
+    drivers = (driver_of(context.wanted, name, context.hosts) for name in names)
+    looks = (shows_signs(each.run_script, each.start_question()) for each in drivers)
+    return any(await asyncio.gather(*looks))
+
+
+async def has_lost_writes(status: Status, config: ClientConfig, state: StateFolder) -> bool:
+    """Judge an external cluster as `doctor` does, by the answers that are there."""
+    if not (status.inquiry and status.observed and (config.installed or marks_of(state))):
+        return False
+    from etcdpilot.diagnosing.past_data import with_lost_writes
+    from etcdpilot.workflows.doctor.past_data import past_of_external
+
+    members, entries = status.inquiry.members, status.observed.members
+    evidence = ClusterEvidence(status.name, datetime.now(UTC), members, entries)
+    past = await past_of_external(evidence, config)
+    return bool(with_lost_writes((), replace(evidence, past=past)))
 
 
 def runs_on_deleted_data(context: ClusterContext) -> bool:
@@ -83,9 +130,14 @@ async def may_lose_volumes(status: Status, context: ClusterContext) -> bool:
 
 
 async def judged_external_cluster(config: ClientConfig, name: str, meanwhile: Meanwhile) -> Status:
+    since = datetime.now(UTC)
     status, has_signs = await asyncio.gather(
         status_of_external_cluster(config, name), hosts_show_signs(config)
     )
+    if status.id:
+        state = StateFolder(config.state or root_without_file(status.id))
+        status = with_running_change(status, state, since)
+        has_signs = has_signs or await has_lost_writes(status, config, state)
     has_logs = has_signs or (bool(config.installed) and not status.healthy)
     has_peers = any("," in each.options.get("initial-cluster", "") for each in config.installed)
     is_alone = len(status.members) == 1 and (has_peers or len(config.urls) > 1)
@@ -191,6 +243,7 @@ async def diagnosed(
             status = await look()
         elif may_be_electing:
             status = with_explained_silence(status, diagnosis)
+        status = replace(status, change=status.change or diagnosis.change)
         return replace(status.judged_by(diagnosis.findings), diagnosis=diagnosis)
     except EtcdpilotError as error:  # such as a damaged record that the members do not need
         return replace(status, undiagnosed=error.what)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import EtcdpilotError, HostFailed, Refused
+from etcdpilot.model.errors import EtcdpilotError, HostFailed, Refused, SpecError
 from etcdpilot.model.next_step import (
     REPAIR,
     RESTORES,
@@ -42,6 +42,8 @@ async def with_next_step(
 ) -> Diagnosis:
     if not diagnosis.is_bad:
         return diagnosis  # without the imports of all planners
+    if waiting := during_change(diagnosis):
+        return waiting
     step = await advised_step(cluster, context, diagnosis)
     assert step is not None
     findings = (in_line_with(step, x, diagnosis.findings[0]) for x in diagnosis.findings)
@@ -51,11 +53,28 @@ async def with_next_step(
 async def with_external_step(config: ClientConfig, diagnosis: Diagnosis) -> Diagnosis:
     if not diagnosis.is_bad:
         return diagnosis
+    if waiting := during_change(diagnosis):
+        return waiting
     from etcdpilot.workflows.repair.external import foreign_step
     from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster
 
     _, step = await foreign_step(ForeignCluster(config), diagnosis, Attempts())
     return replace(diagnosis, next_step=step)
+
+
+def during_change(diagnosis: Diagnosis) -> Diagnosis | None:
+    """Offer no repair while our own change has members out of service. It holds the lock."""
+    from etcdpilot.diagnosing.cluster_state import members_of, standing
+    from etcdpilot.diagnosing.running_change import WAIT, during, other_faults
+
+    change, evidence = diagnosis.change, diagnosis.evidence
+    members = members_of(evidence) or evidence.members
+    failed = {x.name for x in members if not (x.is_voter and standing(x, evidence).answers)}
+    if change is None or not change.stopped:
+        return None
+    findings = during(change, diagnosis.findings, failed)
+    cause = (other_faults(findings) or findings)[0]
+    return replace(diagnosis, findings=findings, next_step=ManualTask(cause, WAIT))
 
 
 async def advised_step(
@@ -70,6 +89,8 @@ async def advised_step(
     if not diagnosis.is_bad:
         return None
     cause = diagnosis.findings[0]
+    if cluster.wanted.file is None and has_mistake(cluster):  # no repair can be planned
+        return ManualTask(cause, Remedy("Correct the cluster file. Then run:", REPAIR))
     if diagnosis.inputs is not None:
         async with own_platform(cluster, context, diagnosis) as platform:
             if step := await own_step(platform):
@@ -82,6 +103,14 @@ async def advised_step(
         apply = Command("apply").option("--allow-removal", *voters_given_up(desired.plan))
         return in_words_of_cause(replace(Repair.by(cause, apply), is_rollout=True))
     return ManualTask(cause, Remedy(cause.remedy))
+
+
+def has_mistake(cluster: SelectedCluster) -> bool:
+    try:
+        read_file(cluster.file)
+    except SpecError as error:
+        return bool(error.problems)
+    return False
 
 
 def in_words_of_cause(step: NextStep) -> NextStep:

@@ -49,6 +49,6 @@ def without_present_data(picture: Picture) -> Picture:
     return replace(picture.giving_up(everyone), histories=())
 
 
-def use_restore(name: str) -> SpecError:
+def use_restore(name: str, reason: str = "Nothing needs a repair") -> SpecError:
     remedy = Remedy("To return to that copy anyway:", Command("restore {}", name))
-    return SpecError(f"Nothing needs a repair, so {name} was not used.", remedy=remedy)
+    return SpecError(f"{reason}, so {name} was not used.", remedy=remedy)

@@ -26,6 +26,7 @@ from etcdpilot.model.errors import (
     StalePlanError,
 )
 from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.findings import HealthQuestion
 from etcdpilot.model.losses import LossReport
 from etcdpilot.model.next_step import (
     ACCEPT_LOSS,
@@ -59,6 +60,7 @@ from etcdpilot.workflows.repair.going_back import must_go_back, use_restore
 from etcdpilot.workflows.repair.guesses import is_guess, question_about_guess, wording_of
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.losses import REBUILDS, explained, kept_for
+from etcdpilot.workflows.repair.lost_writes import losses_to_settle, settle_losses
 from etcdpilot.workflows.repair.next_step import ABOUT_HISTORIES, require_choice_honoured
 from etcdpilot.workflows.repair.own_step import own_platform, own_step, without_ca_key
 from etcdpilot.workflows.repair.report import MadeMove
@@ -128,6 +130,8 @@ class RepairLoop:
         if evidence.installed and (file := earlier_adoption(evidence, are_ours=are_ours)):
             run.user.tell(f"An earlier repair has adopted this cluster. Using {file}")
             run.report.cluster_file = str(file)
+        elif losses := losses_to_settle(diagnosis, step, run):
+            settle_losses(losses, evidence, cluster, run)
         elif step is None:
             if run.backup and must_go_back(run) and not run.report.changes:
                 raise use_restore(run.backup)
@@ -151,7 +155,11 @@ class RepairLoop:
     def show_doubts(self, diagnosis: Diagnosis) -> None:
         """Show what speaks against a success, such as data beside an empty cluster."""
         for finding in diagnosis.findings:
-            if finding.rule == UNREACHABLE_FROM_HERE or is_guess(finding):
+            if (
+                finding.denies is HealthQuestion.DATA
+                or finding.rule == UNREACHABLE_FROM_HERE
+                or is_guess(finding)
+            ):
                 self.run.user.show_finding(finding)
         for gap in diagnosis.evidence.unseen_certificates:
             self.run.user.tell(f"Not checked: {gap}")

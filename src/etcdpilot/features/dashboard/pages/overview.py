@@ -10,6 +10,7 @@ from etcdpilot.console.diagnosis import diagnosis_document
 from etcdpilot.console.documents import status_document
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.diagnosing.lost_data import NO_QUORUM, data_faults
+from etcdpilot.diagnosing.running_change import other_faults
 from etcdpilot.features.dashboard import health
 from etcdpilot.features.dashboard.findings import finding_cards, plan_button
 from etcdpilot.features.dashboard.happenings import happening_document, happenings, last_events_view
@@ -127,6 +128,8 @@ def cause_view(cluster: WatchedCluster) -> Content:
     diagnosis = cluster.present_diagnosis
     if diagnosis is None or not diagnosis.is_bad or cluster.problem is not None:
         return None
+    if not other_faults(diagnosis.findings):  # the verdict names the running change
+        return None
     step = diagnosis.next_step
     cause = step.cause if step else diagnosis.findings[0]
     where = "" if cause.where == CLUSTER else f"{cause.subject}: "
@@ -156,6 +159,8 @@ def next_step(cluster: WatchedCluster, *, changes: bool) -> Html | None:
             button("Show the running repair", address(cluster, "repair"), "main"),
             class_="next",
         )
+    if cluster.status is not None and cluster.status.change is not None:  # it holds the lock
+        return None
     if cluster.status is not None and cluster.status.is_missing and cluster.is_managed:
         build = Command("apply")
         plan = plan_button(Remedy(build), cluster) if changes else None

@@ -1,0 +1,46 @@
+"""Tells of a change that runs, in place of the symptoms of the members that it has stopped."""
+
+from collections.abc import Collection, Sequence
+
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.reports.status import RunningChange
+from etcdpilot.model.sentences import listed
+
+CHANGING = "TOOL-008"
+# What any member shows that is stopped, starts, joins or leaves.
+OF_MEMBER = ("CLU-004", "CLU-006", "CLU-007", "CLU-009", "CLU-018", "CLU-026", "TLS-011")
+OF_CLUSTER = ("CLU-003", "CLU-022", "CLU-039", "TOOL-001", "TOOL-004")
+WAIT = Remedy("Wait until the running change has ended. Then check again:", Command("doctor"))
+
+
+def during(
+    change: RunningChange, findings: Sequence[Finding], failed: Collection[str]
+) -> tuple[Finding, ...]:
+    """Keep the worst severity, so that exit codes stay. `failed`: the members that do not work.
+
+    A cause, such as a crash, still shows for a stopped member. Its repair waits: the change may
+    roll it back.
+    """
+    stopped = tuple(sorted(change.stopped.intersection(failed) or change.stopped))
+    if not stopped:
+        return tuple(findings)
+    explains_all = change.stopped.issuperset(failed)
+    symptoms, others = [], []
+    for finding in findings:
+        is_own = set(finding.where.replace(",", " ").split()) - {"and"} <= change.stopped
+        if (is_own and finding.rule in OF_MEMBER) or (explains_all and finding.rule in OF_CLUSTER):
+            symptoms.append(finding)
+        elif is_own and finding.severity.is_bad:
+            others.append(finding.instead(WAIT))
+        else:
+            others.append(finding)
+    if symptoms:
+        severity = min((each.severity for each in symptoms), key=lambda each: each.rank)
+        what = f"Out of service as planned: {change}."
+        others.append(Finding(CHANGING, severity, listed(stopped), what, "", WAIT))
+    return tuple(sorted(others, key=lambda each: each.severity.rank))
+
+
+def other_faults(findings: Sequence[Finding]) -> list[Finding]:
+    return [each for each in findings if each.severity.is_bad and each.rule != CHANGING]

@@ -1,0 +1,50 @@
+"""What shows whether a cluster still has the data that it had: its backups, and older copies."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from etcdpilot.libs.values import dataclass
+
+if TYPE_CHECKING:
+    from etcdpilot.libs.wal.origin import LogOrigin
+    from etcdpilot.model.reports.kept_copies import KeptCopy
+    from etcdpilot.model.spec.backups import BackupComparison
+
+
+@dataclass(frozen=True, slots=True)
+class NearbyCopy:
+    """A kept copy beside a member that works."""
+
+    copy: KeptCopy
+    origin: LogOrigin | None
+    written: int  # when its files were last changed, in seconds since 1970
+    members: tuple[tuple[int, str], ...] = ()  # ID and name
+    is_ours: bool = False  # etcdpilot has set it aside
+
+
+@dataclass(frozen=True, slots=True)
+class DataStart:
+    """How the present data of a member began, and what lies beside it."""
+
+    member: str
+    problem: str = ""  # why its host did not tell
+    is_closed: bool = False  # this user may not read its data directory
+    restored_at: int | None = None  # from a snapshot, by whatever tool
+    has_rejoined: bool = False
+    is_accepted: bool = False  # a person has chosen to go on with it
+    origin: LogOrigin | None = None  # only read if something needs it
+    created: int = 0  # the ctime of its directory, which tells it from data that is put back
+    copies: tuple[NearbyCopy, ...] = ()
+
+    def key_of(self, nearby: NearbyCopy) -> str:
+        return f"{nearby.copy.name} {self.created}"
+
+
+@dataclass(frozen=True, slots=True)
+class PastData:
+    backups: BackupComparison
+    starts: tuple[DataStart, ...] = ()
+    has_file: bool = False  # so the backups are known to be of this cluster
+    noted: tuple[str, ...] = ()  # the keys of the copies that earlier looks have reported
+    built_at: float | None = None  # by etcdpilot, on somebody's request

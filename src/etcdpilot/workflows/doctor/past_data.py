@@ -1,0 +1,183 @@
+"""Compares a cluster with its backups and with the older data beside its members."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from datetime import datetime
+from typing import TYPE_CHECKING, NamedTuple
+
+from etcdpilot.diagnosing.cluster_state import quorum_of, statuses_of
+from etcdpilot.diagnosing.past_data import abandoned_copies, is_restored_since
+from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.hosts.data_start import ACCEPT_START, DATA_START
+from etcdpilot.hosts.script_output import answers
+from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.errors import EtcdpilotError, HostFailed
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.past_data import DataStart, PastData
+from etcdpilot.model.spec.backups import BackupComparison
+from etcdpilot.observing.members.own_backups import compare_with_backups
+from etcdpilot.state.directory import StateFolder, root_without_file
+from etcdpilot.state.journal import entries
+from etcdpilot.state.last_backup import accept_marks, marks_of
+from etcdpilot.state.records import DETACHED, OLDER_DATA
+from etcdpilot.workflows.change.failed_starts import question_about, works
+from etcdpilot.workflows.context.dry_run import IS_DRY_RUN
+
+if TYPE_CHECKING:
+    from etcdpilot.etcd.cluster_connection import ClientConfig
+    from etcdpilot.hosts.failed_start_scripts import RunScript
+    from etcdpilot.model.reports.evidence import ClusterEvidence
+    from etcdpilot.model.reports.starts import StartQuestion
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
+
+SEARCH_SECONDS = 15.0
+
+
+class DataShell(NamedTuple):
+    """A shell beside the data of a member that works."""
+
+    run: RunScript
+    place: StartQuestion
+    others: tuple[str, ...]  # the data directories of other etcds on its host
+
+
+async def past_of_cluster(evidence: ClusterEvidence, context: ClusterContext) -> PastData | None:
+    desired, state = evidence.desired, context.state
+    if not (desired and desired.exists and quorum_of(evidence).holds):
+        return None
+    if desired.restoring or desired.being_destroyed:
+        return None
+    backups, starts = await asyncio.gather(
+        compare_with_backups(marks_of(state), context.connection, writable(state)),
+        asyncio.gather(*map(start_of, own_shells(evidence, context))),
+    )
+    past = PastData(backups, tuple(starts), has_file=True)
+    if context.wanted.adopted is None and any(each.copies for each in starts):
+        past = replace(past, built_at=first_change(state))
+    return remembered(past, evidence, state)
+
+
+async def past_of_external(evidence: ClusterEvidence, config: ClientConfig) -> PastData | None:
+    from etcdpilot.workflows.context.external import open_endpoints
+
+    if not (quorum_of(evidence).holds and statuses_of(evidence)):
+        return None
+    state, backups = external_state(evidence, config), BackupComparison()
+    if marks := marks_of(state, None if config.state else config.addresses):
+        async with open_endpoints(config) as connection:
+            backups = await compare_with_backups(marks, connection, writable(state))
+    shells = installed_shells(evidence, config)
+    starts = await asyncio.gather(*(start_of(x, needs_age=bool(backups.missed)) for x in shells))
+    return remembered(PastData(backups, tuple(starts), bool(config.state)), evidence, state)
+
+
+def writable(state: StateFolder) -> StateFolder | None:
+    return None if IS_DRY_RUN.get() else state
+
+
+def external_state(evidence: ClusterEvidence, config: ClientConfig) -> StateFolder:
+    cluster_id = min(each.cluster_id for each in statuses_of(evidence).values())
+    return StateFolder(config.state or root_without_file(as_hex(cluster_id)))
+
+
+def own_shells(evidence: ClusterEvidence, context: ClusterContext) -> list[DataShell]:
+    """Reading a volume takes a pod of ours, and `doctor` creates none."""
+    from etcdpilot.drivers.registry import driver_of
+
+    wanted, shells = context.wanted, []
+    if not wanted.abilities.has_shell:
+        return []
+    for member in wanted.members:
+        host, driver = evidence.host(member.name), driver_of(wanted, member.name, context.hosts)
+        if host and isinstance(host.observed, Known):
+            others = tuple(each.paths.data for each in wanted.members if each.host == member.host)
+            shells.append(DataShell(driver.run_script, driver.start_question(), others))
+    return [each for each in shells if works(each.place, evidence)]
+
+
+def installed_shells(evidence: ClusterEvidence, config: ClientConfig) -> list[DataShell]:
+    if config.pods is not None:
+        return []
+    members = (x for x in config.installed if x.data.startswith("/") and not x.is_hidden)
+    shells = (DataShell(x.machine.run, question_about(x), tuple(x.data_on_host)) for x in members)
+    return [each for each in shells if works(each.place, evidence)]
+
+
+async def start_of(shell: DataShell, *, needs_age: bool = False) -> DataStart:
+    run, place, others = shell
+    try:
+        async with asyncio.timeout(scaled(SEARCH_SECONDS)):
+            said = answers(await run("looking beside its data", DATA_START, place.data, *others))
+            if not (said["searched"] or said["closed"]):
+                return DataStart(place.name, "it ended early")
+            start = DataStart(
+                place.name,
+                is_closed=bool(said["closed"]),
+                restored_at=min(map(int, filter(str.isdecimal, said["restored"])), default=None),
+                has_rejoined=bool(said["rejoined"]),
+                is_accepted=bool(said["accepted"]),
+            )
+            is_chosen = start.restored_at or start.has_rejoined or start.is_accepted
+            if start.is_closed or not (needs_age or (said["beside"] and not is_chosen)):
+                return start
+            from etcdpilot.observing.starts.nearby_copies import with_nearby_copies
+
+            start = await with_nearby_copies(start, run, place, others)
+            return replace(start, copies=()) if is_chosen else start
+    except HostFailed as error:
+        return DataStart(place.name, error.what.removesuffix("."))
+    except TimeoutError:
+        return DataStart(place.name, "its host did not answer in time")
+
+
+def first_change(state: StateFolder) -> float:
+    with suppress(EtcdpilotError, ValueError):
+        for entry in entries(state):
+            return datetime.fromisoformat(entry.at).timestamp()
+    return 0.0
+
+
+def remembered(past: PastData, evidence: ClusterEvidence, state: StateFolder) -> PastData:
+    """Add what earlier looks have noted, and note what this one has found."""
+    with suppress(EtcdpilotError, OSError):  # a user who may only read still gets the finding
+        past = replace(past, noted=state.read(OLDER_DATA))
+        searched = tuple(f"{x.member}:" for x in past.starts if not (x.problem or x.is_closed))
+        keys = {each for each in past.noted if not each.startswith(searched)}
+        keys |= {x.key_of(y) for x, y in abandoned_copies(replace(evidence, past=past))}
+        if IS_DRY_RUN.get():
+            return past
+        if keys != set(past.noted):
+            state.note(OLDER_DATA, tuple(sorted(keys)))
+        accept_marks(state, [x for x in past.backups.missed if is_restored_since(x, past)])
+    return past
+
+
+def note_detached(evidence: ClusterEvidence, state: StateFolder) -> None:
+    """Tell `status`, which logs in to no host, of members that do not use their data directory."""
+    if IS_DRY_RUN.get() or (evidence.desired and evidence.desired.is_changing):
+        return
+    names = {each.asked.name for each in evidence.starts if each.is_detached or each.unmounted}
+    with suppress(EtcdpilotError, OSError):
+        before = set(state.read(DETACHED))
+        names |= before & {x.name for x in evidence.hosts if not isinstance(x.observed, Known)}
+        if names != before:
+            state.note(DETACHED, tuple(sorted(names)))
+
+
+async def accept_losses(
+    evidence: ClusterEvidence, state: StateFolder, shells: Sequence[DataShell]
+) -> None:
+    """Record that a person goes on with the present data. No copy or backup is touched.
+
+    The consent to an empty start lies in that data, so it holds on every machine, and not for a
+    later empty start.
+    """
+    assert evidence.past is not None
+    accept_marks(state, evidence.past.backups.missed)
+    if abandoned_copies(evidence):
+        for run, place, _ in shells:
+            await run("noting the accepted loss", ACCEPT_START, place.data)

@@ -1,0 +1,77 @@
+"""Finds the change that provably runs while a cluster is looked at."""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from dataclasses import replace
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+
+from etcdpilot.files.file_locks import open_handle, try_lock
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.reports.status import RunningChange, Status
+
+if TYPE_CHECKING:
+    from etcdpilot.model.plans.runs import RecordedRun
+    from etcdpilot.state.directory import StateFolder
+
+RENEWED_SECONDS = 6  # a command renews its lease every two
+
+
+def with_running_change(status: Status, state: StateFolder, since: datetime) -> Status:
+    """`since`: when the members were asked. An idle, healthy cluster costs one look at a file."""
+    if status.healthy and not has_locked_run(state):
+        return status
+    change = running_change(state, since)
+    if change is None:
+        return status
+    from etcdpilot.diagnosing.running_change import during
+
+    return replace(status, change=change, findings=during(change, status.findings, status.failed))
+
+
+def has_locked_run(state: StateFolder) -> bool:
+    newest = max(state.root.glob("runs/*.jsonl"), default=None)
+    if newest is not None:
+        with suppress(OSError), open_handle(newest, os.O_RDONLY) as handle:
+            return not try_lock(handle, shared=True)
+    return False
+
+
+def running_change(state: StateFolder, since: datetime) -> RunningChange | None:
+    """The proof is the kernel's lock on the record of a run, or a lease that was just renewed."""
+    run = None
+    with suppress(OSError):
+        if (state.root / "runs").is_dir():
+            from etcdpilot.state.runs import runs
+
+            run = next(runs(state.root, 1), None)
+    if run is not None and (run.running or has_succeeded_since(run, since)):
+        return change_of(run, since)
+    with suppress(EtcdpilotError):
+        holder = state.store.holder()
+        if holder is None or holder.progress is None or holder.silent > RENEWED_SECONDS:
+            return None
+        if run is not None and run.interrupted and holder.command == run.command:
+            return None  # the lease of a killed command lasts for a while
+        step = holder.progress
+        return RunningChange(holder.command, step.number, step.total, frozenset(step.stopped))
+    return None
+
+
+def has_succeeded_since(run: RecordedRun, since: datetime) -> bool:
+    return run.succeeded and run.ended is not None and since < run.ended <= datetime.now(UTC)
+
+
+def change_of(run: RecordedRun, since: datetime) -> RunningChange | None:
+    """Count the members of all steps since the look began: it may have met any of them."""
+    if not run.plans:
+        return None
+    plan = run.plans[-1]
+    stopped: set[str] = set()
+    for step, names in zip(plan.progress, plan.stopped, strict=False):
+        if step is plan.progress[-1] or step.at >= since:
+            stopped.update(names)
+    number, total = max(1, len(plan.progress)), len(plan.outline.steps)
+    return RunningChange(run.command, number, total, frozenset(stopped))

@@ -1,0 +1,79 @@
+"""Asks whether a cluster that works shall go on without writes that it has lost."""
+
+import asyncio
+
+from etcdpilot.diagnosing.past_data import ACCEPT, BEHIND_BACKUP
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.errors import LeftUnhealthy
+from etcdpilot.model.findings import Finding, HealthQuestion
+from etcdpilot.model.next_step import ACCEPT_LOSS, ManualTask, NextStep, Question, Repair, Topic
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.doctor import past_data
+from etcdpilot.workflows.repair.going_back import use_restore
+from etcdpilot.workflows.repair.interface import ForeignCluster, RepairRun
+
+
+def losses_to_settle(diagnosis: Diagnosis, step: NextStep | None, run: RepairRun) -> list[Finding]:
+    """Return them once nothing else can be repaired. Nobody is asked about a mere suspicion."""
+    losses = [each for each in diagnosis.findings if each.denies is HealthQuestion.DATA]
+    if step is not None and not isinstance(step, ManualTask):
+        return []
+    is_last = step is None or step.cause.denies is not None
+    if ACCEPT_LOSS in run.options and (is_last or diagnosis.quorum.is_complete):
+        return losses
+    return [each for each in losses if each.severity.is_bad and is_last]
+
+
+def settle_losses(
+    losses: list[Finding],
+    evidence: ClusterEvidence,
+    cluster: SelectedCluster | ForeignCluster,
+    run: RepairRun,
+) -> None:
+    """Record the consent, or raise the question. Going back is a command of its own."""
+    if run.backup and not run.report.changes and isinstance(cluster, SelectedCluster):
+        raise use_restore(run.backup, "The members work")  # whoever names it wants its keys
+    for loss in losses:
+        run.report.causes.setdefault((loss.rule, loss.where), loss)
+        run.user.show_finding(loss.reworded(""))
+    if run.backup and not run.report.changes:
+        what = f"The members work, so {run.backup} was not used."
+        raise LeftUnhealthy(what, remedy=losses[0].remedy)
+    if not is_chosen(losses, run):
+        run.answer(question_about(losses[0]))
+    if run.dry_run:
+        raise LeftUnhealthy("The loss would be accepted. This dry run has changed nothing.")
+    asyncio.run(accept(evidence, cluster))
+    run.report.changes.append("accepted the loss of writes; no copy or backup was deleted")
+
+
+def is_chosen(losses: list[Finding], run: RepairRun) -> bool:
+    """Tell whether an earlier answer in this run has given up these writes."""
+    names_history = run.has_chosen_history or any(each[0] == "--member" for each in run.options)
+    if names_history and run.report.given_up:
+        return True
+    return run.has_allowed_lossy_start and all(each.rule == BEHIND_BACKUP for each in losses)
+
+
+def question_about(loss: Finding) -> Question:
+    ways_back = (each for each in Remedy(loss.remedy).lines() if each not in ACCEPT.lines())
+    go_on = Remedy("Yes: Go on without them. This deletes nothing.")
+    answers = (
+        ManualTask(loss, "No: " + Remedy(*ways_back)),
+        Repair(loss, go_on, options=(ACCEPT_LOSS,)),
+    )
+    text = "The members work, but writes are lost. Do you accept that?"
+    return Question(loss, Topic.DATA_LOSS, text, answers)
+
+
+async def accept(evidence: ClusterEvidence, cluster: SelectedCluster | ForeignCluster) -> None:
+    if isinstance(cluster, ForeignCluster):
+        state = past_data.external_state(evidence, cluster.config)
+        shells = past_data.installed_shells(evidence, cluster.config)
+        await past_data.accept_losses(evidence, state, shells)
+        return
+    async with cluster.open() as context:
+        shells = past_data.own_shells(evidence, context)
+        await past_data.accept_losses(evidence, context.state, shells)
