@@ -144,6 +144,7 @@ for each; do
     # A move changes its ctime, and cures nothing.
     manifest=*) stat -L --printf 'used\0%s %u %f %.6Y %U %n\0' -- "${each#*=}" 2>/dev/null ;;
     client-ports=*) ports=${each#*=} ;;
+    program=*) check ExecStart "${each#*=}" -x ;;
     *) check "${each%%=*}" "${each#*=}" -r ;;
     esac
 done
@@ -238,6 +239,8 @@ def arguments(asked: StartQuestion) -> tuple[str, ...]:
         files.append(f"manifest={asked.where}")
     ports = (f"{int(port):04X}" for _, port in client_places(asked) if port.isdecimal())
     files.append(f"client-ports={'|'.join(ports)}")
+    if asked.program:
+        files.append(f"program={asked.program}")
     logs = (log.unit, log.file, log.pods, *(log.container or ("", "")))
     return (asked.data, asked.wal, asked.user, *logs, *files)
 

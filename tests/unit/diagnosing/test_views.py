@@ -17,7 +17,14 @@ from etcdpilot.lint.texts import Document
 from etcdpilot.model.edits import Rejoin, member_edits
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.starts import BadFile, FileState, ListedFile, UnitReport
+from etcdpilot.model.reports.starts import (
+    BadFile,
+    Crash,
+    FileState,
+    ListedFile,
+    StartFault,
+    UnitReport,
+)
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.host_views import with_key_pairs, with_right_cas
 from etcdpilot.observing.starts.units import journal_report
@@ -107,6 +114,31 @@ def test_a_drop_in_without_its_section_is_named(tmp_path: Path) -> None:
     files = {UNIT: START, f"{UNIT}.d/a.conf": "Environment=ETCD_NAME=m2\n"}
     first, *_ = with_second(tmp_path, install(tmp_path / "h2", files), ENDS)
     assert "a.conf lacks the line [Service]" in first.what
+
+
+@pytest.mark.parametrize("cut", [0, 3, 8])
+def test_a_missing_backslash_within_the_quotes_of_a_shell_is_put_back(tmp_path: Path, cut) -> None:
+    flags = [f"--{name}={value} \\\n" for name, value in sound(2).items()]
+    flags[cut] = flags[cut].replace(" \\", "")
+    text = f'[Service]\nExecStart=/bin/bash -c "/usr/bin/etcd {"".join(flags)[:-3]}"\n'
+    unit = UnitReport(ending=Crash("", StartFault.SERVICE, "refused", failure="bad-setting"))
+    first, *_ = with_second(tmp_path, install(tmp_path / "h2", {UNIT: text}), STOPS, unit=unit)
+    assert first.rule == "LINT-005"
+    assert after_edits(tmp_path / "h2", first.remedy.edits).options == sound(2)
+
+
+def test_a_refused_value_is_the_cause_although_the_log_is_empty(tmp_path: Path) -> None:
+    second = member(tmp_path, 2, {"listen-peer-urls": "https://m2.example:2380"}, "flags")
+    first, *_ = with_second(tmp_path, second, "")
+    assert "listen-peer-urls" in first.what
+
+
+def test_the_missing_binary_of_a_script_is_named(tmp_path: Path) -> None:
+    binary = BadFile("ExecStart", "/opt/etcd/etcd", FileState.MISSING)
+    start = start_of(member(tmp_path, 2), STOPS, bad_files=(binary,))
+    start = replace(start, asked=replace(start.asked, program=binary.path))
+    first, *_ = diagnose(cluster_evidence(dead(2), starts=(start,)))
+    assert "its binary /opt/etcd/etcd" in first.what
 
 
 def test_lint_names_the_gateway_that_a_configuration_file_turns_off() -> None:

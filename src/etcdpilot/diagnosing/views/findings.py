@@ -147,9 +147,10 @@ def views_of(evidence: ClusterEvidence) -> list[MemberViews]:
     members = [
         MemberViews(each, failed.get(id(each)), evidence)
         for each in evidence.installed
-        if each.files and not each.has_unknown_options and "etcd" in (each.program or "etcd")
+        if each.files and "etcd" in (each.program or "etcd")
     ]
-    return acquainted(members)
+    acquainted([each for each in members if not each.installed.has_unknown_options])
+    return [x for x in members if not x.installed.has_unknown_options or x.has_broken_unit]
 
 
 def mistakes_of(member: MemberViews) -> list[Mistake]:
@@ -160,6 +161,8 @@ def mistakes_of(member: MemberViews) -> list[Mistake]:
         from etcdpilot.diagnosing.views.lint_mistakes import lint_mistakes
 
         linted = list(lint_mistakes(member))
+    if member.installed.has_unknown_options:
+        return [each for each in linted if each.is_cause]
     misread = [x for x in linted if x.rule not in ABOUT_VALUES or not member.options]
     rules = (
         comparisons.data_beside,

@@ -18,7 +18,7 @@ from etcdpilot.model.etcd.etcd_values import meant_value, why_not_meant
 from etcdpilot.model.etcd.versions import PATTERN, Version
 
 UNKNOWN, BAD_VALUE, MISPLACED, MISFIT = "LINT-001", "LINT-002", "LINT-003", "LINT-004"
-RISK = "LINT-006"
+UNIT_SYNTAX, RISK = "LINT-005", "LINT-006"
 FATAL = (Correction.FLAG_AND_VARIABLE, Correction.LONG_DASH, Correction.BACKSLASH)
 TIMERS = ("heartbeat-interval", "election-timeout")  # each limits the other
 
@@ -69,7 +69,10 @@ def prevents_start(finding: LintFinding, member: MemberViews) -> bool:
     """Tell whether the mistake keeps a stopped member down, although no log of etcd shows it."""
     if member.failed is None or member.failed.seen.runs is not False:
         return False
-    return finding.correction in FATAL
+    if member.has_broken_unit:
+        return finding.rule == UNIT_SYNTAX
+    is_unlogged = not member.failed.log.version  # under nohup, 3.4 writes to the journal instead
+    return finding.correction in FATAL or (is_unlogged and finding.rule == BAD_VALUE)
 
 
 def of_option(

@@ -89,6 +89,12 @@ class MemberViews:
         return self.crash is not None or (runs and not self.state.answers)
 
     @property
+    def has_broken_unit(self) -> bool:
+        """Tell whether systemd refuses its unit, so that etcd never sees the options."""
+        failure = self.failed.failure if self.failed else None
+        return failure is not None and failure.failure == "bad-setting"
+
+    @property
     def is_deaf_to_peers(self) -> bool:
         """Tell whether no peer can call it. It may still work, through the calls that it makes."""
         is_local = all(each.is_loopback for each in self.urls("listen-peer-urls"))
@@ -106,6 +112,8 @@ class MemberViews:
         linted = (x.linted.option.lower().replace("_", "-") for x in mistakes if x.linted)
         options = {*changes, *linted}
         if not (self.faults and options) or any(each.edits for each in mistakes):
+            return True
+        if self.has_broken_unit and any(each.is_cause and each.linted for each in mistakes):
             return True
         is_advertised = all(each.endswith("advertise-client-urls") for each in options)
         if is_advertised and self.crash and self.installed.engine:

@@ -64,6 +64,7 @@ class StartQuestion:
     obstacle: str = ""  # why nothing starts it
     is_data_guessed: bool = False  # so it proves nothing if `data` is empty
     way_to_permit: str = ""  # the driver's own advice if etcd may not write its data
+    program: str = ""  # the binary of etcd on the host, if no unit names it directly
 
     @property
     def wal(self) -> str:

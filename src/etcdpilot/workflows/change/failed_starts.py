@@ -111,7 +111,14 @@ def question_about(etcd: InstalledMember) -> StartQuestion:
         where=etcd.where,
         obstacle=etcd.obstacle,
         is_data_guessed=etcd.is_data_guessed,
+        program=etcd.program if is_started_indirectly(etcd) else "",
     )
+
+
+def is_started_indirectly(etcd: InstalledMember) -> bool:
+    """Tell whether a script or supervisord runs a binary whose path is that of the host."""
+    has_own_root = etcd.engine or etcd.log.pods or etcd.is_data_guessed
+    return bool(etcd.wrapper or etcd.manager.is_outside_systemd) and not has_own_root
 
 
 async def with_managed_starts(

@@ -120,8 +120,6 @@ class RepairLoop:
         run, is_settled = self.run, time.monotonic() > self.settled_at
         platform, step = asyncio.run(self.look(cluster))
         diagnosis = platform.diagnosis
-        if not run.dry_run:
-            run.report.continue_earlier(selection_of(cluster))
         if self.made is not None:
             self.made.after = platform.picture
         run.report.verify(diagnosis.evidence, is_last=step is None)
@@ -168,6 +166,8 @@ class RepairLoop:
         self, cluster: SelectedCluster | ForeignCluster
     ) -> tuple[RepairPlatform, NextStep | None]:
         run, effort = self.run, self.effort
+        if not run.dry_run:
+            run.report.continue_earlier(selection_of(cluster))
         if isinstance(cluster, ForeignCluster):
             cluster = replace(cluster, ca_key=run.adoption.ca_key)
             diagnosis = await diagnose_external_cluster(
