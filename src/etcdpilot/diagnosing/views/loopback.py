@@ -12,6 +12,7 @@ from etcdpilot.diagnosing.views.member import MemberViews
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.peer_urls import may_lead_to, urls_in
+from etcdpilot.model.facts import Ailment, AilmentKind
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.sentences import clean, listed
 
@@ -46,11 +47,12 @@ def way_to_real_address(member: MemberViews, outside: Sequence[MemberViews]) -> 
             "Let it listen for peers on an address that the other hosts reach. Then register that:",
             Command("member update {} HOST", name),
         )
-    update = Command("member update {} {}", name, url)
+    outdated = Ailment(AilmentKind.OLD_PEER_URL, name, str(url))
+    update = outdated.command
     option = f"Also set `initial-advertise-peer-urls={url}`. That needs no restart."
     listens = any(may_lead_to(url, each) for each in member.urls("listen-peer-urls"))
     if listens and url.scheme == "http":
-        return Remedy("Correct the member list:", update, option)
+        return outdated.steps("Correct the member list", option)
     steps = Remedy()
     if url.scheme == "https":
         steps = Remedy(

@@ -210,7 +210,7 @@ DIAGNOSES: dict[str, Explanation] = {
     "CLU-028": Explanation(
         "The member list has an outdated peer URL",
         "The member listens at another peer URL than the member list says. etcd reads `initial-advertise-peer-urls` "
-        "only at the first start.",
+        "only at the first start. Or the list has a loopback address, although the cluster spans hosts.",
         "Other members cannot connect to it, and no new member can join.",
         "Correct the list: `etcdpilot member update NAME HOST`. If the list is right, correct the member's "
         "`listen-peer-urls`.",

@@ -105,9 +105,9 @@ REFUSALS: dict[str, Explanation] = {
     ),
     "REF-017": Explanation(
         "A member has no usable address",
-        "Its address is missing, ambiguous, or valid only on its own host.",
+        "Its address is missing, ambiguous, blocked, or valid only on its own host.",
         "The other members could not reach it.",
-        "Correct its `interface` in the cluster file, or run `etcdpilot member update NAME HOST`.",
+        "Open its peer port, correct its `interface` in the cluster file, or run `etcdpilot member update NAME HOST`.",
     ),
     "REF-018": Explanation(
         "A certificate would be invalid by the clock of a host",

@@ -27,7 +27,7 @@ from etcdpilot.model.reports.kept_copies import split_name
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.state.restore_record import Restore, RestoreSource
-from etcdpilot.planning.checks.data import lost_data
+from etcdpilot.planning.checks.data import lost_data, other_owner
 from etcdpilot.planning.commands.recover_quorum import with_former_id
 from etcdpilot.planning.repair.source import SourceDecision
 from etcdpilot.state.places import RECOVERY
@@ -54,7 +54,9 @@ async def survey_of(context: ClusterContext, inputs: PlanningInput) -> LossSurve
         survey.add_cause(name, DataTrouble.UNREACHABLE)
     for name, fault in lost_data(inputs).items():
         data = observed.reachable[name].data
-        if data.has_member:
+        if other_owner(inputs, name):
+            survey.add_cause(name, DataTrouble.UNUSABLE, f"it is {fault}")
+        elif data.has_member:
             survey.add_cause(name, DataTrouble.OUTDATED, f"it is {fault}")
         elif data.lacks_wal:
             # The volume of a pod is not seen, so nothing says that it has a database.

@@ -19,11 +19,13 @@ from etcdpilot.model.etcd.space import Compaction, SpaceForecast, is_nearly_full
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import Question, Repair, Topic
+from etcdpilot.model.reports.contents import Contents
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.room import (
     COMPACT_ALL,
     DELETE_HISTORY,
+    has_much_history,
     quota_remedy,
     usage_text,
     way_to_fewer_keys,
@@ -53,7 +55,7 @@ def ways_to_free_space(cause: Finding, evidence: ClusterEvidence) -> Iterator[Re
     if forecast and forecast.choice is None:
         edits = quota_remedy(forecast.file, evidence.wanted).edits
         if edits:
-            question = question_about_guess(replace(cause, remedy=Remedy(*edits)))
+            question = question_about_guess(cause.instead(Remedy(*edits)))
             yield replace(question, text="May the quota be raised? That takes disk and memory.")
 
 
@@ -100,13 +102,25 @@ async def measured(
         contents, with_history = await estimate_compaction(client, kept_from)
         evidence = replace(evidence, contents=Known(contents))
         done = {each for each in tried if oldest >= run.full_at - each.value}
-        if Compaction.ALL_HISTORY not in done:
-            after[Compaction.ALL_HISTORY] = min(status.most_in_use, contents.live_bytes)
-        if kept_from > 1 and not done:  # without any compaction, etcd's own figure is exact
-            after[Compaction.OLD_HISTORY] = min(status.most_in_use, with_history)
+        after = sizes_after(status.most_in_use, contents, with_history, done, kept_from)
     has_alarm = any(each.type is AlarmType.NOSPACE for each in raised(evidence))
     forecast = SpaceForecast(quota, status.db_size, after, has_alarm, tried, CONSENT in run.options)
     return replace(evidence, space=forecast)
+
+
+def sizes_after(
+    in_use: int, contents: Contents, with_history: int, done: set[Compaction], kept_from: int
+) -> dict[Compaction, int]:
+    """Weigh the estimates against etcd's own figure, which also counts half-empty pages."""
+    mild, whole = min(in_use, with_history), min(in_use, contents.live_bytes)
+    has_history = has_much_history(contents, in_use)
+    if done or (has_history and kept_from <= 1):  # no revision is left for the mild way
+        mild = in_use
+    if Compaction.ALL_HISTORY in done:
+        whole = in_use
+    elif done and not has_history:
+        whole = in_use - (with_history - contents.live_bytes)
+    return {Compaction.OLD_HISTORY: mild, Compaction.ALL_HISTORY: whole}
 
 
 def explained(finding: Finding, evidence: ClusterEvidence) -> Finding:
@@ -126,4 +140,4 @@ def explained(finding: Finding, evidence: ClusterEvidence) -> Finding:
     remedy = Remedy(
         way_to_larger_quota(evidence), way_to_fewer_keys(contents, left, forecast.quota)
     )
-    return with_judged_steps([replace(finding, why=why, remedy=remedy)], evidence)[0]
+    return with_judged_steps([replace(finding.instead(remedy), why=why)], evidence)[0]

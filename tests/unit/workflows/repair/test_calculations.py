@@ -23,6 +23,7 @@ from etcdpilot.planning.checks.proof import planned_steps
 from etcdpilot.workflows.change import room
 from etcdpilot.workflows.change.peer_reach import PeerEnd, reach_refusal
 from etcdpilot.workflows.repair.next_step import rejoining_after
+from etcdpilot.workflows.repair.space import sizes_after
 from tests.unit.tables import cases
 
 OLD, ALL = Compaction
@@ -43,6 +44,20 @@ OLD, ALL = Compaction
 def test_the_compaction_is_chosen_by_what_it_would_leave(sizes, facts, choice):
     after = dict(zip(Compaction, sizes, strict=True))
     assert SpaceForecast(100, 100, after, has_alarm=True, **facts).choice is choice
+
+
+@cases(
+    "live, done, kept_from, sizes",
+    {
+        "old revisions": (10, set(), 500, [10, 10]),
+        "keys were deleted among the last revisions": (10, set(), 1, [100, 10]),
+        "no history, so its deletion is not asked for": (92, set(), 1, [92, 92]),
+        "the estimate was too low": (92, {OLD}, 1, [100, 100]),
+        "nothing is left to try": (10, {ALL}, 500, [100, 100]),
+    },
+)
+def test_a_measured_size_outranks_an_estimate(live, done, kept_from, sizes):
+    assert list(sizes_after(100, Mock(live_bytes=live), live, done, kept_from).values()) == sizes
 
 
 @pytest.mark.parametrize(("is_full", "checked"), [(False, ("a", "b")), (True, ())])
