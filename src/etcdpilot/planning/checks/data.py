@@ -145,6 +145,11 @@ def lost_data(inputs: PlanningInput) -> dict[str, str]:
     return found
 
 
+def missing_or_old_data(inputs: PlanningInput) -> dict[str, str]:
+    """Leave out the data of other members, of which a diagnosis has a finding of its own."""
+    return {name: x for name, x in lost_data(inputs).items() if not other_owner(inputs, name)}
+
+
 def other_owner(inputs: PlanningInput, name: str) -> str:
     """Name the member whose data was copied or moved here. A start would give its ID two votes."""
     ids, data = dict(inputs.recorded.member_ids), inputs.observed.reachable[name].data

@@ -361,7 +361,7 @@ def with_cause(name: str, host: Known[HostObservation] | Unknown) -> HostEvidenc
 
 
 def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredState:
-    from etcdpilot.planning.checks.data import lost_data
+    from etcdpilot.planning.checks.data import missing_or_old_data
     from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
     from etcdpilot.planning.commands.apply import plan as apply_plan
     from etcdpilot.planning.commands.open_operations import operation_refusals
@@ -391,7 +391,7 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
         being_destroyed=bool(destroying),
         restoring=restore.verb if restore else "",
         zones=tuple((member.name, member.zone) for member in context.wanted.members),
-        lost=tuple(lost_data(inputs).items()) if inputs.has_formed else (),
+        lost=tuple(missing_or_old_data(inputs).items()) if inputs.has_formed else (),
         hardware=tuple(hardware_shortcomings(context.wanted, inputs.observed)),
         drift=tuple(drift_of_places(inputs)),
         needs_directory=has_own_directory(context.wanted),
