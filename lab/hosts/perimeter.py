@@ -27,6 +27,21 @@ def only_ssh(lab: Lab, verdict: str = DROP) -> AbstractContextManager[None]:
     )
 
 
+@contextmanager
+def closed_to_all(lab: Lab, *hosts: Host) -> Iterator[None]:
+    """Within the block, no other machine reaches the client port of these hosts."""
+    rule = "type filter hook input priority 0; iifname eth0 tcp dport 2379 drop;"
+    for host in hosts:
+        with lab.inside_host(host.name):
+            run(["nft", "-f", "-"], stdin=f"table inet site {{\nchain input {{ {rule} }}\n}}\n")
+    try:
+        yield
+    finally:
+        for host in hosts:
+            with lab.inside_host(host.name):
+                run(["nft", "delete", "table", "inet", "site"])
+
+
 def public_address(host: Host | network.Node) -> str:
     """Return the address of a host behind NAT. The host neither has it nor reaches it."""
     return f"10.77.0.{200 + network.node_of(host.name).number}"

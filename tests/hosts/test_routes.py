@@ -1,7 +1,6 @@
 """Only SSH reaches the hosts of a cluster file: behind a firewall, NAT or a jump host."""
 
 import re
-from contextlib import contextmanager
 
 import pytest
 
@@ -10,12 +9,12 @@ from lab.hosts.perimeter import (
     DROP,
     REJECT,
     behind_nat,
+    closed_to_all,
     forbid_forwarding,
     only_ssh,
     public_address,
 )
 from lab.support.extent import only_long
-from lab.support.programs import run
 from tests.hosts.host_option import problems
 
 pytestmark = [only_long, pytest.mark.timeout(900)]
@@ -37,18 +36,6 @@ def rules(site, *command):
     return [each["rule"] for each in findings if each["severity"] != "warning"]
 
 
-@contextmanager
-def closed_to_all(site, host):
-    rule = "type filter hook input priority 0; iifname eth0 tcp dport 2379 drop;"
-    with site.lab.inside_host(host.name):
-        run(["nft", "-f", "-"], stdin=f"table inet site {{\nchain input {{ {rule} }}\n}}\n")
-    try:
-        yield
-    finally:
-        with site.lab.inside_host(host.name):
-            run(["nft", "delete", "table", "inet", "site"])
-
-
 @pytest.mark.parametrize("verdict", [DROP, REJECT])
 def test_a_cluster_is_built_and_repaired_through_a_firewall(site, verdict):
     with only_ssh(site.lab, verdict):
@@ -56,7 +43,7 @@ def test_a_cluster_is_built_and_repaired_through_a_firewall(site, verdict):
         assert "through SSH" in shown(site, "apply", "--yes")
         site.run("kv", "put", "/a", "1")
         assert site.ctl("get", "/a").split() == ["/a", "1"]
-        assert "used SSH tunnels" in shown(site, "doctor", code=None)
+        assert "another machine reaches" in shown(site, "doctor", code=None)
         site.member("etcd-1").run("systemctl stop etcd")
         assert site.json_output("status")["members"][1]["state"] == "down"
         shown(site, "repair", "--yes")
@@ -66,7 +53,7 @@ def test_a_cluster_is_built_and_repaired_through_a_firewall(site, verdict):
 
 def test_a_tunnel_does_not_hide_a_port_that_no_client_reaches(site):
     assert "SSH" not in site.init().apply()
-    with closed_to_all(site, site.member("etcd-1")):
+    with closed_to_all(site.lab, site.member("etcd-1")):
         for command in ("status", "health", "doctor", "repair"):
             said = shown(site, command, code=1)
             assert "Reaching etcd-1 through SSH" in said and "blocks its client port" in said

@@ -1,8 +1,9 @@
-"""A node of kubeadm gets a second manifest, then a new address. The printed advice cures both."""
+"""A node of kubeadm gets wrong manifests, then a new address. The printed advice cures them."""
 
 from __future__ import annotations
 
 import shlex
+import signal
 from collections.abc import Iterator
 
 import pytest
@@ -13,7 +14,8 @@ from lab.hosts.installations.distributions import second_address
 from lab.hosts.kubernetes.cluster import PATIENCE, Kubeadm
 from lab.support.extent import only_long
 from lab.support.waits import until
-from tests.kubernetes.nodes import follow, problems_on, wait_for_log, wait_until_well
+from tests.hosts.printed_remedies import edit_files
+from tests.kubernetes.nodes import follow, output_on, problems_on, wait_for_log, wait_until_well
 
 
 @pytest.fixture(scope="module")
@@ -45,6 +47,33 @@ def test_a_copy_of_the_manifest_is_named_and_no_pod_is_stopped_beside_it(cluster
 
     wait_for_option(cluster, "snapshot-count=7777")
     wait_until_well(cluster, node)
+
+
+@only_long
+def test_a_data_directory_outside_all_volumes_is_critical(cluster: Kubeadm) -> None:
+    node, restored = cluster.first, "/var/lib/etcd-from-backup"
+    cluster.wait_for("create configmap earlier --from-literal=word=sesame")
+    assert output_on(node, "doctor")["health"]["questions"]["restart"]["answer"] == "yes"
+    node.kill("etcd", signal.SIGSTOP)
+    node.run(f"cp -a /var/lib/etcd {restored}")
+    node.run(f"sed -i 's,--data-dir=.*,--data-dir={restored},' {MANIFEST}")
+    node.kill("etcd")
+    wait_for_option(cluster, restored)
+    until(lambda: node.run("etcdpilot kv put /new 1", check=False).returncode == 0, PATIENCE)
+
+    print(node.run("etcdpilot doctor", check=False, timeout=PATIENCE).stdout)
+    first, *_ = problems_on(node)
+    assert (first["rule"], first["severity"]) == ("DATA-023", "critical"), first
+    repair = node.run("etcdpilot repair --yes --accept-guess", check=False, timeout=PATIENCE)
+    assert repair.returncode == 1 and "backup save" in repair.stdout + repair.stderr, repair
+    follow(node, first)
+    edit_files(first, node)
+
+    read = "etcdpilot kv get /registry/configmaps/default/earlier | grep -aq earlier"
+    until(lambda: node.run(read, check=False).returncode == 0, PATIENCE)
+    assert output_on(node, "doctor")["health"]["questions"]["restart"]["answer"] == "yes"
+    node.kill("kube-apiserver")
+    cluster.wait_for_api()
 
 
 def change_address(cluster: Kubeadm) -> None:

@@ -44,6 +44,10 @@ class ChartRelease:
         pod["terminationGracePeriodSeconds"] = int(values.get("terminationGracePeriodSeconds", 30))
         login = f"root:{charts.PASSWORD}".replace("$", "$$")  # the kubelet expands variables
         check = ["etcdctl", "--user", login, "endpoint", "health"]
+        if values.get("auth.rbac.create") == "false":
+            del check[1:3]
+            variables = pod["containers"][0]["env"]
+            variables[:] = [each for each in variables if each["name"] != "ETCD_ROOT_PASSWORD"]
         check += ["--dial-timeout=20s", "--command-timeout=20s"]
         health = {"exec": {"command": check}, "periodSeconds": 5, "timeoutSeconds": 30}
         pod["containers"][0]["readinessProbe"] = health | {"initialDelaySeconds": 10}

@@ -66,20 +66,20 @@ async def look_at_health(chosen: AnyCluster, external: ExternalCluster) -> Healt
     if isinstance(chosen, ExternalCluster):
         config = chosen.config()
         health = await health_of_external_cluster(config)
-        if not any(each.machine.is_remote for each in config.installed):
+        if config.pods or not any(each.machine.is_remote for each in config.installed):
             return health
         from etcdpilot.workflows.doctor import firewalls
 
-        blocked = await firewalls.firewall_findings(config.installed)
-        return firewalls.with_blocked_ports(health, blocked)
+        ports = await firewalls.try_configured_ports(config.installed)
+        return firewalls.with_blocked_ports(health, ports)
     async with logged_in(chosen, external) as context:
         health = await health_of_cluster(context)
-        if not context.hosts.routes.around_closed_ports:
+        if not (names := context.hosts.routes.around_closed_ports):
             return health
         from etcdpilot.workflows.doctor import firewalls
 
-        blocked = await firewalls.hidden_by_tunnels(context.hosts)
-        return firewalls.with_blocked_ports(health, blocked)
+        ports = await firewalls.try_behind_tunnels(context.hosts, names)
+        return firewalls.with_blocked_ports(health, ports)
 
 
 def find_diagnosis(call: Invocation, *, compare_data: bool = False, deep: bool = False) -> Look:

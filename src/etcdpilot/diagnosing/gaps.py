@@ -99,5 +99,8 @@ def missing(what: str, members: list[MemberEvidence], field: str) -> Iterator[Ad
 
 
 def route_gaps(evidence: ClusterEvidence) -> Iterator[str]:
-    if names := tuple(each.member for each in evidence.tunnels if not each.is_refused):
+    tried = {each.member for each in evidence.client_ports}
+    if names := tuple(
+        x.member for x in evidence.tunnels if not x.is_refused and x.member not in tried
+    ):
         yield f"the clients' way to {listed(names)}: etcdpilot used SSH tunnels"

@@ -5,8 +5,9 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER
+from etcdpilot.diagnosing.reach_answers import WOULD_FAIL
 from etcdpilot.model.advice import Act, Command, Remedy
-from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.pods import PodReport, PodsEvidence
@@ -19,7 +20,9 @@ SETTLING_SECONDS = 30
 def pod_risks(evidence: ClusterEvidence, pods: PodsEvidence) -> Iterator[Finding]:
     """With a cluster file, etcdpilot has made the pods and their budget itself."""
     of_others = (
-        () if evidence.managed else (short_lived_data, leaving_hook, liveness_probe, no_budget)
+        ()
+        if evidence.managed
+        else (short_lived_data, lacking_values, leaving_hook, liveness_probe, no_budget)
     )
     if pods.pods:
         for rule in (*of_others, one_node):
@@ -66,6 +69,19 @@ def short_lived_data(evidence: ClusterEvidence, pods: PodsEvidence) -> Iterator[
                 Command("backup save etcd.db"),
                 evidence.manager.restoring,
             ),
+        )
+
+
+def lacking_values(evidence: ClusterEvidence, pods: PodsEvidence) -> Iterator[Finding]:
+    if affected := [each for each in pods.pods if each.lacking and each.condition.has_process]:
+        yield Finding(
+            WOULD_FAIL,
+            Severity.ERROR,
+            CLUSTER,
+            f"The next start of {names(affected)} would fail for lack of {listed(affected[0].lacking)}.",
+            "The kubelet reads the variables again for each new container.",
+            "Leave the pods running, and put that back. Their environment still has the value.",
+            denies=HealthQuestion.RESTART,
         )
 
 

@@ -1,12 +1,14 @@
 """Holds the steps of each finding against the cluster that was observed."""
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import membership_of
 from etcdpilot.diagnosing.membership import is_left_behind, unlisted_members
 from etcdpilot.diagnosing.options import with_files
 from etcdpilot.diagnosing.pod_rules import with_pod_volumes
+from etcdpilot.diagnosing.reach_answers import LOSES_DATA
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.diagnosing.versions import versions_of
 from etcdpilot.libs.identifiers import as_hex
@@ -21,18 +23,23 @@ LEAVE_RUNNING = Remedy(
     "Leave it running, and keep its data. Compare the hosts of all members:",
     Command("doctor --host HOST…", selects=False),
 )
+CURE_THE_RISK = (LOSES_DATA, "CLU-070")
 SAVE_DELETED = "First follow the finding DATA-021."
 
 
-def with_judged_steps(findings: Iterable[Finding], evidence: ClusterEvidence) -> list[Finding]:
+def with_judged_steps(findings: Sequence[Finding], evidence: ClusterEvidence) -> list[Finding]:
     cluster = advised_cluster(evidence)
     names = {*cluster.aliases, *cluster.aliases.values()}
     names.update(each.name for each in evidence.members)
     names.update(each.name for each in evidence.installed)
+    at_risk = (each.where for each in findings if each.rule == LOSES_DATA)
+    first = dict.fromkeys(at_risk, f"First follow the finding {LOSES_DATA}.")
+    guarded = replace(cluster, fragile={**first, **cluster.fragile})
     judged = []
     for finding in findings:
         about = [each for each in re.split(", | and ", finding.where) if each in names]
-        judged.append(finding.reworded(judged_advice(finding.remedy, cluster, about)))
+        known = cluster if finding.severity.is_bad and finding.rule in CURE_THE_RISK else guarded
+        judged.append(finding.reworded(judged_advice(finding.remedy, known, about)))
     return judged
 
 

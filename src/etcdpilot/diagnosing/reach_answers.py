@@ -1,19 +1,208 @@
-"""Answers whether clients can get to the cluster, and whether it will survive a restart."""
+"""Answers whether clients can get to the cluster, and whether it will survive a restart.
 
-from collections.abc import Sequence
+Each voter gets an answer, and the cluster gets the weakest of them.
+"""
 
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+
+from etcdpilot.diagnosing.cluster_state import standing
+from etcdpilot.diagnosing.option_edits import installed_as
+from etcdpilot.model.addresses import is_own_machine
+from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.findings import Finding, HealthQuestion
-from etcdpilot.model.reports.evidence import ClusterEvidence
-from etcdpilot.model.reports.health_answers import HealthAnswer, against
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
+from etcdpilot.model.reports.health_answers import HealthAnswer, Reply, against
+from etcdpilot.model.reports.port_access import PortAccess, Reach
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.containers import Engine
+from etcdpilot.model.state.installed import InstalledMember
+
+WOULD_FAIL, LOSES_DATA = "CLU-081", "DATA-023"
+OF_ADDRESSES = ("CLU-024", "CONS-003", "CONS-004", "CONS-006")
+IN_THE_WAY = {
+    "CLU-011": "a firewall blocks a client port",
+    "CONS-016": "a health check or readiness probe fails",
+    "AUTH-007": "etcd wants a password that its release does not have",
+}
+OF_LOSS = (LOSES_DATA, "DATA-021", "DATA-022", "DISK-003", "POD-009", "POD-011", "CLU-014")
+OF_START = (WOULD_FAIL, "DATA-020", "CLU-035", "CLU-036")
+OF_FILES = ("CLU-070", "CLU-073", "CLU-080", "LINT-", "TLS-")
+
+
+def weakest(answers: Mapping[str, HealthAnswer]) -> HealthAnswer:
+    """Name the members if their answers differ."""
+    if not answers:
+        return HealthAnswer.not_checked("the members are not known")
+
+    def strength(answer: HealthAnswer) -> tuple[bool, bool, bool]:
+        return answer.reply is not Reply.NO, not answer.is_in_doubt, answer.reply is Reply.YES
+
+    worst = min(answers.values(), key=strength)
+    names: dict[str, list[str]] = {}
+    for name, answer in sorted(answers.items()):
+        if strength(answer) == strength(worst):
+            names.setdefault(answer.reason, []).append(name)
+    if len(names[worst.reason]) == len(answers):
+        return worst
+    parts = (f"{reason} ({listed(tuple(each))})" for reason, each in names.items())
+    return replace(worst, reason="; ".join(parts))
 
 
 def clients_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> HealthAnswer:
-    if faults := against(HealthQuestion.CLIENTS, findings, ("CLU-029", "CONS-014")):
-        return HealthAnswer.no("an address that clients use does not work", faults)
-    return HealthAnswer.not_checked("only etcdpilot's own way was tried")
+    if faults := against(HealthQuestion.CLIENTS, findings, OF_ADDRESSES):
+        reason = IN_THE_WAY.get(faults[0].rule, "an address or API that clients use does not work")
+        return HealthAnswer.no(reason, faults)
+    return weakest({x.name: way_to(x, evidence) for x in evidence.members if x.is_voter})
+
+
+def way_to(member: MemberEvidence, evidence: ClusterEvidence) -> HealthAnswer:
+    if not (member.answers or member.denied) or member.is_indirect:
+        return way_to_silent(member, evidence)
+    if evidence.pods is not None:
+        pod = evidence.pods.of(member.name)
+        if pod is None:
+            return HealthAnswer.not_checked("the pod was not read")
+        if pod.unready or not pod.condition.has_process:
+            return HealthAnswer.in_doubt("the pod is not ready yet")
+        return HealthAnswer.yes("the pods are ready")
+    installed = installed_as(member.name, evidence)
+    engine = installed.engine if installed else None
+    if engine and engine.check and not engine.check.has_passed:
+        unknown = HealthAnswer.in_doubt if engine.check.failures else HealthAnswer.not_checked
+        return unknown("the health check of the container has not passed yet")
+    if port := next((x for x in evidence.client_ports if x.member == member.name), None):
+        return way_through(port)
+    if engine and engine.address is not None:
+        return way_into(engine)
+    return way_from_here(member, evidence)
+
+
+def way_to_silent(member: MemberEvidence, evidence: ClusterEvidence) -> HealthAnswer:
+    """From a member's host, the client ports of the others are usually open."""
+    if evidence.entrances:
+        return HealthAnswer.not_checked("only the given endpoint was reached")
+    is_on_host = any(not x.engine and not x.manager.owns_members for x in evidence.installed)
+    if is_on_host and standing(member, evidence).is_out_of_reach:
+        return HealthAnswer.in_doubt("the client URL does not answer on a member's host")
+    return HealthAnswer.not_checked("no answer at the client URL")
+
+
+def way_through(port: PortAccess) -> HealthAnswer:
+    match port.reach:
+        case Reach.OPEN:
+            return HealthAnswer.yes("another machine reaches the advertised URLs")
+        case Reach.IN_USE:
+            return HealthAnswer.yes("clients on other hosts are connected")
+        case Reach.USED_LOCALLY:
+            return HealthAnswer.yes("clients on the same host are connected")
+        case Reach.UNTRIED:
+            return HealthAnswer.not_checked("no other host could try the advertised URL")
+        case Reach.UNDECIDED:
+            return HealthAnswer.in_doubt("the probe of the client port was disturbed")
+        case Reach.BLOCKED | Reach.DEAD_END:
+            return HealthAnswer.in_doubt(f"the client port is closed to {listed(port.refused)}")
+
+
+def way_into(engine: Engine) -> HealthAnswer:
+    if engine.check:
+        return HealthAnswer.yes("the container answers at its address, and passes its health check")
+    return HealthAnswer.yes("the container answers at its address")
+
+
+def way_from_here(member: MemberEvidence, evidence: ClusterEvidence) -> HealthAnswer:
+    """Judge a member by the URLs at which etcdpilot has asked it."""
+    advertised = urls_in(*member.entry.client_urls) if member.entry else ()
+    if not advertised:
+        return HealthAnswer.not_checked("no http or https URL is advertised")
+    if member.addresses.blocked:
+        url, obstacle = member.addresses.blocked[0]
+        return HealthAnswer.not_checked(f"{url} fails from here: {obstacle.value}")
+    if all(is_own_machine(each.host) for each in advertised):
+        return HealthAnswer.yes("the advertised URLs work, but only on the same machine")
+    is_tunnelled = any(each.member == member.name for each in evidence.tunnels)
+    if is_tunnelled or installed_as(member.name, evidence):
+        return HealthAnswer.not_checked("etcd was asked only from its own host")
+    if evidence.installed:
+        return HealthAnswer.yes("another machine reaches the advertised URLs")
+    return HealthAnswer.yes("this machine reaches the advertised URLs")
 
 
 def restart_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> HealthAnswer:
-    if faults := against(HealthQuestion.RESTART, findings, ("DATA-022", "POD-009", "LINT-006")):
-        return HealthAnswer.no("a restart would fail, or lose data", faults)
-    return HealthAnswer.not_checked("volumes and files were not compared")
+    if faults := against(HealthQuestion.RESTART, findings, (*OF_LOSS, *OF_START)):
+        is_loss = any(each.rule in OF_LOSS for each in faults)
+        return HealthAnswer.no(f"a restart would {'risk the data' if is_loss else 'fail'}", faults)
+    if disabled := [each for each in findings if each.rule == "HOST-004"]:
+        return HealthAnswer.no("a service is not enabled, so a reboot leaves it down", disabled)
+    if not (evidence.hosts or evidence.installed):
+        return HealthAnswer.not_checked("files and volumes cannot be read through endpoints")
+    if fault := next(
+        (x for x in findings if x.severity.is_bad and x.rule.startswith(OF_FILES)), None
+    ):
+        return HealthAnswer.not_checked(f"first correct {fault.rule}")
+    return weakest({x.name: next_start_of(x, evidence) for x in evidence.members if x.is_voter})
+
+
+def next_start_of(member: MemberEvidence, evidence: ClusterEvidence) -> HealthAnswer:
+    if not standing(member, evidence).works:
+        return HealthAnswer.not_checked("the member does not work now")
+    if evidence.managed:
+        return next_own_start(member.name, evidence)
+    installed = installed_as(member.name, evidence)
+    if installed is None:
+        unknown = HealthAnswer.in_doubt if evidence.unread_hosts else HealthAnswer.not_checked
+        return unknown("the host was not read")
+    if evidence.pods is None:
+        return next_installed_start(installed)
+    if evidence.pods.rollout:
+        return HealthAnswer.not_checked("a rollout is unfinished")
+    if evidence.pods.of(member.name) is None or member.name not in evidence.pods.claimed:
+        return HealthAnswer.not_checked("no claim with the data directory could be read")
+    return HealthAnswer.yes("the data is on claims that are not being deleted")
+
+
+def next_own_start(name: str, evidence: ClusterEvidence) -> HealthAnswer:
+    host, wanted, desired = evidence.host(name), evidence.wanted, evidence.desired
+    if host is None or wanted is None or desired is None:
+        return HealthAnswer.not_checked("the host was not read")
+    if not isinstance(host.observed, Known):
+        return HealthAnswer.in_doubt("the host could not be read")
+    if wanted.abilities.follows_manager:
+        return HealthAnswer.not_checked("kubeadm's manifests are checked with --host")
+    if any(each.member == name for each in evidence.edited_starts):
+        return HealthAnswer.not_checked("the files differ from the cluster file")
+    if desired.is_changing or desired.plan.steps or desired.plan.refusals:
+        return HealthAnswer.not_checked("the cluster differs from its cluster file")
+    if drop_ins := host.observed.value.service.drop_ins:
+        return HealthAnswer.not_checked(f"the drop-in {drop_ins[0]} was not read")
+    place = "claims" if wanted.abilities.provisions_volumes else "disk"
+    return HealthAnswer.yes(f"the data is on {place}, and the files match the cluster file")
+
+
+def next_installed_start(member: InstalledMember) -> HealthAnswer:
+    start, engine = member.seen.next_start, member.engine
+    is_readable = member.files and (member.process or (engine and member.host))
+    if member.seen.has_failed or (start is None and is_readable):
+        return HealthAnswer.in_doubt("the look at the process has failed")
+    if member.is_hidden:
+        return HealthAnswer.not_checked("only root can read the files")
+    if not member.files and member.manager.owns_members:
+        return HealthAnswer.not_checked(
+            f"{member.manager.name} writes etcd's options at each start"
+        )
+    if not member.files or member.has_unknown_options:
+        return HealthAnswer.not_checked("no file shows all options of the next start")
+    if start is None:
+        return HealthAnswer.not_checked("the process could not be read")
+    if not start.uses_its_data:
+        return HealthAnswer.not_checked(f"etcd was not seen to use {member.data}")
+    if engine and engine.service:
+        if not engine.is_reproduced:
+            return HealthAnswer.not_checked("Compose does not confirm that `up` changes nothing")
+    elif start.has_changed_files and member.seen.running != member.options:
+        return HealthAnswer.not_checked("the files have changed, and no start has tried them")
+    if not (start.is_enabled or engine):
+        return HealthAnswer.not_checked(f"{member.log.unit} is not enabled for the next boot")
+    place = "a volume" if engine or member.is_static_pod else "disk"
+    return HealthAnswer.yes(f"the data is on {place}, and etcd runs as its files say")

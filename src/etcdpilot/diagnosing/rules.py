@@ -103,6 +103,29 @@ def with_causes_on_hosts(found: list[Finding], evidence: ClusterEvidence) -> lis
     return found
 
 
+def with_faults_of_working_members(
+    found: list[Finding], evidence: ClusterEvidence
+) -> list[Finding]:
+    """Append what keeps clients away, or would go wrong at a restart. It explains no outage."""
+    if any(each.reach.is_closed for each in evidence.client_ports):
+        from etcdpilot.diagnosing.client_access import with_closed_ports
+
+        found = with_closed_ports(found, evidence)
+    if evidence.pods or any(each.fails_its_check for each in evidence.installed):
+        from etcdpilot.diagnosing.health_checks import failing_checks
+
+        found = [*found, *failing_checks(evidence)]
+    if any(each.seen.next_start or each.obstacle for each in evidence.installed):
+        from etcdpilot.diagnosing.views.findings import with_restart_risks
+
+        found = with_restart_risks(found, evidence)
+    if evidence.edited_starts and evidence.desired and not evidence.desired.is_changing:
+        from etcdpilot.diagnosing.own_starts import failing_next_starts
+
+        found = [*found, *failing_next_starts(evidence)]
+    return found
+
+
 def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
     """Everything that is wrong, the worst first."""
     if evidence.desired and evidence.desired.outdated:
@@ -133,6 +156,7 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
     found = peer_urls.with_moved_members(found, evidence)
     if not (evidence.desired and (evidence.desired.restoring or evidence.desired.being_destroyed)):
         found = membership.with_stops(found, evidence)
+        found = with_faults_of_working_members(found, evidence)
     if evidence.tunnels:
         from etcdpilot.diagnosing.routes import with_missing_routes
 

@@ -109,6 +109,12 @@ async def connect(
     return await asyncio.open_connection(sock=await asyncio.wrap_future(opening), **options)
 
 
+async def connect_directly(host: str, port: int) -> asyncio.StreamWriter:
+    """Connect as a client on this machine would, without any tunnel."""
+    _, writer = await asyncio.open_connection(host, port)
+    return writer
+
+
 def no_connection(why: str) -> Future[socket.socket]:
     """Fail for an address that a `Detour` has no way to. That says nothing about the member."""
     failed: Future[socket.socket] = Future()

@@ -81,13 +81,14 @@ timeout 60 cat >/dev/null
 exit 0
 """
 
-# $1 a host, $2 a port. A shell also works where sshd forwards nothing. Prints nothing if it
-# cannot tell, such as for a name that only containers resolve.
+# $1 a host, $2 a port, $3 seconds. A shell also works where sshd forwards nothing. It is unable
+# without bash, or for a name that it does not resolve. If it fails otherwise, it prints nothing.
 KNOCK = r"""
-said=$(LC_ALL=C timeout 2 bash -c 'exec 3<>"/dev/tcp/$0/$1"' "$1" "$2" 2>&1)
+said=$(LC_ALL=C timeout "${3:-2}" bash -c 'exec 3<>"/dev/tcp/$0/$1"' "$1" "$2" 2>&1)
 case $?:$said in
 0:*) echo open ;;
 124:* | 143:* | *refused* | *'No route'* | *unreachable*) echo closed ;;
+127:* | *'Invalid argument'*) echo unable ;;
 esac
 """
 

@@ -77,3 +77,9 @@ def target_of(port: KubeObject, pod: KubeObject) -> int | None:
     ports = (x for each in items(pod, "spec", "containers") for x in items(each, "ports"))
     named = (each["containerPort"] for each in ports if each.get("name") == target)
     return target if isinstance(target, int) else next(named, None)
+
+
+def failed_readiness(pod: KubeObject) -> KubeObject:
+    """Return its condition Ready if that is false, and otherwise nothing."""
+    conditions = items(pod, "status", "conditions")
+    return next((x for x in conditions if (x["type"], x.get("status")) == ("Ready", "False")), {})

@@ -8,7 +8,7 @@ from etcdpilot.lint.encoding_rules import saving_findings
 from etcdpilot.lint.releases import Releases
 from etcdpilot.lint.settings import EtcdStart
 from etcdpilot.lint.starts import Texts
-from etcdpilot.lint.texts import Document, LintFinding
+from etcdpilot.lint.texts import Correction, Document, LintFinding
 from etcdpilot.lint.unit_rules import unit_findings, variable_findings
 
 Rule = Callable[[EtcdStart, Releases], Iterator[LintFinding]]
@@ -47,18 +47,34 @@ START_RULES: tuple[Rule, ...] = (
     cluster_rules.unused_automatic_tls,
     cluster_rules.schemes,
 )
+# etcd exits at their errors. Those of the others matter only to a first start, or to clients.
+FATAL_RULES: tuple[Rule, ...] = (
+    source_rules.set_twice,
+    source_rules.version_variable,
+    option_rules.missing_in_some_releases,
+    option_rules.stray_words,
+    value_rules.values,
+    value_rules.values_together,
+    value_rules.compaction_mode,
+    cluster_rules.several_ways,
+    cluster_rules.advertised_clients,
+    cluster_rules.timers,
+    cluster_rules.missing_certificates,
+)
+FATAL_TEXTS = (Correction.LONG_DASH, Correction.BACKSLASH, Correction.COMMENT_IN_VALUE)
 
 
 def service_findings(texts: Texts, releases: Releases) -> Iterator[LintFinding]:
-    yield from saving_findings(texts)
-    yield from unit_findings(texts)
-    yield from variable_findings(texts)
+    for each in (*saving_findings(texts), *unit_findings(texts), *variable_findings(texts)):
+        yield replace(each, is_fatal=each.correction in FATAL_TEXTS)
     for start in texts.starts:
         yield from start_findings(start, releases_for(start, releases))
     for broken in texts.broken:
         if not broken.is_certain:
             continue
-        yield LintFinding("LINT-002", broken.place, "syntax", f"is wrong: {broken.what}")
+        yield LintFinding(
+            "LINT-002", broken.place, "syntax", f"is wrong: {broken.what}", is_fatal=True
+        )
 
 
 def releases_for(start: EtcdStart, releases: Releases) -> Releases:
@@ -67,15 +83,20 @@ def releases_for(start: EtcdStart, releases: Releases) -> Releases:
 
 def start_findings(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
     """Check a start as it is meant. What follows only from a guessed name is a guess too."""
-    yield from option_rules.unknown_options(start, releases)
+    for each in option_rules.unknown_options(start, releases):
+        yield replace(each, is_fatal=each.severity.is_bad and each.option.startswith("-"))
     meant = option_rules.as_meant(start, releases)
     is_proxy = start.value("proxy") in ("on", "readonly")  # and not a member
     is_certain = not is_proxy and not any(each.has_branches for each in documents_of(start))
     for rule in START_RULES if is_certain else OPTION_RULES:
         found = list(rule(meant, releases))
-        as_written = rule(start, releases) if found and meant != start else found
-        edits = {each.edits for each in as_written}
-        yield from (x if x.edits in edits else replace(x, correction=None) for x in found)
+        as_written = list(rule(start, releases)) if found and meant != start else found
+        edits, places = {x.edits for x in as_written}, {x.place for x in as_written}
+        stops = rule in FATAL_RULES and not start.value("config-file")
+        for each in found:
+            is_fatal = stops and each.severity.is_bad and each.place in places
+            correction = each.correction if each.edits in edits else None
+            yield replace(each, correction=correction, is_fatal=is_fatal)
 
 
 def documents_of(start: EtcdStart) -> set[Document]:

@@ -192,6 +192,7 @@ class LintFinding:
     edits: tuple[Edit, ...] = ()
     correction: Correction | None = None
     severity: Severity = Severity.ERROR
+    is_fatal: bool = False  # even a member that has its data does not start with it
 
     def writing(self, text: str) -> LintFinding:
         """Advise to write this text in its place."""

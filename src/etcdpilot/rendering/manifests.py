@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any
 
 from etcdpilot.model.etcd.versions import Version
@@ -45,18 +46,39 @@ def options_in(document: Any, *, with_host_paths: bool) -> dict[str, str]:
         pod = document["spec"]
         container = pod["containers"][0]
         words = (*container["command"], *container.get("args", ()))
-        volumes = {
-            x["name"]: x["hostPath"]["path"] for x in pod.get("volumes", ()) if "hostPath" in x
-        }
-        mounts = {
-            str(each["mountPath"]).rstrip("/"): str(volumes[each["name"]]).rstrip("/")
-            for each in container.get("volumeMounts", ())
-            if with_host_paths and each["name"] in volumes
-        }
+        mounts = mounts_in(pod) if with_host_paths else {}
     except (LookupError, TypeError) as error:
         raise ValueError("it is not the manifest of a pod") from error
     options = flag_options(tuple(map(str, words[1:])))
     return {name: on_host(value, mounts) for name, value in options.items()}
+
+
+def mounts_in(pod: Any) -> dict[str, str]:
+    volumes = {x["name"]: x["hostPath"]["path"] for x in pod.get("volumes", ()) if "hostPath" in x}
+    return {
+        str(each["mountPath"]).rstrip("/"): str(volumes[each["name"]]).rstrip("/")
+        for each in pod["containers"][0].get("volumeMounts", ())
+        if each["name"] in volumes
+    }
+
+
+def host_mounts(text: str) -> dict[str, str]:
+    """Return the paths of the host by those of the container, for a valid manifest."""
+    return mounts_in(parse_yaml(text)["spec"])
+
+
+def with_host_mount(text: str, source: str, target: str) -> str:
+    """Point kubeadm's volume etcd-data elsewhere. Leave a manifest of another form unchanged."""
+    mounts = parse_yaml(text)["spec"]["containers"][0].get("volumeMounts", ())
+    inner = next((str(x["mountPath"]).rstrip("/") for x in mounts if x["name"] == "etcd-data"), "")
+    edited = text
+    if outer := host_mounts(text).get(inner):
+        for key, old, new in (("mountPath", inner, target), ("path", outer, source)):
+            edited = edited.replace(f" {key}: {old}\n", f" {key}: {new}\n")
+    with suppress(ValueError):
+        if host_mounts(edited).get(target) == source:
+            return edited
+    return text
 
 
 def image_release(text: str) -> Version | None:

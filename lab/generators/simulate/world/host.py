@@ -14,6 +14,7 @@ from etcdpilot.hosts.data_start import DATA_START
 from etcdpilot.hosts.failed_start_scripts import EXAMINE, GLANCE, READ_BLOCKS
 from etcdpilot.hosts.interface import HostFacts
 from etcdpilot.hosts.lock import STALE_SECONDS, lock_state
+from etcdpilot.hosts.measurements import FIREWALL
 from etcdpilot.hosts.remote_machine import LINK, PROCESS, SEND
 from etcdpilot.hosts.script_output import END
 from etcdpilot.hosts.service_trial import CLOSED_DIRECTORIES, TRY_SERVICE
@@ -30,6 +31,7 @@ from etcdpilot.model.state import observation
 from etcdpilot.observing.certificates.key_modes import KEY_MODES
 from etcdpilot.observing.installed.adoptable_members import ASK_RELEASE, OF_OTHERS
 from etcdpilot.observing.probes.from_hosts import KNOCK
+from etcdpilot.observing.probes.port_access import SOCKETS
 from lab.generators.simulate.world import disk, raft
 from lab.generators.simulate.world.machine import (
     PANIC,
@@ -127,6 +129,8 @@ class MemoryHost:
             KEEP_ORIGINALS: b"",
             GLANCE: b"",
             DATA_START: disk.said(("searched", "")),  # no WAL is simulated that began empty
+            SOCKETS: b"",
+            SOCKETS + FIREWALL: b"",
             RECENT_JOURNAL: b"",
             ACTIVITY: b"0",
             v2_store.CHECK_AS_ROOT: b"none",

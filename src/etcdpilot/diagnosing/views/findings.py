@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from etcdpilot.diagnosing.cluster_state import CLUSTER
+from etcdpilot.diagnosing.cluster_state import CLUSTER, standing
 from etcdpilot.diagnosing.option_edits import (
     change_options,
     file_edits,
@@ -12,9 +12,11 @@ from etcdpilot.diagnosing.option_edits import (
     with_same_data,
 )
 from etcdpilot.diagnosing.options import is_on
+from etcdpilot.diagnosing.reach_answers import WOULD_FAIL
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.diagnosing.views import comparisons, surroundings, whole_files
 from etcdpilot.diagnosing.views.member import MemberViews, Mistake, acquainted
+from etcdpilot.diagnosing.views.next_start import fatal_changes, restart_error, risks_on_host
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.edits import MemberEdit, ServiceEdit
 from etcdpilot.model.findings import Finding, Severity
@@ -46,6 +48,10 @@ def with_mistakes(found: list[Finding], evidence: ClusterEvidence) -> list[Findi
         if of_container := container_mistake(member, mistakes):
             mistakes = [of_container]
             found = [x for x in found if (x.rule, x.where) != (of_container.rule, member.name)]
+        has_cause = any(each.is_cause for each in mistakes)
+        if member.state.works and not has_cause and (fatal := list(fatal_changes(member))):
+            found = [*found, failing_next_start(member, fatal)]
+            continue
         if not mistakes:
             continue
         severity = worst if mistakes[0].is_cause else Severity.WARNING
@@ -98,6 +104,30 @@ def with_loopback(
     return causes + [
         waiting_for(causes[0], x) if x.severity.is_bad and x.where in waiting else x for x in rest
     ]
+
+
+def failing_next_start(member: MemberViews, mistakes: Sequence[Mistake]) -> Finding:
+    what = " ".join(("Its next start would fail.", *dict.fromkeys(x.what for x in mistakes)))
+    whys = dict.fromkeys(each.why for each in mistakes if each.why)
+    why = " ".join(("Its files have changed since it started.", *whys))
+    return restart_error(WOULD_FAIL, member.name, what, why, remedy_for(member, mistakes))
+
+
+def with_restart_risks(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
+    """Add what the hosts of working members show. Advice that would restart them waits."""
+    working = {each.name for each in evidence.members if standing(each, evidence).works}
+    working -= {x.name for x in failed_members(evidence) if x.must_keep_running}
+    for member in (each for each in evidence.installed if each.name in working):
+        for risk in risks_on_host(member):
+            found = [*(after_risk(risk, each) for each in found), risk]
+    return found
+
+
+def after_risk(risk: Finding, finding: Finding) -> Finding:
+    is_about_options = finding.rule.startswith(("CLU-070", comparisons.NOT_IN_FORCE, "LINT-"))
+    if finding.where == risk.where and is_about_options and not finding.severity.is_bad:
+        return waiting_for(risk, finding)
+    return finding
 
 
 def waiting_for(cause: Finding, consequence: Finding) -> Finding:

@@ -15,6 +15,7 @@ from etcdpilot.lint.start_rules import service_findings
 from etcdpilot.lint.texts import Correction, LintFinding
 from etcdpilot.model.etcd.etcd_options import BY_NAME, available, nearest
 from etcdpilot.model.etcd.etcd_values import meant_value, why_not_meant
+from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS
 from etcdpilot.model.etcd.versions import PATTERN, Version
 
 UNKNOWN, BAD_VALUE, MISPLACED, MISFIT = "LINT-001", "LINT-002", "LINT-003", "LINT-004"
@@ -99,6 +100,8 @@ def of_option(
         return replace(mistake, changes={name: meant.value}, is_guess=not is_lost)
     if finding.rule not in (BAD_VALUE, MISFIT) or (finding.correction and finding.edits):
         return mistake
+    if name == "advertise-client-urls" and (outer := with_outer_address(member)):
+        return replace(mistake, changes={name: outer}, linted=replace(finding, edits=()))
     for suspect in TIMERS if name in TIMERS else (name,):
         for right, why in right_values(suspect, member):
             linted, changes = replace(finding, edits=()), {suspect: right or None}
@@ -111,6 +114,15 @@ def of_option(
     if not finding.edits and (name in DESTRUCTIVE or not option.owned):
         return replace(mistake, changes={name: None}, is_guess=True)
     return mistake
+
+
+def with_outer_address(member: MemberViews) -> str:
+    """Put the address of its host in the place of an advertised 0.0.0.0."""
+    urls, engine = member.urls("advertise-client-urls"), member.installed.engine
+    address = "" if engine and engine.address is not None else member.installed.outer_address
+    if not (address and any(each.host in EVERY_ADDRESS for each in urls)):
+        return ""
+    return ",".join(str(replace(x, host=address) if x.host in EVERY_ADDRESS else x) for x in urls)
 
 
 def right_values(name: str, member: MemberViews) -> Iterator[tuple[str, str]]:

@@ -132,6 +132,8 @@ class MemberViews:
         """Tell whether it works with just these options, and etcd can have ignored none."""
         if not self.state.answers or self.seen.running != self.options:
             return False
+        if self.seen.next_start and self.seen.next_start.has_changed_files:
+            return False
         if any("\nexport " in f"\n{each.text}" for each in self.installed.files):
             return False
         return all(

@@ -96,6 +96,25 @@ CONSUMER_CODES: dict[str, Explanation] = {
         "The member gets slow, or runs out of memory or disk space.",
         "The finding names the option, or what to look for in the clients.",
     ),
+    "CONS-015": Explanation(
+        "No machine reaches an advertised client URL",
+        "etcd listens, but neither its own host nor another connects at this URL, and no remote client is connected.",
+        "Clients that use this URL, or take it from the member list, fail.",
+        "Compare `advertise-client-urls` with `listen-client-urls` and the addresses of the host. If it is right, "
+        "check firewalls and NAT.",
+    ),
+    "CONS-016": Explanation(
+        "A health check or readiness probe fails, although etcd serves",
+        "Often it calls a program that the image lacks, such as curl, or has the wrong port, scheme or login.",
+        "A Service sends the pod no clients. Compose does not start the services that wait for `service_healthy`.",
+        "The finding quotes the check. `etcdctl endpoint health` works in every image of etcd.",
+    ),
+    "AUTH-007": Explanation(
+        "A volume has authentication on, but its release has no password",
+        "The chart was installed without a password over the claim of an earlier release. etcd keeps users in its data.",
+        "The pod is not ready, and clients without a login are refused.",
+        "Keep the claim. Give the release the earlier password, or turn authentication off with it.",
+    ),
     "CONS-014": Explanation(
         "A name that clients use does not work",
         "It does not resolve, leads elsewhere, is missing from the SANs or `host-whitelist`, or goes through a proxy.",

@@ -93,8 +93,9 @@ DIAGNOSES: dict[str, Explanation] = {
         "Move members, so that no single failure takes half of the voters or more.",
     ),
     "CLU-011": Explanation(
-        "Two members cannot reach each other",
-        "Both members run and pass their health checks, but cannot connect to each other.",
+        "Members cannot reach each other, or a firewall blocks a port",
+        "Both members run and pass their health checks, but cannot connect to each other. Or only a "
+        "member's own host reaches its client port, and no client on another host is connected.",
         "In a cluster of three members, the cluster stops if the third one fails.",
         "Check the firewall between the two hosts (port 2380), their peer certificates with `etcdpilot pki status`, "
         "and the peer URLs in the member list.",

@@ -21,6 +21,18 @@ START_CODES: dict[str, Explanation] = {
         "Restart the members one at a time, or revert the change.",
         does=(Act.RESTART,),
     ),
+    "CLU-081": Explanation(
+        "The next start of a working member would fail",
+        "Since it started, its files have got a mistake at which etcd exits, or a file or Secret that it needs has gone.",
+        "The member stays down after the next crash, reboot or upgrade.",
+        "Leave it running, and correct what the finding names.",
+    ),
+    "DATA-023": Explanation(
+        "The next start of a working member would be without its data",
+        "Its data is inside its container, in memory or below /tmp. Or its files now name another directory or volume.",
+        "The member starts empty, or with older data. If all members do, the keys are lost.",
+        "Leave it running. Save a backup with `etcdpilot backup save FILE`, then follow the finding.",
+    ),
     "CLU-072": Explanation(
         "A member has logged a fault in the last hour",
         "The finding has the times and the number of lines, and says whether the fault is over.",

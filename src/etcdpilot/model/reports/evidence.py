@@ -14,7 +14,7 @@ from etcdpilot.model.etcd.space import SpaceForecast
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.client_paths import Addresses, ClientAdmission, ClientApi
 from etcdpilot.model.state.generations import Outdatedness
-from etcdpilot.model.state.installed import InstalledMember, manager_of
+from etcdpilot.model.state.installed import InstalledMember, StartFile, manager_of
 from etcdpilot.model.state.member_state import Signs, Standing, standings
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
@@ -40,6 +40,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.reports.past_data import PastData
     from etcdpilot.model.reports.peers import OpenConnections, PeerListener
     from etcdpilot.model.reports.pods import PodsEvidence
+    from etcdpilot.model.reports.port_access import PortAccess
     from etcdpilot.model.reports.routes import NeededTunnel
     from etcdpilot.model.reports.sightings import Sightings
     from etcdpilot.model.reports.starts import StartEvidence
@@ -264,6 +265,16 @@ class HostEvidence:
 
 
 @dataclass(frozen=True, slots=True)
+class EditedStart:
+    """Holds the files of a running member that differ from those of the cluster file."""
+
+    member: str
+    files: tuple[StartFile, ...]
+    missing: tuple[str, ...]
+    wanted_data: str
+
+
+@dataclass(frozen=True, slots=True)
 class DesiredState:
     """What the cluster file and the state directory say, held against the cluster."""
 
@@ -330,6 +341,9 @@ class ClusterEvidence:
     elections: Elections | None = None  # only if logs were searched for them
     client_names: tuple[tuple[MemberUrl, Obstacle | None], ...] = ()
     tunnels: tuple[NeededTunnel, ...] = ()
+    client_ports: tuple[PortAccess, ...] = ()  # of members that were asked from their own hosts
+    unread_hosts: tuple[str, ...] = ()  # that --host names
+    edited_starts: tuple[EditedStart, ...] = ()
     fillers: tuple[tuple[str, DiskFillers], ...] = ()  # by member, if its disk was searched
     asked_at: datetime | None = None  # when the first question went to the members
 

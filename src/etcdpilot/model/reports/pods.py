@@ -50,6 +50,15 @@ class PodLiveness:
 
 
 @dataclass(frozen=True, slots=True)
+class Unreadiness:
+    """Describes a pod whose etcd container runs, and that is not ready."""
+
+    since: datetime
+    patience: timedelta  # which its probe may need after a start
+    message: str
+
+
+@dataclass(frozen=True, slots=True)
 class PodReport:
     """`message`: Kubernetes' words for its condition. `log` is not read for a sound pod.
     `data_volume`: `emptyDir` or `container` if its data ends with the pod, else empty."""
@@ -69,6 +78,9 @@ class PodReport:
     last_line: str = ""
     liveness: PodLiveness | None = None
     has_readiness: bool = False
+    unready: Unreadiness | None = None
+    has_login: bool = True  # False: its container is given no password and no certificate
+    lacking: tuple[str, ...] = ()  # keys of Secrets and ConfigMaps that its variables need
     leaves_on_stop: bool = False  # a preStop hook removes its member
     data_volume: str = ""
     is_stranger: bool = False  # its log says that the others do not know its member or its cluster
@@ -125,6 +137,7 @@ class PodsEvidence:
     is_under_repair: bool = False
     dns_domain: str = ""  # of Kubernetes; read only if a pod lacks DNS
     rollout: PodRollout | None = None
+    claimed: frozenset[str] = frozenset()  # members of a chart whose claims were read
 
     def of(self, member: str) -> PodReport | None:
         """The newest pod, if an old one is still stopping."""

@@ -1,7 +1,7 @@
 """The steps for a member in a container of Docker or Podman."""
 
 import re
-from dataclasses import replace
+from dataclasses import field, replace
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass
@@ -54,6 +54,16 @@ class PortBinding:
 
 
 @dataclass(frozen=True, slots=True)
+class EngineCheck:
+    """Holds the verdict of the health check. At first, it has neither passed nor failed."""
+
+    has_passed: bool
+    has_failed: bool
+    failures: int = 0  # in a row
+    output: str = ""  # of the last run
+
+
+@dataclass(frozen=True, slots=True)
 class Engine(Manager):
     """`unit` is the name of the container."""
 
@@ -82,6 +92,8 @@ class Engine(Manager):
     has_run: bool = True
     lacks_program: bool = False  # its command begins with an option
     has_failed: bool = False  # it does not run, or was restarted
+    pid: int = field(default=0, compare=False)
+    check: EngineCheck | None = field(default=None, compare=False)
     is_bitnami: bool = False
     has_member_id: bool = False  # the file of Bitnami's older scripts
 

@@ -10,7 +10,9 @@ from enum import Enum, auto
 from typing import TYPE_CHECKING, Protocol
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.advice import Command, ShellSyntax
+from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.model.spec.managers import MANIFEST, PLAIN, Kubeadm, Manager
@@ -108,6 +110,18 @@ class StartFile:
 
 
 @dataclass(frozen=True, slots=True)
+class NextStart:
+    """Compares the process of a member with what its next start would find."""
+
+    has_changed_files: bool = False  # since that process began
+    uses_its_data: bool = True
+    other_data: str = ""  # which it uses instead, by its own path
+    fleeting: str = ""  # where the data is, if a reboot empties that
+    missing: tuple[str, ...] = ()  # files without which it does not start
+    is_enabled: bool = True  # False: it has a unit that no other wants
+
+
+@dataclass(frozen=True, slots=True)
 class HostView:
     """Holds what `doctor` has asked the host of a member."""
 
@@ -122,6 +136,8 @@ class HostView:
     resolved: Mapping[str, str] = field(default_factory=dict)  # what `getent` says of other names
     container: Engine | None = None  # that its unit has created
     unused_data: tuple[str, ...] = ()  # of no container, in its mounts or beside them
+    next_start: NextStart | None = None  # only if one process ran throughout the look
+    has_failed: bool = False  # the host did not answer
     image_tags: tuple[str, ...] = ()  # of its repository, on its host
     keys_inside: int | None = None  # that it serves on the loopback address of its container
 
@@ -150,6 +166,7 @@ class InstalledMember:
     wrapper: str = ""  # the script or the shell between its manager and its program
     process: Process | None = field(default=None, repr=False, compare=False)  # if seen running
     has_unknown_options: bool = False  # so one that is missing need not have its default
+    is_unready: bool = False  # its pod, when it was found
     # The rest is known only for an adoption.
     login: HostArgument = HostArgument("", "", "", 0)
     signed_by: str = ""  # the CA of its server certificate, if no option names it
@@ -209,6 +226,18 @@ class InstalledMember:
     @property
     def peer_urls(self) -> tuple[str, ...]:
         return tuple(self.urls_or_default("initial-advertise-peer-urls"))
+
+    @property
+    def outer_address(self) -> str:
+        """Return where other machines find its host, or an empty text."""
+        hosts = [each.host for each in urls_in(*self.peer_urls)]
+        hosts += [self.machine.login.host] if self.machine.login else []
+        return next((each for each in hosts if not is_own_machine(each)), "")
+
+    @property
+    def fails_its_check(self) -> bool:
+        check = self.engine.check if self.engine else None
+        return self.is_unready or (check is not None and check.has_failed)
 
     @property
     def is_static_pod(self) -> bool:

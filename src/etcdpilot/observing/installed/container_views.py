@@ -1,5 +1,6 @@
 """Asks the engine of a member what `inspect` does not tell. Changes nothing."""
 
+import json
 import re
 from contextlib import suppress
 from dataclasses import replace
@@ -8,14 +9,14 @@ from etcdpilot.hosts.script_output import answers
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.containers import OWN_ENGINE, Engine
 from etcdpilot.model.state.installed import HostView, InstalledMember
-from etcdpilot.observing.installed.containers import find_containers
+from etcdpilot.observing.installed.containers import find_containers, parse_check
 from etcdpilot.observing.installed.own_machine import client_url, is_loopback, web_urls
 
 # $1 a service; then the command of Compose. Variables from the shell leave no label.
 CONFIG = OWN_ENGINE + 'x=$1; shift; timeout 25 "$@" config --hash "$x" && timeout 25 "$@" config'
 # $1 the engine, $2 the container, $3 its repository, $4 the name of its user, $5 a URL that works
-# only inside, $6 its data, $7 its image; then its mounts. Data may be elsewhere in those, or in
-# one beside them.
+# only inside, $6 its data, $7 its image, $8 set if it has a health check; then its mounts. Data may
+# be elsewhere in those, or in one beside them.
 LOOK = r"""
 say() { printf '%s\0' "$@"; }
 engine="timeout 9 $1" name=$2 data=$6
@@ -23,7 +24,8 @@ engine="timeout 9 $1" name=$2 data=$6
 [ -z "$4" ] || say uid "$($engine cp "$name:/etc/passwd" - | tar -xO | grep "^$4:" | cut -d : -f 3)"
 [ -z "$5" ] || say inside "$($engine exec "$name" etcdctl --endpoints "$5" get '' --from-key --keys-only --limit 1 -w fields)"
 say tagged "$($engine image inspect -f '{{.Id}}' "$7")"
-shift 7
+[ -z "$8" ] || say state "$($engine inspect -f '{{json .State}}' "$name")"
+shift 8
 for mount; do
     volume=${mount%/_data}
     for each in "$mount" "$mount"/* "${volume%/*}"/*"${data#"$volume"}"; do
@@ -58,7 +60,8 @@ async def with_inner_view(
     arguments = (
         *(engine.program, engine.unit, engine.repository if engine.has_failed else ""),
         *("" if member.user else engine.user, client_url(member) if is_closed else ""),
-        *(member.data, engine.image, *(each.on_host for each in engine.mounts)),
+        *(member.data, engine.image, "checked" if engine.check else ""),
+        *(each.on_host for each in engine.mounts),
     )
     said = answers(await member.machine.run("looking into it", OWN_ENGINE + LOOK, *arguments))
     count = re.search(r'^"Count" : (\d+)', said.first("inside"), re.MULTILINE)
@@ -67,10 +70,13 @@ async def with_inner_view(
         addresses=engine.aliases,
         data_folders=host.data_folders & {member.data},
         log_files=host.log_files,
+        next_start=host.next_start,
         unused_data=tuple(sorted(set(said["data"]) - set(member.data_on_host))),
         image_tags=tuple(said.first("images").split()),
         keys_inside=int(count[1]) if count else None,
     )
+    with suppress(ValueError):  # repeated looks need its present verdict
+        engine = replace(engine, check=parse_check(json.loads(said.first("state"))))
     tagged = said.first("tagged")
     engine = replace(engine, is_tag_moved=bool(tagged) and engine.image_id not in tagged)
     return replace(member, manager=engine, seen=view, user=member.user or said.first("uid"))

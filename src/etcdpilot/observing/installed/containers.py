@@ -17,8 +17,16 @@ from typing import Any
 from etcdpilot.hosts.script_output import answers
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.etcd_options import BY_NAME
+from etcdpilot.model.sentences import clean
 from etcdpilot.model.spec import bitnami
-from etcdpilot.model.spec.containers import OWN_ENGINE, ContainerPath, Engine, PortBinding, Storage
+from etcdpilot.model.spec.containers import (
+    OWN_ENGINE,
+    ContainerPath,
+    Engine,
+    EngineCheck,
+    PortBinding,
+    Storage,
+)
 from etcdpilot.model.state.installed import (
     FileRole,
     InstalledMember,
@@ -319,9 +327,24 @@ def engine_of(container: Inspected, program: str) -> Engine:
         user=config.get("User", "").partition(":")[0],
         image_id=container.get("Image", "").removeprefix("sha256:")[:12],
         is_up=is_up(container),
+        pid=container["State"].get("Pid", 0),
+        check=parse_check(container["State"]),
         has_run=not container["State"].get("StartedAt", "").startswith("0001"),
         lacks_program=container["Path"].startswith("-") and "etcd" in config.get("Image", ""),
         has_failed=status != "running" or bool(container.get("RestartCount")),
+    )
+
+
+def parse_check(state: Inspected) -> EngineCheck | None:
+    """Podman before 4 has another key. A container that does not run keeps an old verdict."""
+    health = state.get("Health") or state.get("Healthcheck") or {}
+    status = health.get("Status")
+    if state.get("Status") != "running" or status not in ("starting", "healthy", "unhealthy"):
+        return None
+    output = (health.get("Log") or [{}])[-1].get("Output", "")
+    shown = clean(" ".join(output.split()))[-400:]
+    return EngineCheck(
+        status == "healthy", status == "unhealthy", health.get("FailingStreak", 0), shown
     )
 
 

@@ -15,16 +15,21 @@ from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.state.installed import HostView, InstalledMember
 from etcdpilot.observing.installed.container_views import with_container, with_inner_view
 from etcdpilot.observing.installed.etcd_processes import is_etcd
+from etcdpilot.observing.installed.next_starts import (
+    COMPARE_START,
+    parse_next_start,
+    start_arguments,
+)
 from etcdpilot.rendering.process_options import environment_options, flag_options
 
 ENDINGS = (".crt", ".key", ".pem", "-key.pem")
-# Prints pairs of a word and a value. $1 data, $2 working directory, $3 unit, $4 process; then
-# host names.
+# Prints pairs of a word and a value. $1 data, $2 working directory, $3 unit, $4 process, four
+# `start_arguments`; then host names.
 SCRIPT = r"""
 say() { printf '%s\0' "$@"; }
-data=$1 directory=$2 unit=$3 pid=$4
-shift 4
-free=$(stat -f -c '%a*%S' -- "$data") && say free "$(($free))"
+data=$1 directory=$2 unit=$3 pid=$4 files=$5 needed=$6 inside=$7 flag=$8
+shift 8
+disk=$(stat -f -c '%a*%S %T' -- "$data") && say free "$((${disk%% *}))" filesystem "${disk#* }"
 for each in "$data"/member/wal/*.wal "$data"/member/snap/*.snap; do [ -e "$each" ] && say log 1; done
 say addresses "$(hostname -I)"
 for each in "$data" "$data"/* "${data%/*}" "${data%/*}"/*etcd* "${directory%/}"/*.etcd /var/lib/etcd /var/lib/etcd/*; do
@@ -39,6 +44,7 @@ done
 life_of "$pid" && cd "/proc/$pid" &&
     sed -zn '/^ETCD_/s/^/variable\x00/p' environ && sed -z 's/^/word\x00/' cmdline &&
     still_runs "$pid" "$life" && say same yes
+compare_start 2>/dev/null
 say end yes
 """
 
@@ -50,12 +56,21 @@ async def with_host_view(member: InstalledMember) -> InstalledMember:
     urls = urls_in(*(value.replace("=", ",") for value in member.options.values()))
     names = {url.host for url in urls if not (is_address(url.host) or member.engine)}
     pid = str(member.process.pid if member.process else 0)
-    arguments = (member.data.rstrip("/"), member.directory, member.log.unit, pid, *names)
+    arguments = (
+        member.data.rstrip("/"),
+        member.directory,
+        member.log.unit,
+        pid,
+        *start_arguments(member),
+        *names,
+    )
     try:
-        printed = await member.machine.run("looking at its etcd", SAME_PROCESS + SCRIPT, *arguments)
+        printed = await member.machine.run(
+            "looking at its etcd", SAME_PROCESS + COMPARE_START + SCRIPT, *arguments
+        )
         said = complete_answers(printed)
     except (HostFailed, ValueError):
-        return member
+        return unseen(member)
     variables = dict(each.partition("=")[::2] for each in said["variable"])
     options = environment_options(variables) | flag_options(tuple(said["word"][1:]))
     is_comparable = is_etcd(said.first("word")) and "config-file" not in options
@@ -68,12 +83,17 @@ async def with_host_view(member: InstalledMember) -> InstalledMember:
         log_files=len(said["log"]),
         running=options if is_comparable and said["same"] else None,
         container=member.seen.container,
+        next_start=parse_next_start(said, member),
     )
     if member.engine:
         with suppress(HostFailed):
             return await with_inner_view(member, member.engine, view)
-        return member
+        return unseen(member)
     return replace(member, seen=view)
+
+
+def unseen(member: InstalledMember) -> InstalledMember:
+    return replace(member, seen=replace(member.seen, has_failed=True))
 
 
 def with_right_cas(member: InstalledMember, everyone: Sequence[InstalledMember]) -> InstalledMember:

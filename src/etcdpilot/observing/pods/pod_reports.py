@@ -7,12 +7,14 @@ import math
 import re
 from collections.abc import Awaitable, Mapping, Sequence
 from dataclasses import replace
+from datetime import timedelta
 
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.errors import KubeFailed
 from etcdpilot.kube.interface import BUDGET, EVENT, POD, KubeObject
 from etcdpilot.kube.objects import (
     BLOCKING_EVENTS,
+    failed_readiness,
     items,
     last_seen,
     name_of,
@@ -30,6 +32,7 @@ from etcdpilot.model.reports.pods import (
     PodLiveness,
     PodReport,
     PodsEvidence,
+    Unreadiness,
 )
 from etcdpilot.model.sentences import clean
 from etcdpilot.model.spec.pod_manager import Kubectl
@@ -44,6 +47,7 @@ STRANGER = re.compile(r"member not found|cluster ID (mismatch|is different)")
 WITHOUT_QUORUM = re.compile(r"^/(livez|metrics|version)|serializable=true")
 SCRIPT_ERROR = re.compile(r"^(?:[^\s{]+ +){0,3}\[?(?:ERROR|FATAL|Error)\b")
 SCRIPT_STEP, NO_DATA = " ==> ", "no data from previous deployments"
+READY_SECONDS = 30  # for etcd to start, beside the times of its probes
 LOG_LINES, LOG_SECONDS, SHOWN = 400, 10.0, 400
 
 
@@ -131,9 +135,25 @@ def report_of(pod: KubeObject, member: str, warnings: Sequence[KubeObject]) -> P
         bytes_in(str(part(container, "resources", "limits").get("memory"))),
         liveness=liveness_of(part(container, "livenessProbe"), own),
         has_readiness=bool(container.get("readinessProbe")),
+        unready=unreadiness_of(pod, own) if condition is PodCondition.RUNNING else None,
         leaves_on_stop=leaves_on_stop(container),
         started=time_in(part(status, "state", "running").get("startedAt")),
     )
+
+
+def unreadiness_of(pod: KubeObject, events: Sequence[KubeObject]) -> Unreadiness | None:
+    ready = failed_readiness(pod)
+    since = time_in(ready.get("lastTransitionTime"))
+    if since is None:
+        return None
+    seconds = READY_SECONDS
+    for container in items(pod, "spec", "containers"):
+        for probe in filter(None, map(container.get, ("startupProbe", "readinessProbe"))):
+            rounds = probe.get("successThreshold", 1) + 1
+            seconds += probe.get("initialDelaySeconds", 0) + rounds * probe.get("periodSeconds", 10)
+    messages = (each.get("message", "") for each in events)
+    failures = [each for each in messages if each.startswith(("Readiness probe", "Startup probe"))]
+    return Unreadiness(since, timedelta(seconds=seconds), shortened("".join(failures[-1:])))
 
 
 def leaves_on_stop(container: KubeObject) -> bool:

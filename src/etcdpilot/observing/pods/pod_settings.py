@@ -31,6 +31,7 @@ from etcdpilot.rendering.process_options import (
 REFERENCE = re.compile(r"\$\(([\w.-]+)\)")
 IN_SHELL = re.compile(r"\$\{(\w+)\}|\$(\w+)|\$\(hostname(?: -s)?\)")
 STARTS_ETCD = re.compile(r"(?:^|[\s;&/])etcd[ \t]+(-.*)", re.MULTILINE)
+OF_LOGIN = re.compile("ROOT_PASSWORD|ETCDCTL_(USER|CERT)|ETCD_CLIENT_CERT_AUTH")
 OF_PASSWORD = re.compile(r"ETCD.*|ROOT_PASSWORD")
 
 
@@ -120,6 +121,27 @@ class PodSettings:
         self.origins[variable] = StoredValue(kind, name, key)
         content = self.values.value(self.origins[variable])
         return None if content is None else content.decode(errors="replace")
+
+    @property
+    def lacking(self) -> tuple[str, ...]:
+        """Name the keys that are gone, and without which the kubelet creates no container."""
+        gone = []
+        for each in (x for x in items(self.container, "env") if x["name"] not in self.variables):
+            place = self.origins.get(each["name"])
+            is_optional = any(x.get("optional") for x in part(each, "valueFrom").values())
+            if (
+                place
+                and not is_optional
+                and self.values.content(place.kind, place.name) is not None
+            ):
+                gone.append(str(place))
+        return tuple(gone)
+
+    @property
+    def has_login(self) -> bool:
+        """Tell whether it is given a password or a certificate, also one that cannot be read."""
+        names = {name for name, value in self.variables.items() if value} | self.origins.keys()
+        return bool(self.values.refusals) or any(map(OF_LOGIN.search, names))
 
     @property
     def is_bitnami(self) -> bool:

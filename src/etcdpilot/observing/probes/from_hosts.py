@@ -19,7 +19,7 @@ async def look_from(
     answers = await asyncio.gather(*(knock(shells[host], url) for _, url, host in ways))
     results = list(zip(ways, answers, strict=True))
     seen = {name: (url, host) for (name, url, host), answer in results if answer == "open"}
-    probed = {name for (name, _, _), answer in results if answer}
+    probed = {name for (name, _, _), answer in results if answer in ("open", "closed")}
     return Sightings(seen, tuple(name for name in urls if name not in probed))
 
 

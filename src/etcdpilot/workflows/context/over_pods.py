@@ -16,14 +16,14 @@ from etcdpilot.kube import api_factory
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.errors import KubeFailed, KubeForbidden
 from etcdpilot.kube.interface import CLAIM, CONFIG_MAP, KubeObject
-from etcdpilot.kube.objects import name_of, part
+from etcdpilot.kube.objects import failed_readiness, name_of, part
 from etcdpilot.kube.port_forward import through_pods
 from etcdpilot.kube.volumes import is_seen_terminating
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.pods import PodsEvidence
+from etcdpilot.model.reports.pods import PodReport, PodsEvidence
 from etcdpilot.model.selection import PodsAsked
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.pod_manager import InPods, Kubectl, MemberVolume
@@ -68,6 +68,7 @@ def reaching(asked: PodsAsked, given: ClientConfig) -> Iterator[FoundPods]:
     api.blocking(require_forwarding(api, pods[0], endpoints[0].port))
     claims = readable_claims(api, kubectl.namespace)
     volumes = tuple(with_termination(api, each) for each in member_volumes(pods, claims))
+    claimed = frozenset(x.member for x in volumes if x.claim in map(name_of, claims))
     installed = tuple(installed_member(each, kubectl, volumes, group) for each in pods)
     login = None if given.user else pod_access.login_of(pods[0])
     credentials, used = None, list[str]()
@@ -87,7 +88,7 @@ def reaching(asked: PodsAsked, given: ClientConfig) -> Iterator[FoundPods]:
         login.user if login else None,
         login.password if login else "",
         installed,
-        pods=partial(look_again, api, kubectl, asked.name),
+        pods=partial(look_again, api, kubectl, asked.name, claimed=claimed),
         names=tuple(each.name for each in installed),
     )
     notes = tuple(notes_on(api, pods, used))
@@ -194,6 +195,7 @@ def installed_member(
         {name: value for name, value in pod.variables.items() if name in of_etcdctl},
         directory=pod.container.get("workingDir") or "/",
         is_data_guessed="data-dir" not in pod.options,
+        is_unready=bool(failed_readiness(pod.pod)),
     )
 
 
@@ -207,7 +209,11 @@ def notes_on(api: KubeApi, pods: Sequence[PodSettings], used: Sequence[str]) -> 
 
 
 async def look_again(
-    api: KubeApi, kubectl: Kubectl, name: str, has_failure: Awaitable[bool]
+    api: KubeApi,
+    kubectl: Kubectl,
+    name: str,
+    has_failure: Awaitable[bool],
+    claimed: frozenset[str] = frozenset(),
 ) -> PodsEvidence:
     """The pods as they are now, for each look of `doctor`."""
     from etcdpilot.observing.pods.pod_reports import evidence_of, reason_of
@@ -224,12 +230,17 @@ async def look_again(
         lambda: {name: each.options.get("name", "") for name, each in pods.items()}
     )
     found = await evidence_of(api, kubectl, group.selector, group.pods, members, has_failure)
-    reports = (replace(x, data_volume=short_lived_volume(pods[x.name])) for x in found.pods)
+    reports = (with_settings(each, pods[each.name]) for each in found.pods)
     found = replace(found, pods=tuple(reports), is_under_repair=bool(group.repair_note))
-    found = replace(found, rollout=await rollout_of(api, kubectl.namespace, group))
+    found = replace(found, claimed=claimed, rollout=await rollout_of(api, kubectl.namespace, group))
     if any(each.lacks_dns for each in found.pods):
         return replace(found, dns_domain=await dns_domain(api))
     return found
+
+
+def with_settings(report: PodReport, pod: PodSettings) -> PodReport:
+    volume = short_lived_volume(pod)
+    return replace(report, data_volume=volume, has_login=pod.has_login, lacking=pod.lacking)
 
 
 async def dns_domain(api: KubeApi) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Awaitable, Iterable, Iterator, Mapping
+from collections.abc import Awaitable, Collection, Iterable, Iterator, Mapping
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
@@ -13,7 +13,6 @@ from etcdpilot.diagnosing.cluster_state import quorum_of, standing
 from etcdpilot.diagnosing.data import different_data, different_revisions
 from etcdpilot.diagnosing.gaps import gaps
 from etcdpilot.diagnosing.hosts import short_of_space
-from etcdpilot.diagnosing.peers import APART
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.diagnosing.speed import election_witness
 from etcdpilot.etcd.cluster_connection import ClusterConnection
@@ -62,6 +61,7 @@ from etcdpilot.workflows.doctor.running_change import running_change
 if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import PlanningInput
     from etcdpilot.model.reports.pods import PodsEvidence
+    from etcdpilot.model.reports.port_access import PortAccess
     from etcdpilot.observing.certificates.member_hosts import Hosts
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
@@ -141,8 +141,8 @@ async def diagnose_members(context: ClusterContext, *, effort: Effort = Effort.N
     recorded = remember_identity(context.identity)
     evidence = with_recorded_members(evidence, context.wanted.roster, recorded)
     evidence = replace(evidence, stops=recorded_stops(context.state))
-    closed = await closed_client_ports(context)
-    evidence = replace(evidence, findings=closed, tunnels=context.hosts.routes.needed)
+    ports = await tried_ports(context, evidence, context.hosts.routes.around_closed_ports)
+    evidence = replace(evidence, client_ports=ports, tunnels=context.hosts.routes.needed)
     return diagnosis_of(replace(evidence, managed=True, shown_manager=context.wanted.manager))
 
 
@@ -187,6 +187,7 @@ async def diagnose_cluster(
         with_users_observed,
     )
     from etcdpilot.workflows.change.status import known_backups
+    from etcdpilot.workflows.doctor.edited_starts import edited_starts
 
     if importing := context.state.read(IMPORTING):
         raise refusal_by(importing, context.wanted.name).error
@@ -248,8 +249,9 @@ async def diagnose_cluster(
             *certificates,
             *still_installed(old_hosts, context.wanted, recorded),
             *await of_kubeadm,
-            *await closed_client_ports(context),
         ),
+        client_ports=await tried_ports(context, evidence, context.hosts.routes.tunnels),
+        edited_starts=tuple(edited_starts(inputs)),
         tunnels=context.hosts.routes.needed,
         returned=returned_members((*evidence.returned, *elsewhere), every_host, recorded),
         certificates_at=known.certificates_at if known else evidence.now,
@@ -274,12 +276,15 @@ async def diagnose_cluster(
     return replace(diagnosis_of(evidence), inputs=inputs, change=change)
 
 
-async def closed_client_ports(context: ClusterContext) -> tuple[Finding, ...]:
-    if not context.hosts.routes.around_closed_ports:
+async def tried_ports(
+    context: ClusterContext, evidence: ClusterEvidence, tunnelled: Collection[str]
+) -> tuple[PortAccess, ...]:
+    names = [each.name for each in evidence.members if each.answers and each.name in tunnelled]
+    if not names:
         return ()
-    from etcdpilot.workflows.doctor.firewalls import hidden_by_tunnels
+    from etcdpilot.workflows.doctor.firewalls import try_behind_tunnels
 
-    return tuple(await hidden_by_tunnels(context.hosts))
+    return await try_behind_tunnels(context.hosts, names)
 
 
 async def stored_backups(context: ClusterContext) -> Remedy:
@@ -494,7 +499,7 @@ async def certificate_findings(
     """Those of `pki status`, and what it could not check. Hosts that did not answer are named
     elsewhere."""
     if known is not None:
-        findings = tuple(each for each in known.findings if each.rule not in (RETURNED, APART))
+        findings = tuple(each for each in known.findings if each.rule != RETURNED)
         return findings, known.unseen_certificates
     from etcdpilot.workflows.pki import certificates
 

@@ -18,6 +18,7 @@ from etcdpilot.model.reports.evidence import (
     MemberEvidence,
 )
 from etcdpilot.model.reports.memory_kills import MemoryKills
+from etcdpilot.model.reports.port_access import PortAccess
 from etcdpilot.model.reports.sightings import Sightings
 from etcdpilot.model.spec.embedded_etcd import manager_shown_by
 from etcdpilot.model.spec.managers import Kubeadm, Manager
@@ -52,7 +53,7 @@ from etcdpilot.workflows.doctor.earlier_repairs import with_earlier_repairs
 from etcdpilot.workflows.doctor.past_data import external_state, past_of_external
 from etcdpilot.workflows.doctor.running_change import running_change
 
-EACH_TIME = ("CLU-011", "CLU-018", "TLS-021")  # unlike the other findings about certificates
+EACH_TIME = ("CLU-011", "TLS-021")  # unlike the other findings about certificates
 
 
 @again_after_restart
@@ -84,6 +85,7 @@ async def diagnose_external_cluster(
         has_failure.set_result(not all(standing(x, evidence).works for x in evidence.members))
         if any(each.no_answer is NoAnswer.PERMISSION_DENIED for each in evidence.members):
             await require_permission(connection)
+        client_ports = asyncio.ensure_future(look_at_client_ports(config, evidence))
         if deep:
             evidence = await look_deeper(evidence, connection)
         admission = known.admission if known else await admission_of(evidence, connection)
@@ -112,6 +114,7 @@ async def diagnose_external_cluster(
         certificates_at=known.certificates_at,
         admission=admission,
         installed=installed,
+        unread_hosts=tuple(host for host, _ in config.unread_hosts),
         pods=await pods if pods else None,
         shown_manager=manager_shown_by_members(evidence.members),
         room=tuple(room if hosts else room_of(here)),
@@ -125,6 +128,7 @@ async def diagnose_external_cluster(
     evidence = replace(
         evidence, sightings=await sightings, memory_kills=await kills, past=await past
     )
+    evidence = replace(evidence, client_ports=await client_ports)
     if isinstance(evidence.manager, Kubeadm):
         from etcdpilot.observing.installed.moved_nodes import moved_nodes
 
@@ -138,11 +142,11 @@ async def diagnose_external_cluster(
         )
         evidence = replace(evidence, installed=tuple(compared))
     if hosts and (failing or deep or probes_ports):
-        from etcdpilot.workflows.doctor.firewalls import firewall_findings
+        from etcdpilot.diagnosing.client_access import blocked_peer_ports
+        from etcdpilot.workflows.doctor.firewalls import try_peer_ports
 
-        evidence = replace(
-            evidence, findings=(*await firewall_findings(installed), *evidence.findings)
-        )
+        blocked = blocked_peer_ports(await try_peer_ports(installed))
+        evidence = replace(evidence, findings=(*blocked, *evidence.findings))
     if hosts:
         evidence = await with_compared_cas(evidence, config)
     evidence = await with_full_disks_searched(evidence, known_before, connection)
@@ -155,6 +159,16 @@ async def diagnose_external_cluster(
         found = replace(found, change=change)
     unread = (f"the host {host}: {why}" for host, why in config.unread_hosts)
     return replace(found, unchecked=(*unread, *found.unchecked))
+
+
+async def look_at_client_ports(
+    config: ClientConfig, evidence: ClusterEvidence
+) -> tuple[PortAccess, ...]:
+    if config.pods or not config.installed:
+        return ()
+    from etcdpilot.workflows.doctor.firewalls import try_listed_ports
+
+    return await try_listed_ports(config.installed, evidence)
 
 
 async def with_compared_cas(evidence: ClusterEvidence, config: ClientConfig) -> ClusterEvidence:

@@ -1,136 +1,147 @@
-"""Finds ports that only the member's own host reaches. Through SSH, all else is asked there."""
+"""Chooses which advertised ports are tried, and from which machines."""
+
+from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
-from itertools import product
+from typing import TYPE_CHECKING
 
-from etcdpilot.diagnosing.machines import opening
 from etcdpilot.etcd.probe_deadlines import scaled
-from etcdpilot.hosts.cluster_hosts import ClusterHosts
-from etcdpilot.hosts.failed_start_scripts import RunScript
-from etcdpilot.hosts.measurements import FIREWALL, measured
-from etcdpilot.hosts.script_output import answers
-from etcdpilot.hosts.this_machine import LocalMachine
-from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.etcd.peer_urls import urls_in
-from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.reports.health import Health, Proof
-from etcdpilot.model.sentences import clean, listed
-from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.model.addresses import MemberUrl, is_own_machine
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS, urls_in
+from etcdpilot.observing.probes.port_access import AdvertisedPort, best_access
 
-# $1 address, $2 port, $3 seconds. Without bash, it tells nothing.
-KNOCK = r"""
-say() { printf '%s\0' "$@"; }
-timeout "$3" bash -c ': <"/dev/tcp/$0/$1"' "$1" "$2" 2>/dev/null
-case $? in 1 | 124) say closed yes ;; 0) say open yes ;; esac
-"""
-USERS_AND_RULES = r"""
-say users "$(ss -Htnp state established "( sport = :$2 and not dst 127.0.0.0/8 and not dst [::1] and not dst [$1] )"
-    ss -Htnp state established "( dport = :$2 )" | grep -vE '"(etcd|sshd[a-z-]*)"')"
-say rule "$({ iptables-save; nft list ruleset; } 2>/dev/null | grep -iE -m 1 "dports? .*\b$2\b.*(drop|reject)")"
-"""
-LOGIN_SECONDS = 3.0
-PORTS = {"peer": "initial-advertise-peer-urls", "client": "advertise-client-urls"}
+if TYPE_CHECKING:
+    from etcdpilot.hosts.cluster_hosts import ClusterHosts
+    from etcdpilot.model.reports.evidence import ClusterEvidence
+    from etcdpilot.model.reports.health import Health
+    from etcdpilot.model.reports.port_access import PortAccess
+    from etcdpilot.model.spec.containers import Engine
+    from etcdpilot.model.state.installed import InstalledMember
+
+LOGIN_SECONDS = 5.0
 
 
-@dataclass(frozen=True, slots=True)
-class ListeningPort:
-    member: str
-    side: str  # a key of PORTS
-    urls: Sequence[str]
-    run: RunScript  # on its host
-    peer_urls: Sequence[str] | None = None  # only if no other host can try this port
+async def try_listed_ports(
+    installed: Sequence[InstalledMember], evidence: ClusterEvidence
+) -> tuple[PortAccess, ...]:
+    """Try the client URLs of the member list. Those in the files may not be in force yet."""
+    entries = [each.entry for each in evidence.members if each.entry]
+    answering = (x.entry for x in evidence.members if x.entry and (x.answers or x.denied))
+    urls = {each.name: each.client_urls for each in answering}
+    return await try_client_ports(installed, urls, has_peers=len(entries) > 1)
 
 
-async def firewall_findings(installed: Sequence[InstalledMember]) -> list[Finding]:
-    looks = []
-    for (side, option), member in product(PORTS.items(), installed):
-        sources = [each.machine for each in installed if each.machine is not member.machine]
-        peer_urls = None if sources else member.urls(PORTS["peer"])
-        sources += [LocalMachine()] if side == "client" else []
-        port = ListeningPort(member.name, side, member.urls(option), member.machine.run, peer_urls)
-        looks.append(blocked_port(port, {each.name: each.run for each in sources}))
-    return await findings_of(looks)
+async def try_configured_ports(installed: Sequence[InstalledMember]) -> tuple[PortAccess, ...]:
+    """Try the client URLs in the files of remote members, without waiting for a member list."""
+    remote = [each for each in installed if each.machine.is_remote]
+    urls = {x.name: x.urls("advertise-client-urls") or x.urls("listen-client-urls") for x in remote}
+    has_peers = len(remote) > 1 or any(len(x.urls("initial-cluster")) > 1 for x in remote)
+    return await try_client_ports(remote, urls, has_peers=has_peers)
 
 
-async def hidden_by_tunnels(hosts: ClusterHosts) -> list[Finding]:
-    """Report the client ports that a tunnel goes around, if no other host reaches them either."""
+async def try_client_ports(
+    installed: Sequence[InstalledMember], urls: Mapping[str, Sequence[str]], *, has_peers: bool
+) -> tuple[PortAccess, ...]:
+    """A URL that several members advertise is a load balancer, and proves nothing about one."""
+    ports = []
+    for member in installed:
+        own = outer_urls(member, urls.get(member.name, ()))
+        theirs = urls_in(*(url for name in urls if name != member.name for url in urls[name]))
+        distinct = [each for each in own if each not in theirs] or own
+        ports.append([client_port(member, x, installed, has_peers=has_peers) for x in distinct])
+    return await try_all(ports)
+
+
+async def try_peer_ports(installed: Sequence[InstalledMember]) -> tuple[PortAccess, ...]:
+    ports = []
+    for member in installed:
+        urls = outer_urls(member, member.peer_urls)
+        own = (port_of(member, url, "listen-peer-urls", installed) for url in urls)
+        ports.append([replace(each, is_for_clients=False) for each in own if each.others])
+    return await try_all(ports)
+
+
+async def try_behind_tunnels(hosts: ClusterHosts, names: Collection[str]) -> tuple[PortAccess, ...]:
+    """Try the client ports of these members of a cluster file from the other hosts."""
 
     async def run_on(name: str, doing: str, script: str, *arguments: str) -> bytes:
-        try:
-            host = await asyncio.wait_for(hosts.ssh(name), scaled(LOGIN_SECONDS))
-            return await host.shell.run(doing, script, *arguments, changes=False)
-        except (HostFailed, TimeoutError):
-            return b""
+        host = await asyncio.wait_for(hosts.ssh(name), scaled(LOGIN_SECONDS))
+        return await host.shell.run(doing, script, *arguments, changes=False)
 
-    looks, members = [], hosts.wanted.members
-    for member in (each for each in members if each.name in hosts.routes.around_closed_ports):
+    ports, members = [], hosts.wanted.members
+    for member in (each for each in members if each.name in names):
         others = {x.name: partial(run_on, x.name) for x in members if x is not member}
-        urls, run = member.advertise_client_urls, partial(run_on, member.name)
-        looks.append(blocked_port(ListeningPort(member.name, "client", urls, run), others))
-    return await findings_of(looks)
+        urls = (x for x in urls_in(*member.advertise_client_urls) if not is_own_machine(x.host))
+        port = partial(AdvertisedPort, member.name, has_peers=bool(others))
+        ports.append([port(x, partial(run_on, member.name), others, x.port) for x in urls])
+    return await try_all(ports)
 
 
-def with_blocked_ports(health: Health, blocked: Sequence[Finding]) -> Health:
+async def try_all(by_member: Iterable[Sequence[AdvertisedPort]]) -> tuple[PortAccess, ...]:
+    return tuple(await asyncio.gather(*(best_access(each) for each in by_member if each)))
+
+
+def outer_urls(member: InstalledMember, urls: Iterable[str]) -> list[MemberUrl]:
+    """Keep what is meant for other machines. With 0.0.0.0, each of them would call itself."""
+    engine, outer = member.engine, []
+    for url in urls_in(*urls):
+        if engine and is_internal(url, engine):
+            continue
+        host = member.outer_address if url.host in EVERY_ADDRESS else url.host
+        if host and not is_own_machine(host):
+            outer.append(replace(url, host=host))
+    return outer
+
+
+def is_internal(url: MemberUrl, engine: Engine) -> bool:
+    """Tell whether only the containers of its own network can use this URL."""
+    if engine.address is None:
+        return False
+    own = (engine.address, *engine.aliases, *EVERY_ADDRESS)
+    return url.port not in engine.published or url.host in own
+
+
+def port_of(
+    member: InstalledMember, url: MemberUrl, listen: str, installed: Sequence[InstalledMember]
+) -> AdvertisedPort:
+    machines = sorted((each.machine for each in installed), key=lambda each: each.name)
+    others = {each.name: each.run for each in machines if each.name != member.machine.name}
+    listening = [each.port for each in urls_in(*member.urls_or_default(listen))]
+    listens_at = listening[0] if listening and url.port not in listening else url.port
+    pid = member.engine.pid if member.engine and member.engine.address else 0
+    return AdvertisedPort(
+        member.name, url, member.machine.run, others, listens_at, container_pid=pid
+    )
+
+
+def client_port(
+    member: InstalledMember,
+    url: MemberUrl,
+    installed: Sequence[InstalledMember],
+    *,
+    has_peers: bool,
+) -> AdvertisedPort:
+    return replace(
+        port_of(member, url, "listen-client-urls", installed),
+        address_from_here=member.machine.login.host if member.machine.login else "",
+        peer_url=next(iter(outer_urls(member, member.peer_urls)), None),
+        has_peers=has_peers,
+        serves_its_host=member.manager.owns_members,
+    )
+
+
+def with_blocked_ports(health: Health, ports: Sequence[PortAccess]) -> Health:
     """Fail a check that has reached the members through SSH, where their clients cannot."""
+    from etcdpilot.diagnosing.client_access import blocked_client_ports
+    from etcdpilot.model.reports.health import Proof
+
     proofs = (
         Proof(f"a connection to {each.where}", "", False, Remedy(each.what, each.remedy))
-        for each in blocked
+        for each in blocked_client_ports(ports)
         if each.severity.is_bad
     )
     return replace(health, proofs=(*health.proofs, *proofs))
-
-
-async def findings_of(looks: Sequence[Awaitable[Finding | None]]) -> list[Finding]:
-    """Leave out the hosts that fail meanwhile."""
-    results = await asyncio.gather(*looks, return_exceptions=True)
-    return [each for each in results if isinstance(each, Finding)]
-
-
-async def blocked_port(port: ListeningPort, sources: Mapping[str, RunScript]) -> Finding | None:
-    """A firewall may admit only the real clients, so a client port with one of them is in order."""
-    side, url = port.side, next((x for x in urls_in(*port.urls) if not x.is_loopback), None)
-    if url is None or not sources:
-        return None
-    doing, arguments = f"connecting to {url}", (url.host, str(url.port), str(scaled(2)), url.host)
-    knocks = await asyncio.gather(*(run(doing, KNOCK, *arguments) for run in sources.values()))
-    if not all(answers(each)["closed"] for each in knocks):
-        return None
-    printed = await port.run(doing, KNOCK + USERS_AND_RULES + FIREWALL, *arguments)
-    said = answers(printed)
-    if not said["open"] or (side == "client" and any(said["users"])):
-        return None
-    if (
-        port.peer_urls is not None
-        and not any(said["rule"])
-        and not await is_open_from_here(port.peer_urls)
-    ):
-        return Finding.warning(
-            "CLU-018",
-            port.member,
-            f"This machine reaches {url} only through SSH, and no client is connected.",
-            "That is usual behind NAT or a firewall. No other host could try the clients' way.",
-            f"If clients fail too, open TCP port {url.port} for them.",
-        )
-    what = f"A firewall blocks its {side} port {url.port}: {url} can be reached from its own host, "
-    what += f"but not from {listed(tuple(sources))}."
-    why = "No client is connected." if side == "client" else "Members must reach each other."
-    why += f" Its host has the rule: {clean(said['rule'][0].strip())}" if any(said["rule"]) else ""
-    advice = opening([url.port], port.member, measured(printed).firewall)
-    remedy = Remedy(
-        advice, "To list its rules:", Command.shell("nft list ruleset || iptables-save")
-    )
-    isolated = (port.member,) if side == "peer" else ()
-    return Finding("CLU-011", Severity.ERROR, port.member, what, why, remedy, isolates=isolated)
-
-
-async def is_open_from_here(urls: Sequence[str]) -> bool:
-    for url in (each for each in urls_in(*urls) if not each.is_loopback):
-        arguments = (url.host, str(url.port), str(scaled(2)))
-        if answers(await LocalMachine().run(f"connecting to {url}", KNOCK, *arguments))["open"]:
-            return True
-    return False

@@ -8,6 +8,7 @@ from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, Refused, SpecError
 from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.model.steps.user_steps import SetRootPassword
 from etcdpilot.observing.members.users import ask_whether_enabled, is_refused_as_root
@@ -35,11 +36,15 @@ def password_recovery(*, may_interrupt: bool) -> Change:
 
 async def steps_by_hand(config: ClientConfig) -> EtcdpilotError:
     """For an external cluster. A member whose host was read gives the most exact commands."""
-    from etcdpilot.diagnosing.by_hand import OneStart, new_root_password
     from etcdpilot.workflows.doctor.external import diagnose_external_cluster
 
     diagnosis = await diagnose_external_cluster(config)
-    evidence = diagnosis.evidence
+    return password_refusal(diagnosis.evidence)
+
+
+def password_refusal(evidence: ClusterEvidence) -> EtcdpilotError:
+    from etcdpilot.diagnosing.by_hand import OneStart, new_root_password
+
     running = [each for each in evidence.members if each.answers or each.denied]
     if not running:
         return ClusterFailed(

@@ -71,9 +71,10 @@ async def has_faulty_route(context: ClusterContext) -> bool:
     routes = context.hosts.routes
     if not routes.around_closed_ports:
         return any(each.is_refused for each in routes.needed)
-    from etcdpilot.workflows.doctor.firewalls import hidden_by_tunnels
+    from etcdpilot.workflows.doctor.firewalls import try_behind_tunnels
 
-    return bool(await hidden_by_tunnels(context.hosts))
+    ports = await try_behind_tunnels(context.hosts, routes.around_closed_ports)
+    return any(each.reach.is_closed for each in ports)
 
 
 async def may_lack_data(status: Status, context: ClusterContext) -> bool:
@@ -158,7 +159,17 @@ async def hosts_show_signs(config: ClientConfig) -> bool:
     from etcdpilot.workflows.change.failed_starts import question_about, shows_signs
 
     looks = [shows_signs(each.machine.run, question_about(each)) for each in config.installed]
-    return any(await asyncio.gather(*looks))
+    return any(await asyncio.gather(*looks, keeps_clients_away(config)))
+
+
+async def keeps_clients_away(config: ClientConfig) -> bool:
+    if any(each.fails_its_check for each in config.installed):
+        return True
+    if config.pods or not any(each.machine.is_remote for each in config.installed):
+        return False
+    from etcdpilot.workflows.doctor.firewalls import try_configured_ports
+
+    return any(each.reach.is_closed for each in await try_configured_ports(config.installed))
 
 
 def seems_misled(status: Status, context: ClusterContext) -> bool:

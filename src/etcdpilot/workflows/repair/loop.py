@@ -10,6 +10,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
+from etcdpilot.diagnosing.health_checks import FAILING_CHECK
 from etcdpilot.libs.countdown import waiting_up_to
 from etcdpilot.libs.memory import return_large_blocks
 from etcdpilot.model.advice import Command, Remedy
@@ -48,6 +49,7 @@ from etcdpilot.workflows.context.external import open_endpoints
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
 from etcdpilot.workflows.doctor.external import diagnose_external_cluster
+from etcdpilot.workflows.doctor.root_password import password_refusal
 from etcdpilot.workflows.doctor.unopened import diagnose_unopened
 from etcdpilot.workflows.repair.adoption import (
     describe_rebuilt,
@@ -71,7 +73,9 @@ MOST_ROUNDS = 40
 SETTLING_SECONDS = 8.0  # for members that have just started
 LOADING_SECONDS = 45.0  # for those with a new database
 LOCK_SECONDS = 40.0  # the lock of a killed command lasts for 30
+CHECK_SECONDS = 35.0  # until the next health check, which Docker runs every 30 by default
 PAUSE_SECONDS = 3.0
+RESET_PASSWORD = ("--reset-password",)
 ALARMS = ("DATA-004", "DATA-005")
 NO_QUORUM = "CLU-003"
 NEARLY_FULL = "DATA-006"
@@ -86,6 +90,7 @@ class RepairLoop:
     began_at: float = field(default_factory=lambda: time.monotonic())
     settled_at: float = 0.0
     pause: float = 0.2
+    has_reset_password: bool = False
     answered: Repair | None = None  # by a person, at the last look
     accepted: LossReport | None = None  # what they were shown
     made: MadeMove | None = None  # the last attempt, if it has succeeded
@@ -123,6 +128,10 @@ class RepairLoop:
         if self.made is not None:
             self.made.after = platform.picture
         run.report.verify(diagnosis.evidence, is_last=step is None)
+        if isinstance(step, ManualTask) and step.cause.rule == FAILING_CHECK and run.report.moves:
+            is_settled = time.monotonic() > self.settled_at + CHECK_SECONDS
+        if step is None or (is_settled and isinstance(step, ManualTask)):
+            self.explain_unused_reset(diagnosis, step)
         evidence = diagnosis.evidence
         are_ours = isinstance(cluster, ForeignCluster) and is_ours(cluster.config)
         if evidence.installed and (file := earlier_adoption(evidence, are_ours=are_ours)):
@@ -143,6 +152,21 @@ class RepairLoop:
         else:
             self.wait_for_members()
         return False
+
+    def explain_unused_reset(self, diagnosis: Diagnosis, task: NextStep | None) -> None:
+        """Say why --reset-password has set no password. Raise it if the user still needs one."""
+        if RESET_PASSWORD not in self.run.options or self.has_reset_password:
+            return
+        evidence = diagnosis.evidence
+        if evidence.managed or not evidence.auth_enabled:
+            self.run.user.tell(
+                "--reset-password was not used: no member has refused the password of root."
+            )
+            return
+        refusal = password_refusal(evidence)
+        if task is None:
+            raise refusal
+        self.run.user.tell(f"--reset-password was not used. {refusal.what}")
 
     def wait_for_members(self) -> None:
         """Pause before the next look: briefly at first, because most members are up soon."""
@@ -310,6 +334,7 @@ class RepairLoop:
             if run.dry_run:
                 raise LeftUnhealthy("A repair is needed. This dry run has changed nothing.")
             run.attempts.note(platform, repair)
+            self.has_reset_password |= RESET_PASSWORD in repair.options
             self.made = MadeMove(repair.move, platform.picture)
             run.report.moves.append(self.made)
             pause = LOADING_SECONDS if run.report.unverified else SETTLING_SECONDS

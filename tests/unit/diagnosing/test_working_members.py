@@ -1,0 +1,123 @@
+"""Members that work may still be closed to their clients, or fail at their next start."""
+
+from dataclasses import replace
+from datetime import timedelta
+
+import pytest
+import yaml
+
+from etcdpilot.diagnosing.reach_answers import clients_answer, restart_answer
+from etcdpilot.diagnosing.rules import diagnose
+from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.reports.evidence import EditedStart
+from etcdpilot.model.reports.port_access import PortAccess, Reach
+from etcdpilot.model.spec.containers import Engine
+from etcdpilot.model.spec.managers import MANIFEST
+from etcdpilot.model.state.installed import HostView, NextStart
+from etcdpilot.observing.installed.containers import parse_check
+from etcdpilot.rendering.manifests import host_mounts
+from tests.unit.diagnosing.installed_files import install, layouts
+from tests.unit.diagnosing.sound_members import DATA, member, sound
+from tests.unit.doctor_evidence import NOW, cluster_evidence, managed
+from tests.unit.pod_evidence import in_pods, pod, reported
+
+CHANGED = NextStart(has_changed_files=True)
+URL = MemberUrl("https", "10.0.0.12", 2379)
+
+
+def judged(evidence, question):
+    findings = diagnose(evidence)
+    answer = question(evidence, findings)
+    errors = [each for each in findings if each.severity.is_bad]
+    assert all(each.denies for each in errors)
+    return "doubt" if answer.is_in_doubt else answer.reply, *(each.rule for each in errors)
+
+
+def with_second(root, changes=None, layout="variables", start=CHANGED):
+    first, third = (member(root, n, running=sound(n), next_start=NextStart()) for n in (1, 3))
+    second = member(root, 2, changes, layout, running=sound(2), next_start=start)
+    return cluster_evidence(installed=(first, second, third))
+
+
+@pytest.mark.parametrize(
+    ("reach", "is_proven", "expected"),
+    [
+        (Reach.OPEN, True, ("yes",)),
+        (Reach.UNTRIED, True, ("not-checked",)),
+        (Reach.UNDECIDED, True, ("doubt",)),
+        (Reach.BLOCKED, True, ("no", "CLU-011")),
+        (Reach.BLOCKED, False, ("doubt",)),
+        (Reach.DEAD_END, True, ("no", "CONS-015")),
+    ],
+)
+def test_only_a_port_that_is_proven_closed_is_an_error(reach, is_proven, expected):
+    evidence = cluster_evidence(client_ports=(PortAccess("m2", URL, reach, ("h1",), is_proven),))
+    assert judged(evidence, clients_answer) == expected
+
+
+@pytest.mark.parametrize(("seconds", "expected"), [(70, ("doubt",)), (200, ("no", "CONS-016"))])
+def test_a_pod_gets_the_time_of_its_probe_to_become_ready(seconds, expected):
+    since = (NOW - timedelta(seconds=seconds)).isoformat()
+    ready = {"Ready": {"status": "False", "lastTransitionTime": since}}
+    unready = pod(2, conditions=ready, readinessProbe={"initialDelaySeconds": 60})
+    assert judged(in_pods(reported(unready)), clients_answer) == expected
+
+
+def test_the_verdict_of_the_engine_counts(tmp_path):
+    health = {"Status": "unhealthy", "Log": [{"Output": "curl: not found\n"}]}
+    engine = Engine("store", check=parse_check({"Status": "running", "Health": health}))
+    evidence = cluster_evidence(installed=(replace(member(tmp_path, 2), manager=engine),))
+    assert judged(evidence, clients_answer) == ("no", "CONS-016")
+    assert "curl: not found" in diagnose(evidence)[0].why
+
+
+@pytest.mark.parametrize(
+    ("changes", "layout", "fails"),
+    [
+        ({"quota-backend-bytes": "8GB"}, "variables", True),
+        ({"election-timeout": "200"}, "drop-in", True),
+        ({"snapshot-cuont": "5"}, "flags", True),
+        ({"listen-metrics-urls": "http://10.9.9.9:2381"}, "flags", True),
+        ({"quota-backend-byts": "8GB"}, "variables", False),
+        ({"snapshot-count": "7000"}, "variables", False),
+        ({"initial-cluster": "m1=https://10.0.0.11:2380"}, "variables", False),
+    ],
+)
+def test_an_edit_is_an_error_only_if_etcd_would_exit(tmp_path, changes, layout, fails):
+    expected = ("no", "CLU-081") if fails else ("not-checked",)
+    assert judged(with_second(tmp_path, changes, layout), restart_answer) == expected
+
+
+@pytest.mark.parametrize(
+    ("start", "expected"),
+    [
+        (NextStart(), ("yes",)),
+        (CHANGED, ("yes",)),
+        (None, ("not-checked",)),
+        (NextStart(is_enabled=False), ("not-checked",)),
+        (NextStart(missing=("/usr/bin/etcd",)), ("no", "CLU-081")),
+        (NextStart(fleeting="below /tmp"), ("no", "DATA-023")),
+        (replace(CHANGED, uses_its_data=False, other_data="/srv/etcd"), ("no", "DATA-023")),
+    ],
+)
+def test_the_host_shows_what_the_next_start_would_lack(tmp_path, start, expected):
+    assert judged(with_second(tmp_path, start=start), restart_answer) == expected
+
+
+def test_a_fatal_edit_under_a_member_of_a_cluster_file_is_an_error(tmp_path):
+    files = member(tmp_path, 2, {"snapshot-count": "many"}).files
+    evidence = cluster_evidence(**managed(2), edited_starts=(EditedStart("m2", files, (), DATA),))
+    assert judged(evidence, restart_answer) == ("no", "CLU-081")
+
+
+def test_a_static_pod_outside_its_volumes_gets_the_restored_data_mounted(tmp_path):
+    restored = f"{DATA}-from-backup"
+    manifest = yaml.safe_load(layouts(sound(2) | {"data-dir": restored})["pod"][MANIFEST])
+    manifest["spec"]["volumes"] = [{"name": "etcd-data", "hostPath": {"path": DATA}}]
+    manifest["spec"]["containers"][0]["volumeMounts"] = [{"name": "etcd-data", "mountPath": DATA}]
+    start = NextStart(uses_its_data=False, other_data=restored)
+    view = HostView(data_folders=frozenset({DATA, restored}), next_start=start)
+    second = replace(install(tmp_path, {MANIFEST: yaml.dump(manifest)}), seen=view)
+    first, *_ = diagnose(cluster_evidence(installed=(second,)))
+    assert (first.rule, first.remedy.commands[0].verb) == ("DATA-023", "backup save")
+    assert host_mounts(first.remedy.edits[0].after) == {restored: restored}
