@@ -16,7 +16,17 @@ from etcdpilot.model.spec.containers import Engine, EngineCheck
 from etcdpilot.model.spec.pod_manager import InPods, helm_values
 from etcdpilot.model.state.installed import InstalledMember
 
-FAILING_CHECK, LEFT_AUTH = "CONS-016", "AUTH-007"
+FAILING_CHECK, LEFT_AUTH, NO_LOGIN = "CONS-016", "AUTH-007", "AUTH-004"
+
+
+def with_failing_checks(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
+    """Append them. But a release without its password also explains why we are refused."""
+    checks = list(failing_checks(evidence))
+    cause = next((each for each in checks if each.rule == LEFT_AUTH), None)
+    if cause is None:
+        return [*found, *checks]
+    follow = f"Follow the finding {LEFT_AUTH}."
+    return [*checks, *(x.because_of(cause, follow) if x.rule == NO_LOGIN else x for x in found)]
 
 
 def failing_checks(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -75,13 +85,14 @@ def unready_pods(
     starts = [each.started for each in pods.pods if each.started]
     manager = evidence.manager
     needs_password = evidence.auth_enabled and isinstance(manager, InPods) and manager.joins_itself
-    for pod in (each for each in pods.pods if each.member in working):
+    refusing = {each.name for each in evidence.members if each.denied}
+    for pod in (each for each in pods.pods if each.member in working | refusing):
         if pod.unready is None or pods.is_under_repair:
             continue
         is_overdue = evidence.now - max([pod.unready.since, *starts]) > pod.unready.patience
         if needs_password and not pod.has_login and (is_overdue or pod.unready.message):
             yield left_authentication(pod, pod.unready, pods)
-        elif is_overdue:
+        elif is_overdue and pod.member in working:
             yield unready_pod(pod, pod.unready, pods)
 
 

@@ -112,9 +112,9 @@ def with_faults_of_working_members(
 
         found = with_closed_ports(found, evidence)
     if evidence.pods or any(each.fails_its_check for each in evidence.installed):
-        from etcdpilot.diagnosing.health_checks import failing_checks
+        from etcdpilot.diagnosing.health_checks import with_failing_checks
 
-        found = [*found, *failing_checks(evidence)]
+        found = with_failing_checks(found, evidence)
     if any(each.seen.next_start or each.obstacle for each in evidence.installed):
         from etcdpilot.diagnosing.views.findings import with_restart_risks
 

@@ -9,7 +9,9 @@ import yaml
 from etcdpilot.diagnosing.reach_answers import clients_answer, restart_answer
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.model.addresses import MemberUrl
-from etcdpilot.model.reports.evidence import EditedStart
+from etcdpilot.model.reports.client_paths import ClientAdmission
+from etcdpilot.model.reports.evidence import NOT_ASKED, EditedStart
+from etcdpilot.model.reports.pods import Unreadiness
 from etcdpilot.model.reports.port_access import PortAccess, Reach
 from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.spec.managers import MANIFEST
@@ -61,6 +63,14 @@ def test_a_pod_gets_the_time_of_its_probe_to_become_ready(seconds, expected):
     ready = {"Ready": {"status": "False", "lastTransitionTime": since}}
     unready = pod(2, conditions=ready, readinessProbe={"initialDelaySeconds": 60})
     assert judged(in_pods(reported(unready)), clients_answer) == expected
+
+
+def test_authentication_from_an_earlier_release_is_named():
+    unready = Unreadiness(NOW, timedelta(minutes=1), "Readiness probe failed")
+    evidence = in_pods(reported(pod(2), unready=unready, has_login=False))
+    members = tuple(replace(each, gateway=NOT_ASKED) for each in evidence.members)
+    evidence = replace(evidence, members=members, admission=ClientAdmission(auth_enabled=True))
+    assert judged(evidence, clients_answer) == ("no", "AUTH-007")
 
 
 def test_the_verdict_of_the_engine_counts(tmp_path):
