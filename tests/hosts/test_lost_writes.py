@@ -24,13 +24,12 @@ def test_an_empty_start_is_an_error_until_it_is_accepted_or_undone(three_hosts, 
     hosts = selecting(site.hosts)
     start_empty(site, "member.bak")
     said = site.run("doctor", *hosts, code=1).stdout
-    print(said)
     assert "DATA-031" in said and "DATA-031" in site.run("status", *hosts, code=1).stdout
     assert "/kept/" in site.run(*shlex.split(re.search(r"backup diff .*", said)[0])).stdout
     assert "--accept-data-loss" in site.repair(code=3)
 
     site.run(
-        *shlex.split(re.search(r"repair --rebuild .*", said)[0]), "--yes", "--accept-data-loss"
+        *shlex.split(re.search(r"repair .*--rebuild .*", said)[0]), "--yes", "--accept-data-loss"
     )
     site.assert_whole(adopted=False)
     site.run("doctor", *hosts)
