@@ -16,11 +16,14 @@ from lab.generators.repair_table.cluster import (
 )
 from lab.generators.repair_table.effects import Violation, after_person, phases, require
 
+WELL = {Member(), Member(stays=False)}  # to remove a working voter is no repair
+
 
 class Check:
     def __init__(self, moves=None):
         self.moves = moves or table.moves
         self.steps = {}  # by state: the longest way to health
+        self.cures = set()  # that the table has offered
         self.followers = {}  # by state: where any move, or a kill during it, leads
 
     def run(self, size, most_faults):
@@ -52,7 +55,7 @@ class Check:
             self.steps[cluster], passed = None, []
             try:
                 ends = self.ends(cluster, picture_of(cluster), (), passed)
-                is_healthy = set(cluster.members) == {Member()} and not cluster.flags
+                is_healthy = set(cluster.members) <= WELL and not cluster.flags
                 require(ends or is_healthy or has_only_one_voice(cluster), "a false success")
             except Violation as violation:
                 violation.add_note(str(cluster))
@@ -68,6 +71,7 @@ class Check:
         """Return where the first move that changes something leads, for each answer."""
         first = []
         for move in self.moves(picture):
+            self.cures.add(move.cure)
             if move.cure is Cure.CALL_PERSON:
                 return first or [after_person(cluster)]
             ends = self.ends_of(move, cluster, picture, given_up, passed)

@@ -1,5 +1,6 @@
 """The truth about a cluster, the faults that strike it, and the picture that the table gets."""
 
+from functools import cache
 from typing import NamedTuple
 
 from etcdpilot.model.repair_picture import (
@@ -12,31 +13,50 @@ from etcdpilot.model.repair_picture import (
 )
 
 # What a data directory holds. Besides these: "none", "new" (added, but never started), "rival"
-# (another history), "unproven" (the same, but nobody can tell) and "old" (before a rebuild).
+# (another history), "unproven" (the same, but nobody can tell), "old" (before a rebuild) and
+# "stray" (it was to join, but has founded a cluster without a write).
 STARTABLE = ("current", "behind", "wrong")  # "wrong" has every write, and one bad value
 HAS_ALL_WRITES = ("current", "damaged current", "wrong")
 OF_THIS_HISTORY = (*STARTABLE, "damaged current", "damaged behind")
 SERVICES = {"hung": ServiceState.HUNG, "fails": ServiceState.FAILS, "stuck": ServiceState.STUCK}
+MISTAKEN = ("misconfigured", "flawed")  # a flawed member still runs
+ENDED = {"runs": "down", "hung": "down", "flawed": "misconfigured"}
 
 
 class Member(NamedTuple):
     host: str = "up"  # "silent", or "lost" once a person has said so
-    unit: str = "runs"  # "down", "disabled", "misconfigured", or one of SERVICES
+    unit: str = "runs"  # "down", "disabled", or one of MISTAKEN or SERVICES
     data: str = "current"
     seat: str = "voter"  # "learner" or "out"
+    stays: bool = True  # False if the cluster file no longer has it
 
     @property
     def serves(self):
-        return self.unit == "runs" and self.data in STARTABLE and self.seat != "out"
+        return self.unit in ("runs", "flawed") and self.data in STARTABLE and self.seat != "out"
 
     @property
     def ended(self):
-        return "down" if self.unit in ("runs", "hung") else self.unit
+        return ENDED.get(self.unit, self.unit)
+
+    @property
+    def has_left(self):
+        return not self.stays and self.seat == "out" and self.data != "rival"
+
+
+@cache
+def altered(member, **fields):
+    """There are few different members, and the check changes them millions of times."""
+    return member._replace(**fields)
+
+
+@cache
+def serve_as_quorum(members):
+    return Cluster(members).most(lambda each: each.serves)
 
 
 class Cluster(NamedTuple):
     members: tuple
-    flags: frozenset = frozenset()  # "full", "corrupt", "expired", "rebuilding"
+    flags: frozenset = frozenset()  # "full", "corrupt", "expired", "rebuilding", "ailing"
 
     def most(self, test):
         votes = [test(each) for each in self.members if each.seat == "voter"]
@@ -44,11 +64,11 @@ class Cluster(NamedTuple):
 
     @property
     def has_quorum(self):
-        return self.most(lambda each: each.serves)
+        return serve_as_quorum(self.members)
 
     def changed(self, at, **fields):
         members = list(self.members)
-        members[at] = members[at]._replace(**fields)
+        members[at] = altered(members[at], **fields)
         return Cluster(tuple(members), self.flags)
 
     def mapped(self, change):
@@ -66,25 +86,29 @@ class Cluster(NamedTuple):
             return self
         if member.data == "new" and self.has_quorum:
             return self.changed(at, unit="runs", data="current")
-        can_run = member.data in ("rival", "old") or member._replace(unit="runs").serves
+        can_run = member.data in ("rival", "old", "stray") or altered(member, unit="runs").serves
         return self.changed(at, unit="runs" if can_run else "down")
 
     def settled(self):
         """Let the followers catch up. The order of the members does not matter."""
-        members = self.members
-        if self.has_quorum:
-            members = (
-                x._replace(data="current") if x.data == "behind" and x.serves else x
-                for x in members
-            )
-        return Cluster(tuple(sorted(members)), self.flags)
+        return Cluster(caught_up(self.members), self.flags)
+
+
+@cache
+def caught_up(members):
+    present = [each for each in members if not each.has_left]
+    if serve_as_quorum(members):
+        present = [
+            altered(x, data="current") if x.data == "behind" and x.serves else x for x in present
+        ]
+    return tuple(sorted(present))
 
 
 def common_faults(cluster):
     """A write, and for each member: silence, return, boot, crash, a broken host, a lost or damaged
     disk, a history of its own, and half of a replacement."""
     has_quorum = cluster.has_quorum
-    if has_quorum and not cluster.flags:
+    if has_quorum and cluster.flags <= {"ailing"}:
         yield cluster.mapped(
             lambda x: x if x.serves else x._replace(data=x.data.replace("current", "behind"))
         )
@@ -104,12 +128,17 @@ def common_faults(cluster):
 
 
 def rare_faults(cluster):
-    """Alarms, expired certificates, and a member that hangs, fails or differs."""
+    """Alarms, certificates, any other error, and a member that hangs, fails, differs or leaves."""
+    yield cluster.raising("ailing")
     yield cluster.raising("full")
     yield cluster.raising("expired")
     for at, member in distinct(cluster):
         if member.host == "up" and member.serves and member.data == "current":
-            yield from (cluster.changed(at, unit=x) for x in ("hung", "fails", "misconfigured"))
+            yield from (cluster.changed(at, unit=x) for x in ("hung", "fails", *MISTAKEN))
+            if len(cluster.members) > 1:
+                yield cluster.changed(at, stays=False)
+            if member.seat == "learner":
+                yield cluster.changed(at, data="stray")
             if member.seat == "voter":  # no write is acknowledged by a learner
                 yield cluster.changed(at, unit="fails", data="unproven")
             yield cluster.changed(at, data="wrong")
@@ -123,7 +152,7 @@ def distinct(cluster):
 
 def histories_in(cluster):
     seen = [(str(at), x.data) for at, x in enumerate(cluster.members) if x.host == "up"]
-    apart = [(name,) for name, data in seen if data in ("rival", "wrong")]
+    apart = [(name,) for name, data in seen if data in ("rival", "wrong", "stray")]
     main = tuple(name for name, data in seen if data in OF_THIS_HISTORY and data != "wrong")
     histories = (main, *apart) if main else tuple(apart)
     return histories if len(histories) > 1 else ()
@@ -134,12 +163,18 @@ def picture_of(cluster):
     members, flags = cluster
     has_quorum = cluster.has_quorum and any(x.host == "up" and x.serves for x in members)
     histories = histories_in(cluster)
+    reached = [(str(at), each) for at, each in enumerate(members) if each.host == "up"]
+    rivals = tuple(name for name, each in reached if each.data == "rival")
     picture = Picture(
         tuple(seen(str(at), x, has_quorum, bool(histories)) for at, x in enumerate(members)),
         has_quorum,
         histories,
         is_rebuilding="rebuilding" in flags,
-        has_mistakes=any(x.host == "up" and x.unit == "misconfigured" for x in members),
+        mistaken=tuple(name for name, x in reached if is_mistaken(x, has_quorum)),
+        at_stake=rivals and sum(histories, rivals),
+        resumable=tuple(name for name, x in reached if is_resumable(x)),
+        has_bad_certificates="ailing" in flags,
+        has_other_faults="ailing" in flags,
         is_expired="expired" in flags,
         is_full="full" in flags,
         is_corrupt="corrupt" in flags,
@@ -148,17 +183,29 @@ def picture_of(cluster):
     return picture.with_lost(lost) if lost else picture
 
 
+def is_mistaken(member, has_quorum):
+    is_awaited = member.data == "stray" and member.seat != "out" and has_quorum
+    return member.unit in MISTAKEN or is_awaited
+
+
+def is_resumable(member):
+    return member.unit == "down" and member.seat != "voter" and member.data in STARTABLE
+
+
+@cache
 def seen(name, member, has_quorum, is_split):
     seat = Seat[member.seat.upper()]
     if member.host != "up":
-        return MemberPicture(name, HostState.SILENT, ServiceState.DOWN, Data.UNKNOWN, seat)
+        return MemberPicture(
+            name, HostState.SILENT, ServiceState.DOWN, Data.UNKNOWN, seat, member.stays
+        )
     works = member.serves and has_quorum
     service = ServiceState.WORKS if works else SERVICES.get(member.unit, ServiceState.DOWN)
     data = Data.UNUSABLE
     if member.data in STARTABLE:
         data = Data.SOUND if has_quorum else Data.UNKNOWN
-    elif member.data == "unproven" or (member.data == "rival" and is_split):
+    elif member.data == "unproven" or (member.data in ("rival", "stray") and is_split):
         data = Data.UNKNOWN
     elif member.data == "old":
         data = Data.SUPERSEDED
-    return MemberPicture(name, HostState.UP, service, data, seat)
+    return MemberPicture(name, HostState.UP, service, data, seat, member.stays)

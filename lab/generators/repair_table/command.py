@@ -3,13 +3,16 @@
 import gc
 import time
 
+from etcdpilot.model.repair_picture import Cure
 from lab.generators.repair_table.check import Check
 
 
 def command(words: list[str]) -> int:
     gc.disable()
     members, faults = map(int, words)
-    steps = Check().run(members, faults).steps
+    check = Check().run(members, faults)
+    steps = check.steps
     print(f"{members} members, up to {faults} faults: no violation in {len(steps):,} states")
+    print(f"{len(check.cures)} of {len(Cure)} cures were offered")
     print(f"at most {max(steps.values())} moves; {time.process_time():.0f} s of processor time")
     return 0

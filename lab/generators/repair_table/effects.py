@@ -1,9 +1,22 @@
 """What each move does to the abstract cluster, and when it must not be made."""
 
-from etcdpilot.model.repair_picture import Cure
-from lab.generators.repair_table.cluster import HAS_ALL_WRITES, STARTABLE, Member, histories_in
+from functools import cache
 
-CLEARED = {Cure.FREE_SPACE: "full", Cure.DISARM: "corrupt", Cure.RENEW: "expired"}
+from etcdpilot.model.repair_picture import Cure
+from lab.generators.repair_table.cluster import (
+    HAS_ALL_WRITES,
+    MISTAKEN,
+    STARTABLE,
+    Member,
+    histories_in,
+)
+
+CLEARED = {
+    Cure.FREE_SPACE: "full",
+    Cure.DISARM: "corrupt",
+    Cure.RENEW: "expired",
+    Cure.MEND: "ailing",
+}
 REBUILDS = (Cure.REBUILD, Cure.FINISH_REBUILD)
 
 
@@ -35,19 +48,19 @@ def phases(cluster, move, given_up=()):
 def steps_of(cure, cluster, places):
     if cure in CLEARED:
         yield lambda now: cleared(now, CLEARED[cure])
-    if cure is Cure.CORRECT:
-        yield lambda now: now.mapped(corrected)
     steps = {
         Cure.START: (started,),
         Cure.SET_ASIDE: (disabled, emptied),
         Cure.REMOVE: (removed,),
-        Cure.REJOIN: (removed, disabled, emptied, added, started, promoted),
+        Cure.REJOIN: REJOINING,
         Cure.REPLACE_HOST: (removed, on_new_host),
         Cure.PROMOTE: (promoted,),
     }.get(cure, ())
     for at in places:
         is_reached = cluster.members[at].host == ("lost" if cure is Cure.REPLACE_HOST else "up")
         require(is_reached, "a member on a silent host is given up or changed")
+        if cure is Cure.CORRECT:
+            steps = correction_of(cluster, at)
         yield from (lambda now, step=step, at=at: step(now, at) for step in steps)
 
 
@@ -60,23 +73,51 @@ def require_writes_kept(before, after, given_up):
             require(after.has_quorum, "acknowledged writes are given up without a quorum")
 
 
-def corrected(member):
-    is_reached = member.host == "up" and member.unit == "misconfigured"
-    return member._replace(unit="down") if is_reached else member
+def correction_of(cluster, at):
+    """Return the steps that `correction_plan` has for this member, and none if it refuses."""
+    member = cluster.members[at]
+    if member.data == "stray":
+        others = [x for x in cluster.changed(at, seat="out").members if x.seat != "out"]
+        is_clear = all(each.serves and each.seat == "voter" for each in others)
+        return REJOINING if is_clear and member.unit != "stuck" else ()
+    if member.data == "none":
+        return ()
+    if not (member.serves and cluster.has_quorum):
+        return (edited, launched)
+    if sum(each.seat == "voter" for each in cluster.members) <= 2:
+        return (restarted,)  # the plan warns that writes pause
+    return (edited, launched) if edited(cluster, at).has_quorum else ()
+
+
+def edited(cluster, at):
+    return cluster.changed(at, unit="down") if cluster.members[at].unit in MISTAKEN else cluster
+
+
+def restarted(cluster, at):
+    return launched(edited(cluster, at), at)
 
 
 def cleared(cluster, flag):
-    if flag != "expired":
-        voters = [each for each in cluster.members if each.seat == "voter"]
+    voters = [each for each in cluster.members if each.seat == "voter"]
+    if flag == "ailing":
+        require(all(each.serves for each in voters), "a member pauses while a voter is down")
+    elif flag != "expired":
         require(all(each.serves for each in voters), "an alarm is cleared while a voter is down")
         require(len({x.data for x in voters}) == 1, "an alarm is cleared while members differ")
     return cluster.clearing(flag)
 
 
 def started(cluster, at):
+    after = launched(cluster, at)
+    has_data = cluster.members[at].data in (*STARTABLE, "new", "unproven")
+    require(has_data, "a member starts without its data")
+    return after
+
+
+def launched(cluster, at):
+    """Start its process. With damaged data, that only exits."""
     member = cluster.members[at]
     require(member.data != "rival", "a leader may overwrite another history")
-    require(member.data in (*STARTABLE, "new", "unproven"), "a member starts without its data")
     old = (x for x in cluster.members if x.host == "up" and x.data == "old")
     require(not any(old), "a member starts beside the cluster from before a rebuild")
     if member.data == "unproven":  # the gate keeps a copy, and it fails again
@@ -85,8 +126,8 @@ def started(cluster, at):
 
 
 def disabled(cluster, at):
-    is_lasting = cluster.members[at].unit in ("stuck", "misconfigured")
-    return cluster if is_lasting else cluster.changed(at, unit="disabled")
+    unit = cluster.members[at].ended
+    return cluster.changed(at, unit=unit if unit in ("stuck", "misconfigured") else "disabled")
 
 
 def emptied(cluster, at):
@@ -103,6 +144,7 @@ def removed(cluster, at):
 
 
 def added(cluster, at):
+    require(cluster.members[at].stays, "a member joins that was to leave")
     listed = [each for each in cluster.members if each.seat != "out"]
     require(all(x.serves and x.seat == "voter" for x in listed), "etcd refuses the new member")
     require(len({each.data for each in listed}) == 1, "a member may copy the wrong data")
@@ -111,8 +153,12 @@ def added(cluster, at):
 
 
 def promoted(cluster, at):
+    require(cluster.members[at].stays, "a member joins that was to leave")
     require(not cluster.flags & {"full", "corrupt"}, "a member joins during an alarm")
     return cluster.changed(at, seat="voter") if cluster.members[at].serves else cluster
+
+
+REJOINING = (removed, disabled, emptied, added, started, promoted)
 
 
 def on_new_host(cluster, at):
@@ -142,6 +188,7 @@ def rebuilding(cluster, given_up):
     yield cluster.clearing("rebuilding")
 
 
+@cache
 def superseded(member):
     data = "none" if member.data in ("none", "new") else "old"
     return Member(member.host, member.unit, data, "voter" if member.host == "up" else "out")

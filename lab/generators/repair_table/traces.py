@@ -7,7 +7,7 @@ from lab.generators.repair_table.effects import CLEARED, REBUILDS, Violation, ph
 UNITS = {"works": "runs", "down": "down", "hung": "hung", "fails": "fails", "stuck": "stuck"}
 DATA = {"sound": "current", "unknown": "current", "unusable": "none", "superseded": "old"}
 # What these do depends on files and on answers, which no picture shows.
-UNMODELLED = (Cure.MEND, Cure.CORRECT, Cure.RENEW, Cure.REPLACE_HOST)
+UNCOMPARED = (Cure.MEND, Cure.CORRECT, Cure.RENEW, Cure.REPLACE_HOST)
 
 
 def deviation(move):
@@ -21,7 +21,7 @@ def deviation(move):
         return ""
     if before["quorum"] and not after["quorum"]:
         return f"{move['cure']} has cost the quorum"
-    if cure in UNMODELLED:
+    if cure in UNCOMPARED:
         return ""
     names = list(before["members"])
     places = tuple(str(names.index(each)) for each in move["members"])

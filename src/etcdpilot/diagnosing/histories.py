@@ -18,8 +18,10 @@ from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.histories import (
     History,
+    at_stake,
     has_all_writes,
     histories_of,
+    is_contested,
     names_in,
     summary_of,
     worth_offering,
@@ -107,20 +109,13 @@ def unwritten_strays(histories: Sequence[History]) -> Iterator[Rejoin]:
 
 
 def without_choosing_starts(found: list[Finding], evidence: ClusterEvidence) -> Iterator[Finding]:
-    """Withhold the edits whose start would choose a history.
-
-    A leader overwrites the data of a member that has its cluster ID. And if several histories
-    have keys, a corrected member may leave those that it serves.
-    """
-    histories = histories_of(evidence.copies)
-    is_contested = sum(any(copy.has_keys for copy in each) for each in histories) > 1
-    ids = [each[0].cluster_id for each in histories]
-    down = (each for each in evidence.copies if not each.url)
-    endangered = [each.place for each in down if each.place and ids.count(each.cluster_id) > 1]
+    """Withhold the edits whose start would choose a history. The table leaves them out too."""
+    concerns_all = is_contested(histories_of(evidence.copies))
+    endangered = [each.place for each in at_stake(evidence.copies) if each.place]
     for finding in found:
         edits = finding.facts.edits
         is_harmful = any(each.target.is_for(place) for each in edits for place in endangered)
-        if is_harmful or (edits and is_contested):
+        if is_harmful or (edits and concerns_all):
             by_hand = (each.wording for each in edits if isinstance(each, FileEdit | AccessEdit))
             wait = "Do not start or restart it before you have chosen the data to keep."
             yield finding.instead(Remedy(*by_hand, wait))

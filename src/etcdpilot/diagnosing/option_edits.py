@@ -39,16 +39,26 @@ def target_of(member: InstalledMember | StartQuestion) -> EditTarget:
     return EditTarget(member.name, member.host, member.where)
 
 
+def edits_for_options(
+    member: InstalledMember | None, changes: Changes, *, is_guess: bool = False
+) -> tuple[FileEdit, ...] | None:
+    """Return None if the member's files are not known, or not understood."""
+    if member is None or not member.files or member.has_unknown_options:
+        return None
+    from etcdpilot.lint.member_files import MemberFiles  # few commands need it
+
+    changed = MemberFiles(member.files).with_options(changes)
+    return tuple(file_edits(member, changed.files, is_guess=is_guess)) if changed else None
+
+
 def change_options(
     member: InstalledMember | None, changes: Changes, *, is_guess: bool = False
 ) -> Remedy:
     """Set these options, and remove those whose value is None. If the member's files are not
     known or not understood, the remedy is a sentence without edits."""
-    if member is not None and member.files and not member.has_unknown_options:
-        from etcdpilot.lint.member_files import MemberFiles  # few commands need it
-
-        if changed := MemberFiles(member.files).with_options(changes):
-            return Remedy(*file_edits(member, changed.files, is_guess=is_guess))
+    edits = edits_for_options(member, changes, is_guess=is_guess)
+    if edits is not None:
+        return Remedy(*edits)
     tasks = tuple(
         f"remove `{name}`" if value is None else f"set `{name}={value}`"
         for name, value in changes.items()

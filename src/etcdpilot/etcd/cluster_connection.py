@@ -110,6 +110,7 @@ class ClusterConnection:
         }
         self.credentials, self.user, self.password = credentials, user, password
         self.if_refused: Advice = ""  # what to do if etcd refuses the password of etcdpilot itself
+        self.can_reset_password = False  # the state has it, and no person was asked for it
         self.lacks_password = False  # the cluster file says that etcdpilot needs one
         self.changed_scheme: set[str] = set()  # members that used another scheme than expected
         self.without_quorum = False  # whether no member answered a read the last time

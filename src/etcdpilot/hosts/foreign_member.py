@@ -252,7 +252,7 @@ class ForeignMember:
         if self.installed.engine:
             await self.tell_engine("start")
         elif isinstance(manager, Supervisord):
-            for command in (manager.with_changes.commands[0], manager.start):
+            for command in (manager.update, manager.start):
                 await self.run_command("starting etcd", '"$@" || :', command)
         else:
             await self.run("starting etcd", self.script(START_UNIT, START_ETCD), self.unit)

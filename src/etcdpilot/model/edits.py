@@ -305,7 +305,3 @@ MemberEdit = FileEdit | AccessEdit | ServiceEdit | Rejoin | BinaryEdit | SwapEdi
 
 def member_edits(advice: Advice) -> tuple[MemberEdit, ...]:
     return tuple(each for each in Remedy(advice).edits if isinstance(each, MemberEdit))
-
-
-def spec_edits(advice: Advice) -> tuple[SpecEdit, ...]:
-    return tuple(each for each in Remedy(advice).edits if isinstance(each, SpecEdit))

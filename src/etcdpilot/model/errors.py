@@ -125,6 +125,7 @@ class Refused(EtcdpilotError):
     refusal, and is explained in `model/codes/`."""
 
     exit_code = 3
+    recovery: Command | None = None  # that was refused, if a choice or a consent would allow it
 
     def __init__(self, what: str, *, code: str, why: str = "", remedy: Advice = "") -> None:
         super().__init__(what, why=why, remedy=remedy)

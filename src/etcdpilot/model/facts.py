@@ -29,7 +29,6 @@ class AilmentKind(Enum):
     LOCKED_OUT = "locked-out"  # by certificates, so the members must restart with new ones
     AGING_CA = "aging-ca"
     EXPIRED_CA = "expired-ca"
-    WRONG_PASSWORD = "wrong-password"
     LOST_QUORUM = "lost-quorum"  # too few members can start with their data
     LOST_DATA = "lost-data"  # no member has any
 
@@ -43,7 +42,6 @@ COMMANDS = {
     AilmentKind.LOCKED_OUT: Command("pki rescue"),
     AilmentKind.AGING_CA: Command("pki rotate-ca"),
     AilmentKind.EXPIRED_CA: Command("pki rescue --new-ca"),
-    AilmentKind.WRONG_PASSWORD: Command("recover password"),
     AilmentKind.LOST_QUORUM: Command("recover quorum"),
     AilmentKind.LOST_DATA: Command("restore latest"),
 }
@@ -89,7 +87,6 @@ BAD_CERTIFICATE = Ailment(AilmentKind.BAD_CERTIFICATE)
 LOCKED_OUT = Ailment(AilmentKind.LOCKED_OUT)
 AGING_CA = Ailment(AilmentKind.AGING_CA)
 EXPIRED_CA = Ailment(AilmentKind.EXPIRED_CA)
-WRONG_PASSWORD = Ailment(AilmentKind.WRONG_PASSWORD)
 LOST_QUORUM = Ailment(AilmentKind.LOST_QUORUM)
 LOST_DATA = Ailment(AilmentKind.LOST_DATA)
 

@@ -1,14 +1,15 @@
 """What to do next about a broken cluster: a repair, a question, or a task for a person."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from dataclasses import field, replace
-from enum import Enum
+from enum import Enum, auto
 from typing import TYPE_CHECKING, Self
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import (
     REPAIR_ON_HOSTS,
     Advice,
+    AdvisedEdit,
     Command,
     Placeholder,
     Remedy,
@@ -16,7 +17,7 @@ from etcdpilot.model.advice import (
     mention,
 )
 from etcdpilot.model.consent import NO_CONSENT, Consent
-from etcdpilot.model.edits import Rejoin
+from etcdpilot.model.edits import MemberEdit, Rejoin
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.repair_picture import Cure, Move
 
@@ -67,9 +68,19 @@ class Topic(Enum):
     CONSENT = "consent"  # to a removal, an interruption, or an edit of the cluster file
 
 
+class Means(Enum):
+    """Says how a repair is carried out."""
+
+    PLAN = auto()  # one that can be tried beforehand
+    DATA = auto()  # in the members' data, which must be read before there is a plan
+    ADOPTION = auto()
+    MORE_HOSTS = auto()  # a look at those that the user has not named
+    TLS_CHANGE = auto()  # the others finish a change of `tls.mode`
+
+
 @dataclass(frozen=True, slots=True)
 class Repair:
-    """Stands for the edits of `remedy`, followed by `command`.
+    """Stands for its `edits`, followed by the change `command`. `remedy` only words them.
 
     Unless it is the answer to a question, it loses no write and needs no decision.
     """
@@ -85,11 +96,26 @@ class Repair:
     move: Move = MENDING_MOVE
     rejoining: tuple[str, ...] = ()  # the members for whose rejoin a removal makes way
     is_rollout: bool = False  # of edits in the cluster file, which `repair` leaves to `apply`
+    edits: tuple[AdvisedEdit, ...] = ()
+    means: Means = Means.PLAN
 
     @classmethod
     def by(cls, cause: Finding, command: Command, purpose: str = "", loses: str = "") -> Self:
         label = f"{purpose or PURPOSES[command.verb]}. {loses}".rstrip(". ")
         return cls(cause, Remedy(f"{label}:", command), command, loses)
+
+    @classmethod
+    def by_edits(cls, cause: Finding, purpose: str, edits: Iterable[AdvisedEdit]) -> Self:
+        distinct = tuple(dict.fromkeys(edits))
+        return cls(cause, Remedy(f"{purpose}:", REPAIR, edits=distinct), edits=distinct)
+
+    @classmethod
+    def through(cls, means: Means, cause: Finding, purpose: str) -> Self:
+        return replace(cls.by(cause, REPAIR, purpose), means=means)
+
+    @property
+    def member_edits(self) -> tuple[MemberEdit, ...]:
+        return tuple(each for each in self.edits if isinstance(each, MemberEdit))
 
     @property
     def label(self) -> Remedy:
@@ -100,7 +126,7 @@ class Repair:
     @property
     def needs_settled_members(self) -> bool:
         """Tell whether a member that is only starting could be mistaken for its fault."""
-        return self.command == REPAIR and self.move.cure not in (Cure.REMOVE, Cure.DISARM)
+        return self.means is not Means.PLAN and self.move.cure is not Cure.REMOVE
 
     def on_host(self, host: str) -> Self:
         """Fill in the new host that a person has named."""
@@ -112,7 +138,7 @@ class Repair:
 
     @property
     def doing(self) -> object:
-        return self.move, self.command, self.remedy.edits, self.consent.keeps
+        return self.move, self.means, self.command, self.edits, self.consent.keeps
 
 
 @dataclass(frozen=True, slots=True)
@@ -221,7 +247,11 @@ def covers(step: NextStep | None, finding: Finding) -> bool:
     """Tell whether this step of `repair` makes the commands of a finding needless."""
     if step is None or not is_repairable(step) or names_repair(finding.remedy):
         return False
-    if isinstance(step, Repair) and step.needs_settled_members:
+    if (
+        isinstance(step, Repair)
+        and step.command == REPAIR
+        and step.move.cure not in (Cure.REMOVE, Cure.DISARM)
+    ):
         return False  # such as an adoption, which changes more than the finding asks for
     if REPAIR_ON_HOSTS in step.remedy.commands:
         return False  # without the hosts, it can neither start nor replace a member

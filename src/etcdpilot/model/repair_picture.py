@@ -93,7 +93,10 @@ class Picture:
     histories: tuple[tuple[str, ...], ...] = ()  # groups of members whose data differs
     kept: str = ""  # a member of the history that a person has chosen
     is_rebuilding: bool = False  # a rebuild was interrupted
-    has_mistakes: bool = False  # in the members' own files, with known corrections
+    mistaken: tuple[str, ...] = ()  # members whose own files have mistakes with known corrections
+    at_stake: tuple[str, ...] = ()  # members whose start could choose between histories
+    resumable: tuple[str, ...] = ()  # stopped members without a vote that may only need a start
+    has_bad_certificates: bool = False  # that may be why a member does not start
     is_expired: bool = False  # certificates keep members or etcdpilot from connecting
     is_full: bool = False  # NOSPACE is raised, or about to be
     is_corrupt: bool = False  # CORRUPT is raised
@@ -133,7 +136,7 @@ class Picture:
 
 class Cure(Enum):
     # Each platform carries these out in its own way, or leaves them to a person.
-    CORRECT = auto()  # the mistakes in the members' own files
+    CORRECT = auto()  # edit their own files, and restart them; a rollback needs both
     START = auto()  # or restart, if it hangs
     SET_ASIDE = auto()  # stop it for good, and rename its data
     REMOVE = auto()

@@ -169,6 +169,7 @@ def open_connection(
             connection.log_in_as(user, partial(passwords_of, state, user))
     elif plain_before or not wanted.encrypted:  # a certificate says who we are only with TLS
         connection.if_refused = password_remedy(state)
+        connection.can_reset_password = True
         if root_passwords(state):
             connection.log_in_as(ROOT, partial(root_passwords, state))
         else:

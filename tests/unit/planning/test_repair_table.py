@@ -26,8 +26,10 @@ WELL, EMPTY = Member(), Member(unit="down", data="none")
 
 @pytest.mark.parametrize(("members", "faults"), [(1, 9), (2, 3), (3, 2), (5, 2), (3, 4)])
 def test_every_state_leads_to_health_without_harm(members, faults):
-    steps = Check().run(members, faults).steps
-    assert len(steps) > 100 and max(steps.values()) < 20
+    check = Check().run(members, faults)
+    assert len(check.steps) > 100 and max(check.steps.values()) < 20
+    if faults > 3 and members > 1:
+        assert check.cures == set(Cure)
 
 
 @pytest.mark.parametrize(
@@ -44,7 +46,11 @@ def test_every_state_leads_to_health_without_harm(members, faults):
         (" and ailing in ((), name)", "", "etcd refuses|wrong data|costs the quorum"),
         ("(learners or has_alarm)", "learners", "during an alarm"),
         ("(learners or has_alarm)", "has_alarm", "etcd refuses"),
-        ("if not ailing:", "if True:", "an alarm is cleared"),
+        ("if not ailing:", "if True:", "while a voter is down|while members differ"),
+        (" if name not in cluster.at_stake", "", "overwrite another history"),
+        ("member.stays and ailing", "ailing", "was to leave"),
+        ("cluster.member(learners[0]).stays", "True", "was to leave"),
+        ("if cluster.has_other_faults:", "if False:", "dead end"),
         ("if silent := cluster", "if silent := () and cluster", "unseen"),
         ("if not is_healthy(cluster):", "if False:", "false success"),
     ],

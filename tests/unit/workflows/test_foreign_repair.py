@@ -10,13 +10,12 @@ from etcdpilot.model.edits import Rejoin, ServiceEdit
 from etcdpilot.model.errors import LockLost
 from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.next_step import ManualTask, Topic
+from etcdpilot.model.next_step import ManualTask, Means, Topic
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.state.locks import LOOK_FIRST
 from etcdpilot.workflows.doctor.diagnose import diagnosis_of
-from etcdpilot.workflows.repair.adoption import plans_itself
 from etcdpilot.workflows.repair.external import foreign_step
 from etcdpilot.workflows.repair.foreign_certificates import unusable_leaves
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
@@ -81,7 +80,7 @@ async def test_a_stopped_cluster_is_rebuilt_only_if_too_few_members_can_start(in
     starts = [start_of(each, data={"damage": BAD_WAL}) for each in installed[:damaged]]
     starts += map(start_of, installed[damaged:])
     (step,) = await steps_for(all_down(*starts, installed=installed))
-    assert plans_itself(step) == (damaged == 2)
+    assert (step.means is Means.DATA) == (damaged == 2)
 
 
 def test_a_lost_lock_advises_no_command_that_needs_a_cluster_file():

@@ -13,6 +13,7 @@ from etcdpilot.features.operator.approval import Approval, ApprovalState
 from etcdpilot.features.operator.kubectl_advice import for_reader
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
+from etcdpilot.model.facts import Ailment
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import NextStep, agrees, first_repair
 from etcdpilot.model.reports.status import Status
@@ -45,13 +46,14 @@ class StatusProblem:
     why: Advice = ""
     remedy: Advice = ""
     code: str = ""
+    ailment: Ailment | None = None
 
     @classmethod
     def of_error(cls, reason: str, error: EtcdpilotError) -> StatusProblem:
         problems = error.problems if isinstance(error, SpecError) else ()
         why = Remedy(error.why, *(f"{each.path} — {each.what}" for each in problems))
         code = error.code if isinstance(error, Refused) else ""
-        return cls(reason, error.what, why, error.advice, code)
+        return cls(reason, error.what, why, error.advice, code, error.ailment)
 
     @classmethod
     def of_finding(cls, finding: Finding) -> StatusProblem:

@@ -30,10 +30,11 @@ from etcdpilot.features.operator.sources import newest_restore
 from etcdpilot.features.operator.status_writer import ResourceReport, SpecDialog, StatusDialog
 from etcdpilot.kube import api_factory
 from etcdpilot.kube.interface import STATEFUL_SET
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.codec import encode
 from etcdpilot.model.errors import Busy, EtcdpilotError, Refused, SpecError, StalePlanError
-from etcdpilot.model.next_step import RESTORES, ManualTask, NextStep, Repair, first_repair
+from etcdpilot.model.facts import LOST_DATA, LOST_QUORUM
+from etcdpilot.model.next_step import RESTORES, ManualTask, NextStep, Repair
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.status import Status
@@ -364,22 +365,21 @@ class Round:
             elif known is not None and known.state is ApprovalState.WAITING:
                 proposals.record(self.report, None)
         except EtcdpilotError as error:
-            needs_backup = (first_repair(error.advice) or Command()).verb == "restore"
+            needs_backup = error.ailment == LOST_DATA
             if not error.facts.get("no_data", needs_backup) or self.cluster.wanted.backup is None:
                 raise
             self.problems.append(StatusProblem.of_error("ProposalFailed", error))
             await self.keep_proposed(Approval(" ".join(await newest_restore(self.cluster))))
 
     def own_wish(self, without_data: tuple[str, ...]) -> Approval | None:
-        """The rest of a restore, the recovery that a refusal advises, or the first proposal of the
+        """The rest of a restore, the recovery of a lost quorum, or the first proposal of the
         maintenance."""
         recovery = Approval(RECOVER_QUORUM, without_data=without_data)
         if restore := begun(self.state):
             source = restore.source
             data = f"--revision {source.revision}" if source.moment else source.name
             return Approval(f"restore {data}") if restore.verb == "restore" else recovery
-        advised = (each for x in self.problems for each in Remedy(x.remedy).commands)
-        if any(each.verb == RECOVER_QUORUM and not each.arguments for each in advised):
+        if any(each.ailment == LOST_QUORUM for each in self.problems):
             return recovery
         for proposal in read_proposals(self.state):
             change = proposal.change

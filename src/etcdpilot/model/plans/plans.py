@@ -5,7 +5,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Advice
+from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.facts import Ailment, FindingFacts
@@ -78,6 +78,7 @@ class Refusal:
     code: str
     members: tuple[str, ...] = ()
     facts: dict[str, Any] = field(default_factory=dict, compare=False)
+    recovery: Command | None = field(default=None, compare=False)  # see `Refused`
     # By default, the one from which `remedy` was rendered.
     ailment: Ailment | None = field(default=None, compare=False)
 
@@ -95,6 +96,7 @@ class Refusal:
         number = f" [{self.invariant}]" if self.invariant else ""
         error = Refused(self.what + number, code=self.code, why=self.why, remedy=self.remedy)
         error.promise, error.ailment = self.invariant, self.ailment
+        error.recovery = self.recovery
         return error.with_facts(**self.facts)
 
 

@@ -120,3 +120,20 @@ def summary_of(history: History) -> str:
         f"{names_in(history)}{origin}: {keys}, last revision {newest.revision or 'unknown'}, "
         f"cluster ID {newest.cluster_id or 'unknown'}"
     )
+
+
+def is_contested(histories: Sequence[History]) -> bool:
+    return sum(any(copy.has_keys for copy in each) for each in histories) > 1
+
+
+def at_stake(copies: Sequence[DataCopy]) -> list[DataCopy]:
+    """Return the copies whose member could choose a history by its start.
+
+    A leader overwrites the data of a member that has its cluster ID. And if several histories
+    have keys, a corrected member may leave those that it serves.
+    """
+    histories = histories_of(copies)
+    if is_contested(histories):
+        return [copy for each in histories for copy in each]
+    ids = [each[0].cluster_id for each in histories]
+    return [each for each in copies if not each.url and ids.count(each.cluster_id) > 1]

@@ -46,10 +46,14 @@ class Supervisord(Manager):
         return Remedy(self.telling("restart").doing(Act.RESTART))
 
     @property
-    def with_changes(self) -> Remedy:
+    def update(self) -> Command:
         """Only `update` reads supervisord's own files again. It takes the name of a group."""
         group = replace(self, unit=self.unit.partition(":")[0])
-        return Remedy(group.telling("update").doing(Act.RESTART), self.restart)
+        return group.telling("update").doing(Act.RESTART)
+
+    @property
+    def with_changes(self) -> Remedy:
+        return Remedy(self.update, self.restart)
 
 
 @dataclass(frozen=True, slots=True)

@@ -150,11 +150,15 @@ def clearance_refusal(
         remedy = Remedy(remedy, "To give it up:", clearance.again.plus("--accept-data-loss"))
     if topic is not None:
         what = "This would lose writes that may have been acknowledged."
-        return Refusal(what, "\n".join(loss.writes), remedy, "REF-043")
+        return Refusal(what, "\n".join(loss.writes), remedy, "REF-043", recovery=clearance.again)
     if later := uncovered(stakes, clearance) - {each.name for each in copies if each.is_settled}:
         what = f"The old data on {listed(tuple(sorted(later)))} may have writes that the restored data lacks."
         return Refusal(
-            what, "It has returned while the recovery was interrupted.", remedy, "REF-043"
+            what,
+            "It has returned while the recovery was interrupted.",
+            remedy,
+            "REF-043",
+            recovery=clearance.again,
         )
     return None
 

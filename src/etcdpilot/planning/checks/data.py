@@ -5,6 +5,7 @@ from dataclasses import replace
 
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.edits import SpecEdit
+from etcdpilot.model.facts import LOST_QUORUM
 from etcdpilot.model.knowledge import Absent, Known
 from etcdpilot.model.member_refs import plain_name, retired
 from etcdpilot.model.next_step import USE_REPAIR
@@ -207,7 +208,7 @@ def lost_refusal(
         "Replace the member. It copies the data from the others:",
         Command("member replace {}", member.name),
     )
-    recover = Remedy("Too few members have their data. Recover:", Command("recover quorum"))
+    recover = LOST_QUORUM.steps("Too few members have their data. Recover")
     return Refusal(
         f"The data of {member.name} in {platform_of(wanted).data_place(member)} is {what}.",
         "If it started without its data, it could help elect a leader that lacks acknowledged writes, and they would be lost.",

@@ -7,6 +7,7 @@ The numbers are those of the promises in `model/codes/codes.py`.
 from collections.abc import Iterable, Iterator
 
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.facts import LOST_QUORUM
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import PlannedStep, PlanningInput, Refusal
@@ -183,8 +184,9 @@ def broken_by(each: PlannedStep, known: Membership) -> Refusal | None:
         return Refusal(
             f"Cannot {each.step.title}: the cluster has no quorum.",
             f"{short_of(known.quorum)}.",
-            Remedy(START_FIRST, "If they are gone for good:", Command("recover quorum")),
+            Remedy(START_FIRST, "If they are gone for good:", LOST_QUORUM.command),
             "I2",
+            ailment=LOST_QUORUM,
         )
     if (
         isinstance(each.step, PromoteLearner)

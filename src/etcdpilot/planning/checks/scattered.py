@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.facts import LOST_QUORUM
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 
@@ -26,7 +27,7 @@ def new_address_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
         yield Refusal(
             f"{listed(moved)} cannot find each other at their new addresses.",
             "The member list in their data has the old peer URLs, and only a quorum can change it.",
-            Remedy("Rebuild the cluster from their data:", Command("recover quorum")),
+            LOST_QUORUM.steps("Rebuild the cluster from their data"),
             "I2",
         )
 

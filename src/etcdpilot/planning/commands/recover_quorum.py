@@ -4,6 +4,7 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, replace
 
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.facts import LOST_DATA
 from etcdpilot.model.next_step import ON_NEW_MEMBERS, USE_REPAIR
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.reports.survivors import RECOVER_DATA
@@ -126,19 +127,19 @@ def quorum_refusals(inputs: PlanningInput, verb: str, lost: tuple[str, ...]) -> 
     yield from (each.refusal for each in deleted_volumes(inputs))  # no other pod can read them
     if not find_survivors(inputs, lost).members:
         gone = dict.fromkeys((*lost, *observed.unreachable))
-        restore = Remedy(
-            "Restore the newest backup:", Command("restore latest").option("--lost", *gone)
-        )
+        restore = Remedy("Restore the newest backup:", LOST_DATA.command.option("--lost", *gone))
         what = f"No member of {inputs.wanted.name} has data in its data directory."
         if earlier := [name for name in with_former_id(inputs) if name not in lost]:
             what = f"The members of {inputs.wanted.name} have only data {BEFORE}."
             ways = (again(inputs, verb, lost).option("--member", name) for name in earlier)
             restore = Remedy(restore, "Or keep that data, as after a wrong restore:", *ways)
+        has_host = not inputs.wanted.names <= gone.keys()
         yield Refusal(
             what,
             "A recovery needs the present data of at least one member that can be reached.",
-            Remedy(ON_NEW_MEMBERS) if inputs.wanted.names <= gone.keys() else restore,
+            restore if has_host else Remedy(ON_NEW_MEMBERS),
             "REF-042",
+            ailment=LOST_DATA if has_host else None,
         )
 
 

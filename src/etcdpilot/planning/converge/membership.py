@@ -6,6 +6,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct, mention
 from etcdpilot.model.edits import SpecEdit
+from etcdpilot.model.facts import LOST_QUORUM
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.next_step import USE_REPAIR
@@ -96,9 +97,10 @@ def removal_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 "Start the hosts that cannot be reached, then the members:",
                 Command("up"),
                 "If the cluster does not start, and the other members are gone for good:",
-                Command("recover quorum"),
+                LOST_QUORUM.command,
             ),
             "I2",
+            ailment=LOST_QUORUM,
         )
 
 
@@ -150,8 +152,10 @@ def unknown_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 Command("ctl -- member remove {}", as_hex(entry.id)).doing(Act.REMOVE, on=[name]),
                 "" if inputs.observed.membership.quorum.is_complete else START_FIRST,
             )
+            ailment = None
             if not entry.client_urls and len(inputs.entries) == 2 and not entry.is_learner:
-                remove = Remedy(Command("recover quorum"))  # it has never started, and is needed
+                ailment = LOST_QUORUM
+                remove = Remedy(ailment.command)  # it has never started, and is needed
             advice = (
                 "If your cluster file is outdated, add it there with this peer URL. To remove it:"
             )
@@ -163,6 +167,7 @@ def unknown_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
                 "cluster file nor in the state directory.",
                 Remedy(advice, remove),
                 "I24",
+                ailment=ailment,
             )
 
 

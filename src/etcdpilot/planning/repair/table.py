@@ -13,15 +13,15 @@ def moves(cluster: Picture) -> Iterator[Move]:
     """Yield the moves that are safe now, the best first, and none for a healthy cluster.
 
     Data is discarded only beside a quorum that has its writes, or after a question. So the choice
-    between histories comes before any start: the first member to be elected would make it for us.
+    between histories comes before any start that could make it for us, by an election.
     Data from before a restore is set aside next, because it could form a second cluster.
     """
     superseded = cluster.names(lambda x: x.data is Data.SUPERSEDED)
     if cluster.is_rebuilding:
         yield from rebuilding(cluster)
     else:
-        if cluster.has_mistakes:
-            yield Move(Cure.CORRECT)
+        if not superseded:
+            yield from correcting(cluster)
         if cluster.histories:
             yield Move(Cure.ASK_HISTORY)
         elif not cluster.can_have_quorum:
@@ -37,12 +37,28 @@ def moves(cluster: Picture) -> Iterator[Move]:
         yield Move(Cure.CALL_PERSON, cluster.names(lambda x: not x.works))
 
 
+def correcting(cluster: Picture) -> Iterator[Move]:
+    """Correct and restart members, and start those that they may need for a quorum.
+
+    This precedes the choice of a history, because a mistake can feign one: a member with a wrong
+    `data-dir` founds an empty cluster. So it leaves out each member whose start would be a choice.
+    """
+    names = [name for name in cluster.mistaken if name not in cluster.at_stake]
+    if not names:
+        return
+    if cluster.can_have_quorum and not cluster.histories:
+        names += cluster.names(lambda each: each.can_start and each.name not in cluster.mistaken)
+    yield Move(Cure.CORRECT, tuple(names))
+
+
 def reviving(cluster: Picture) -> Iterator[Move]:
     """Bring members back with their own data. That needs no quorum, and loses nothing."""
     if cluster.is_expired:
         yield Move(Cure.RENEW)
     if idle := cluster.names(lambda x: x.can_start):
         yield Move(Cure.START, idle)
+        if cluster.has_bad_certificates:
+            yield Move(Cure.RENEW, idle)
 
 
 def with_quorum(cluster: Picture) -> Iterator[Move]:
@@ -64,6 +80,8 @@ def with_quorum(cluster: Picture) -> Iterator[Move]:
         elif member.must_rejoin and not member.is_spent:
             yield Move(Cure.ASK_LOSS, name)
         elif member.is_spent:
+            if member.name in cluster.resumable and member.may_have_data:
+                yield Move(Cure.START, name)
             if member.stays and ailing in ((), name) and not (learners or has_alarm):
                 yield Move(Cure.REJOIN, name)
             elif member.name in ailing and set(ailing) <= set(spent):
@@ -98,7 +116,7 @@ def rebuilding(cluster: Picture) -> Iterator[Move]:
 
 
 def is_healthy(cluster: Picture) -> bool:
-    faults = (cluster.histories, cluster.is_rebuilding, cluster.has_mistakes, cluster.is_expired)
+    faults = (cluster.histories, cluster.is_rebuilding, cluster.mistaken, cluster.is_expired)
     alarms = (cluster.is_full, cluster.is_corrupt, cluster.has_other_faults)
     do_all_vote = all(x.is_well and x.seat is Seat.VOTER for x in cluster.members)
     return cluster.has_quorum and do_all_vote and not any((*faults, *alarms))

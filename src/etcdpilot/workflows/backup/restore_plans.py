@@ -39,11 +39,7 @@ from etcdpilot.model.units import plural
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.keys.snapshot_comparison import Comparison, compared
 from etcdpilot.observing.recorded_state import remember
-from etcdpilot.observing.restore_source import (
-    Terms,
-    judged_source,
-    require_unchanged,
-)
+from etcdpilot.observing.restore_source import Terms, judged_source, require_unchanged
 from etcdpilot.observing.starts.failed_starts import damage_of
 from etcdpilot.planning.checks.data import moved_data
 from etcdpilot.planning.commands.recover_quorum import (
@@ -379,17 +375,20 @@ def loss_refusal(
         )
     if named and (newer or decision.lacks_stored):
         remedy = Remedy("To use the newest data instead:", command_of(options, None))
-    return Refused(
+    recovery = replace(command_of(options, named), again=True)
+    refusal = Refused(
         "The recovery would lose writes that may have been acknowledged."
         + ("" if newer else " Nothing was changed."),
         why="\n".join(decision.loss.writes),
         remedy=Remedy(
             remedy,
             "To recover without these writes, which then remain only in the renamed data:",
-            replace(command_of(options, named), again=True).plus("--accept-data-loss"),
+            recovery.plus("--accept-data-loss"),
         ),
         code="REF-043",
     )
+    refusal.recovery = recovery
+    return refusal
 
 
 def choice_refusal(choices: Collection[Survivor], options: RestoreOptions) -> Refused:
@@ -404,6 +403,7 @@ def choice_refusal(choices: Collection[Survivor], options: RestoreOptions) -> Re
         "\n".join(summaries),
         Remedy("Choose the data to keep:", *(command_of(options, x.name) for x in choices)),
         "CLU-002",
+        recovery=command_of(options, None),
     ).error.with_facts(copies=[as_shown(each.copy)._asdict() for each in choices])
 
 

@@ -15,10 +15,10 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.advice import REPAIR_ON_HOSTS, Remedy
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.facts import EXPIRED_CA, LOCKED_OUT
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.next_step import REPAIR, Repair
-from etcdpilot.model.repair_picture import Cure
+from etcdpilot.model.next_step import Means, Repair
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.spec.managers import Kubeadm
@@ -35,10 +35,10 @@ from etcdpilot.workflows.context.machines import document_of
 from etcdpilot.workflows.members.adopt import Adoption, describe, logins_of
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.symptoms import faults_in
+from etcdpilot.workflows.repair.wording import only_prose
 
 ONLY_DESCRIBED = "only-described"  # an empty file beside the cluster file
 OTHER_RELEASE = "DATA-019"
-ADOPT = Remedy("Adopt the cluster, and repair it:", REPAIR)
 ADOPTION = (
     "This repair needs an adoption. Under systemd, members that get new files run etcdpilot's unit "
     "and binaries from then on, with the same options. Replaced files are kept as "
@@ -51,15 +51,13 @@ MORE_ACCESS = Remedy(
 )
 
 
-def plans_itself(repair: Repair) -> bool:
-    """Tell whether its plan exists only once it is carried out, as that of a rebuild does."""
-    return repair.command == REPAIR and repair.move.cure is not Cure.DISARM
+def by_adoption(cause: Finding) -> Repair:
+    return Repair.through(Means.ADOPTION, cause, "Adopt the cluster, and repair it")
 
 
 def needs_cluster_file(fault: Finding) -> bool:
     """Tell whether its cure is another release, or new certificates."""
-    verbs = {each.verb for each in Remedy(fault.remedy).commands}
-    return fault.rule == OTHER_RELEASE or "pki rescue" in verbs
+    return fault.rule == OTHER_RELEASE or fault.facts.ailment in (LOCKED_OUT, EXPIRED_CA)
 
 
 def starts_after_adoption(idle: Sequence[SeenMember], diagnosis: Diagnosis) -> bool:
@@ -87,7 +85,7 @@ async def adopt(
     try:
         adoption = await describe(replace(run.adoption, hosts=hosts_to_adopt(evidence)))
     except EtcdpilotError as error:
-        by_hand = None if Remedy(cause.remedy).commands else cause.remedy
+        by_hand = only_prose(cause.remedy)
         has_logins = any(each.host for each in evidence.installed)
         error.advice = Remedy(error.advice, by_hand, None if has_logins else MORE_ACCESS)
         raise

@@ -18,22 +18,8 @@ from etcdpilot.diagnosing.pod_rollouts import going_back
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.next_step import (
-    REPAIR,
-    ManualTask,
-    NextStep,
-    Repair,
-)
-from etcdpilot.model.repair_picture import (
-    Cure,
-    Data,
-    HostState,
-    MemberPicture,
-    Move,
-    Picture,
-    Seat,
-    ServiceState,
-)
+from etcdpilot.model.next_step import ManualTask, Means, NextStep, Repair
+from etcdpilot.model.repair_picture import Cure, MemberPicture, Move, Picture, Seat
 from etcdpilot.model.reports.copies import may_set_aside
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.histories import contested
@@ -41,14 +27,16 @@ from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.model.sentences import listed
 from etcdpilot.observing.pods.pod_groups import workload_of
 from etcdpilot.observing.pods.rollouts import awaiting_update, is_rolling
+from etcdpilot.planning.repair.symptoms import MemberSymptoms, PlatformTraits
 from etcdpilot.state.directory import LockedState
 from etcdpilot.workflows.context.over_pods import FoundPods
 from etcdpilot.workflows.repair.going_back import must_go_back
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
 from etcdpilot.workflows.repair.pod_rejoin import ChartRejoin, EmptyDirRejoin
 from etcdpilot.workflows.repair.pods import ChartRepair
-from etcdpilot.workflows.repair.symptoms import INTERRUPTED, NO_LOGIN, picture_with
+from etcdpilot.workflows.repair.symptoms import INTERRUPTED, NO_LOGIN, cluster_symptoms
 from etcdpilot.workflows.repair.volume_members import VolumeMembers
+from etcdpilot.workflows.repair.wording import leads_back
 
 ROLLOUT = Finding.warning("POD-004", "cluster", "The rollout of its pods has not finished.")
 
@@ -65,7 +53,7 @@ async def chart_of(
     if cluster.pods and (attempts.made or (lacks_pod and run and not run.dry_run)):
         chart.note_rollout(cluster.pods)
     if chart.needs_reading and run and cluster.pods and not run.dry_run:
-        await chart.complete_picture(cluster.pods, run)
+        await chart.complete_symptoms(cluster.pods, run)
     return chart
 
 
@@ -97,7 +85,7 @@ class ChartMembers(VolumeMembers):
             watch = found.kubectl.command.plus("rollout status {}", workload_of(found.pods[0].pod))
             self.rollout = replace(ROLLOUT, remedy=Remedy("Watch it:", watch))
             self.faults.append(self.rollout)
-            self.picture = replace(self.picture, has_other_faults=True)
+            self.symptoms = replace(self.symptoms, has_errors=True)
 
     def can_read(self) -> bool:
         has_login = all(each.rule != NO_LOGIN for each in self.faults)
@@ -110,7 +98,9 @@ class ChartMembers(VolumeMembers):
         has_claims = self.volumes is not None and self.volumes.has_claims
         return has_claims and bool(self.unusable or self.picture.histories or self.goes_back)
 
-    async def complete_picture(self, found: FoundPods, run: RepairRun, requested: str = "") -> None:
+    async def complete_symptoms(
+        self, found: FoundPods, run: RepairRun, requested: str = ""
+    ) -> None:
         """`requested`: a member that the user wants to rejoin, whatever ails it."""
         volumes = self.volumes = ChartRepair(found, run.tools_image)
         self.namespace = found.kubectl.namespace
@@ -118,7 +108,7 @@ class ChartMembers(VolumeMembers):
         self.faults += [INTERRUPTED] if note else []
         # A rebuild reads all volumes by itself.
         if note.isdecimal() or self.picture.histories or self.goes_back:
-            self.picture = replace(self.picture, is_rebuilding=note.isdecimal())
+            self.symptoms = replace(self.symptoms, is_rebuilding=note.isdecimal())
             return
         advisers = advisers_of(self.diagnosis.evidence)
         waiting = awaiting_update(found.group)
@@ -141,20 +131,15 @@ class ChartMembers(VolumeMembers):
                 }
                 if self.unusable and self.picture.has_quorum:
                     await self.compare(volumes, self.unusable)
-        members = [self.picture_of(each) for each in advisers]
+        members = [self.symptoms_of(each) for each in advisers]
         for number in range(len(members), self.diagnosis.quorum.voters):  # they have no pod
-            members.append(
-                MemberPicture(
-                    f"member {number + 1}",
-                    HostState.UP,
-                    ServiceState.STUCK,
-                    Data.UNUSABLE,
-                    Seat.VOTER,
-                )
-            )
-        picture = picture_with(self.diagnosis, members)
-        self.picture = replace(
-            picture, has_mistakes=self.picture.has_mistakes, has_other_faults=bool(self.faults)
+            name = f"member {number + 1}"
+            members.append(MemberSymptoms(name, Seat.VOTER, is_spoiled=True, blocks_rejoin=True))
+        self.symptoms = replace(
+            cluster_symptoms(self.diagnosis, members),
+            traits=PlatformTraits(starts_itself=True),
+            mistaken=self.symptoms.mistaken,
+            has_errors=bool(self.faults),
         )
 
     async def compare(self, volumes: ChartRepair, unusable: dict[str, DataReport]) -> None:
@@ -171,30 +156,28 @@ class ChartMembers(VolumeMembers):
         evidence = replace(evidence, copies=contested((serving, *others, *copies)))
         self.diagnosis = replace(self.diagnosis, evidence=evidence)
 
-    def picture_of(self, pod: PodAdviser) -> MemberPicture:
+    def symptoms_of(self, pod: PodAdviser) -> MemberSymptoms:
         name, evidence = pod.pod.member, self.diagnosis.evidence
         seat = Seat.OUT if self.picture.has_quorum else Seat.VOTER
         for entry in (each.entry for each in evidence.members if each.entry):
             if entry.name == name or entry.is_at(self.rebuild.members[name].place.peer_urls):
                 seat = Seat.LEARNER if entry.is_learner else Seat.VOTER
-        if name not in self.unusable:  # Kubernetes starts it, or a person must help
-            service = ServiceState.WORKS if pod.works else ServiceState.STUCK
-            return MemberPicture(name, HostState.UP, service, Data.UNKNOWN, seat)
         copies = (each for each in self.volume_copies if each.name == name)
-        data = (
-            Data.UNUSABLE
-            if all(may_set_aside(x, evidence.copies) for x in copies)
-            else Data.UNKNOWN
+        return MemberSymptoms(
+            name,
+            seat,
+            works=pod.works and name not in self.unusable,
+            is_spoiled=name in self.unusable,
+            may_have_own_writes=not all(may_set_aside(x, evidence.copies) for x in copies),
         )
-        return MemberPicture(name, HostState.UP, ServiceState.FAILS, data, seat)
 
     def ways(self, move: Move, picture: Picture) -> Iterator[NextStep]:
         if move.cure is Cure.PROMOTE and INTERRUPTED in self.faults:
             yield Repair.by(INTERRUPTED, Command("member promote"), "Finish it")
         elif move.cure is Cure.MEND and INTERRUPTED in self.faults:
-            yield Repair.by(INTERRUPTED, REPAIR, "Finish it")
+            yield Repair.through(Means.DATA, INTERRUPTED, "Finish it")
         elif move.cure is Cure.CALL_PERSON and self.rollout:
-            yield Repair.by(self.rollout, REPAIR, "Wait for it")
+            yield Repair.through(Means.DATA, self.rollout, "Wait for it")
         yield from super().ways(move, picture)
 
     def task(self, fault: Finding) -> ManualTask:
@@ -208,7 +191,7 @@ class ChartMembers(VolumeMembers):
             for x, data in reports.items()
             if x not in self.unusable and data.has_wal and not data.damage
         )
-        if fault.where in reports and REPAIR in Remedy(fault.remedy).commands:
+        if fault.where in reports and leads_back(fault.remedy):
             pod = self.rebuild.members[fault.where].place.host
             log = evidence.pods.kubectl.command.plus("logs {} --tail 50", pod)
             fault = replace(fault, remedy=Remedy("Unless it is still starting, see its log:", log))

@@ -10,26 +10,12 @@ from etcdpilot.etcd.client import CoreClient
 from etcdpilot.hosts.foreign_member import ForeignMember
 from etcdpilot.hosts.member_data import BLOCKER, MemberData
 from etcdpilot.model.edits import FileEdit
-from etcdpilot.model.next_step import (
-    ACCEPT_GUESS,
-    ACCEPT_LOSS,
-    NextStep,
-    Question,
-    Repair,
-    Topic,
-)
-from etcdpilot.model.repair_picture import (
-    Cure,
-    Data,
-    MemberPicture,
-    Picture,
-    Seat,
-)
+from etcdpilot.model.next_step import ACCEPT_GUESS, ACCEPT_LOSS, NextStep, Question, Repair, Topic
+from etcdpilot.model.repair_picture import Cure, Data, MemberPicture, Picture, Seat
 from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.planning.repair.symptoms import PlatformTraits
 from etcdpilot.state.directory import LockedState
 from etcdpilot.workflows.change.failed_starts import question_about
-from etcdpilot.workflows.repair.foreign_members import is_start
-from etcdpilot.workflows.repair.foreign_picture import MOVED, edits_for
 from etcdpilot.workflows.repair.host_rebuild import HostRebuild
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild import Rebuild
@@ -79,15 +65,16 @@ def rebuild_of(installed: Sequence[InstalledMember]) -> Rebuild | None:
 
 
 class ContainerMembers(VolumeMembers):
-    async def complete_picture(self, rebuild: Rebuild) -> None:
+    async def complete_symptoms(self, rebuild: Rebuild) -> None:
         self.rebuild, self.seen = rebuild, {each.name: each for each in self.members}
-        rebuild.trusts_options = any((each.rule, each.where) == MOVED for each in self.faults)
-        members = (
-            x._replace(data=Data.UNUSABLE) if self.lacks_data(x.name) else x
-            for x in self.picture.members
+        rebuild.trusts_options = self.symptoms.has_moved
+        members = (replace(x, is_blocked=self.is_blocked(x.name)) for x in self.symptoms.members)
+        self.symptoms = replace(
+            self.symptoms,
+            members=tuple(members),
+            traits=PlatformTraits(reads_all_volumes=True),
+            is_rebuilding=bool(await rebuild.unfinished()),
         )
-        is_rebuilding = bool(await rebuild.unfinished())
-        self.picture = replace(self.picture, members=tuple(members), is_rebuilding=is_rebuilding)
 
     def can_rebuild(self) -> bool:
         return len(self.rebuild.members) == len(self.cluster.config.installed)
@@ -96,18 +83,6 @@ class ContainerMembers(VolumeMembers):
         """One that has the leader of the others acknowledges no write without them."""
         leaders = {(x.cluster_id, x.leader) for x in answering_copies(self.diagnosis.evidence)}
         return super().has_rival(picture) and len(leaders) > 1
-
-    def lacks_data(self, name: str) -> bool:
-        """Once no start is left to try, a member without a container counts as one without data.
-        The rebuild learns its name from the data of the others, probes it, and asks."""
-        if self.picture.has_quorum or (seen := self.seen.get(name)) is None:
-            return self.is_blocked(name)
-        if seen.installed is None:
-            return not any(map(is_start, self.editable))
-        has_any = any(
-            not (each.failed and each.failed.is_empty) for each in self.members if each.installed
-        )
-        return self.is_blocked(name) or bool(has_any and seen.failed and seen.failed.is_empty)
 
     def is_blocked(self, name: str) -> bool:
         """Tell whether its rejoin was interrupted."""
@@ -119,7 +94,7 @@ class ContainerMembers(VolumeMembers):
         seen = self.seen.get(name)
         if not (seen and seen.installed and seen.installed.can_rejoin_on_volume):
             return
-        edits = (edit for each in self.faults for edit in edits_for(seen, each.remedy))
+        edits = (edit for each in self.curable for edit in each.facts.about(seen.installed).edits)
         if any(isinstance(each, FileEdit) for each in edits):
             return  # it would fail again until the user has made them
         has_begun = self.is_blocked(name) or name in self.attempts.treated(Cure.REMOVE)

@@ -19,7 +19,7 @@ from etcdpilot.libs.salvage.new_member import write_raised_snapshot
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import LeftUnhealthy, Refused
 from etcdpilot.model.etcd.space import quota_in
-from etcdpilot.model.next_step import REBUILD, REPAIR, NextStep, Repair
+from etcdpilot.model.next_step import REBUILD, Means, NextStep, Repair
 from etcdpilot.model.repair_picture import Cure, Move, Picture
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.disk_room import Filling, RoomDemand
@@ -32,11 +32,7 @@ from etcdpilot.workflows.backup.given_up import given_up_by
 from etcdpilot.workflows.change.failed_starts import question_about
 from etcdpilot.workflows.change.room import RoomRequest, room_refusals
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
-from etcdpilot.workflows.repair.going_back import (
-    SET_ASIDE_FOLDER,
-    must_go_back,
-    without_present_data,
-)
+from etcdpilot.workflows.repair.going_back import SET_ASIDE_FOLDER, must_go_back
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
 from etcdpilot.workflows.repair.rebuild import NewCluster, Rebuild
 from etcdpilot.workflows.repair.rebuild_change import RebuildChange
@@ -69,11 +65,13 @@ class EmbeddedMembers(ForeignMembers):
             self.is_given_up = True
             self.go_back()
         elif self.is_given_up:
-            self.picture = without_present_data(self.picture)
+            self.symptoms = replace(self.symptoms, is_given_up=True)
 
     def ways(self, move: Move, picture: Picture) -> Iterator[NextStep]:
         if move.cure is Cure.REBUILD and self.is_given_up:
-            yield Repair.by(cause_of(self.diagnosis, move), REPAIR, "Build the best snapshot")
+            yield Repair.through(
+                Means.DATA, cause_of(self.diagnosis, move), "Build the best snapshot"
+            )
         yield from super().ways(move, picture)
 
     async def stop(self, name: str, *, runs: bool = False) -> bool:

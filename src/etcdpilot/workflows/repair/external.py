@@ -7,20 +7,12 @@ from etcdpilot.diagnosing.histories import sides_of
 from etcdpilot.diagnosing.pod_faults import chart_advice
 from etcdpilot.diagnosing.quota import way_to_larger_quota
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.next_step import (
-    REPAIR,
-    ManualTask,
-    NextStep,
-    Option,
-    Question,
-    Repair,
-    Topic,
-)
+from etcdpilot.model.next_step import ManualTask, Means, NextStep, Option, Question, Repair, Topic
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.histories import History
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s
-from etcdpilot.workflows.repair.adoption import ADOPT, MORE_ACCESS
+from etcdpilot.workflows.repair.adoption import MORE_ACCESS, by_adoption
 from etcdpilot.workflows.repair.chart_pods import chart_of
 from etcdpilot.workflows.repair.containers import ContainerMembers, rebuild_of
 from etcdpilot.workflows.repair.embedded import EmbeddedMembers
@@ -51,17 +43,17 @@ async def foreign_step(
     if chart := await chart_of(cluster, diagnosis, attempts, run if is_settled else None):
         if chart.needs_reading:
             cause = GOING_BACK if goes_back else next(iter(chart.faults), INTERRUPTED)
-            return chart, Repair.by(cause, REPAIR, "Compare the volumes, and repair them")
+            return chart, Repair.through(Means.DATA, cause, "Compare the volumes, and repair them")
         platform = chart
     elif rebuild := rebuild_of(cluster.config.installed):
         platform = ContainerMembers(cluster, diagnosis, attempts)
-        await platform.complete_picture(rebuild)
+        await platform.complete_symptoms(rebuild)
     elif cluster.config.installed and isinstance(diagnosis.evidence.manager, K3s | K0s):
         embedded = EmbeddedMembers(cluster, diagnosis, attempts, run)
         return embedded, await step_on(embedded)
     else:
         services = ServiceMembers(cluster, diagnosis, attempts)
-        await services.complete_picture(run)
+        await services.complete_symptoms(run)
         if goes_back:
             services.go_back()
         return services, services.with_new_hosts(services.with_other_hosts(await step_on(services)))
@@ -125,8 +117,8 @@ async def step_on(platform: ForeignMembers) -> NextStep | None:
         return step
     if not repairs:
         return platform.task(step.cause)
-    if all(map(platform.adopts, repairs)):  # it is asked afterwards
-        return Repair(step.cause, ADOPT, REPAIR, move=repairs[-1].move)
+    if all(each.means is Means.ADOPTION for each in repairs):  # it is asked afterwards
+        return replace(by_adoption(step.cause), move=repairs[-1].move)
     if step.topic is Topic.LOST_HOST:
         wait, *others = step.answers
         wait = replace(wait, remedy=Remedy(wait.remedy, MORE_ACCESS))
@@ -139,5 +131,5 @@ async def step_on(platform: ForeignMembers) -> NextStep | None:
 
 
 def needs_no_login(repair: Repair) -> bool:
-    is_start = repair.move.cure in (Cure.CORRECT, Cure.START) and repair.command is None
+    is_start = repair.move.cure in (Cure.CORRECT, Cure.START) and bool(repair.edits)
     return is_start or repair.move.cure is Cure.FINISH_REBUILD or repair.cause == GOING_BACK

@@ -6,16 +6,12 @@ certificates need an adoption.
 
 import posixpath
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import (
-    AbstractAsyncContextManager,
-    nullcontext,
-    suppress,
-)
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from dataclasses import replace
 
 from etcdpilot.diagnosing.histories import answering_copies
 from etcdpilot.diagnosing.member_pictures import SeenMember, seen_members
-from etcdpilot.diagnosing.option_edits import change_options, target_of
+from etcdpilot.diagnosing.option_edits import edits_for_options, target_of
 from etcdpilot.diagnosing.unit_remedies import service_edits
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.model.advice import Command, Remedy
@@ -27,13 +23,13 @@ from etcdpilot.model.edits import (
     Rejoin,
     ServiceEdit,
     SetAside,
-    member_edits,
 )
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.facts import Ailment, AilmentKind
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.next_step import REPAIR, ManualTask, NextStep, Repair
+from etcdpilot.model.next_step import REPAIR, ManualTask, Means, NextStep, Repair
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Cure, Data, Move, Picture, Seat, ServiceState
 from etcdpilot.model.reports.certificate_rows import is_blocking
@@ -44,6 +40,7 @@ from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.edited_members import after_edits
 from etcdpilot.observing.installed.routes import distinct_url
 from etcdpilot.observing.members.evidence import look_at_members
+from etcdpilot.planning.repair.classifier import classify
 from etcdpilot.workflows.change.execute import execute_external
 from etcdpilot.workflows.change.interface import Change
 from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
@@ -57,17 +54,16 @@ from etcdpilot.workflows.members.in_place import (
     unfinished_edits,
 )
 from etcdpilot.workflows.repair.adoption import (
-    ADOPT,
     MORE_ACCESS,
     adopt,
+    by_adoption,
     needs_cluster_file,
-    plans_itself,
     starts_after_adoption,
 )
 from etcdpilot.workflows.repair.foreign_certificates import MemberLeaf, unusable_leaves
-from etcdpilot.workflows.repair.foreign_picture import edits_for, foreign_picture
-from etcdpilot.workflows.repair.going_back import GOING_BACK, must_go_back, without_present_data
-from etcdpilot.workflows.repair.guesses import is_guess, question_about_guess
+from etcdpilot.workflows.repair.foreign_symptoms import foreign_symptoms, name_of
+from etcdpilot.workflows.repair.going_back import GOING_BACK, must_go_back
+from etcdpilot.workflows.repair.guesses import question_about_guess
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
 from etcdpilot.workflows.repair.next_step import ABOUT_HISTORIES
 from etcdpilot.workflows.repair.own_changes import disarming
@@ -77,11 +73,13 @@ from etcdpilot.workflows.repair.symptoms import (
     INTERRUPTED,
     WITHOUT_CAUSE,
     cause_of,
+    denials_in,
 )
 
 OF_CERTIFICATES = ("TLS-", "CLU-003", "CLU-026", "CLU-036")  # also members without a leader
 WITH_CA_KEY = Remedy("To have them issued again:", Command("repair --ca-key FILE"))
 JOINING_OPTIONS = {"initial-cluster", "initial-cluster-state"}
+THROUGH_API = "Repair it through etcd's API"
 STUCK_LEARNER = "CLU-007"
 UNKNOWN_CRASH = "CLU-038"
 OWN_FILE = Remedy("If etcdpilot manages it, name its cluster file:", Command("repair -f FILE"))
@@ -94,34 +92,39 @@ class ForeignMembers:
         self.cluster, self.diagnosis, self.attempts = cluster, diagnosis, attempts
         config, evidence = cluster.config, diagnosis.evidence
         self.members = seen_members(evidence)
-        self.faults = [
-            x for x in diagnosis.findings if x.severity.is_bad or x.rule == STUCK_LEARNER
-        ]
+        notable = (x for x in diagnosis.findings if x.severity.is_bad or x.rule == STUCK_LEARNER)
+        self.curable = [each for each in notable if not each.denies]
+        self.faults = [*self.curable, *denials_in(diagnosis)]
         self.strangers: Sequence[DataCopy] = ()
         self.unfinished = unfinished_edits(config)
         self.has_hosts = bool(config.installed) and evidence.manager.allows_repair
         self.has_hosts = self.has_hosts and not is_ours(config)
         self.has_files = self.has_hosts and not any(each.engine for each in config.installed)
-        cures = (without_joining_options(each, config.installed) for each in self.faults)
-        self.editable = [each for each in cures if self.can_make(member_edits(each.remedy))]
+        cures = (without_joining_options(each, config.installed) for each in self.curable)
+        self.editable = [each for each in cures if self.can_make(each.facts.edits)]
         self.leaves = self.leaves_at_fault()
-        picture = foreign_picture(diagnosis, self.members, attempts)
-        self.picture = replace(
-            picture,
-            is_expired=picture.is_expired or bool(self.leaves and cluster.ca_key),
-            has_mistakes=bool(self.unfinished or self.mistakes() or self.by_api("member update")),
+        symptoms = foreign_symptoms(diagnosis, self.members, attempts)
+        self.symptoms = replace(
+            symptoms,
+            is_expired=symptoms.is_expired or bool(self.leaves and cluster.ca_key),
+            mistaken=self.mistaken_members(),
+            has_start_to_try=any(map(is_start, self.editable)),
         )
+
+    @property
+    def picture(self) -> Picture:
+        return classify(self.symptoms)
 
     def go_back(self) -> None:
         """Count all present data as given up, so that the next move is a rebuild."""
         findings = (GOING_BACK, *self.diagnosis.findings)
         self.diagnosis = replace(self.diagnosis, findings=findings)
         self.faults = [GOING_BACK, *self.faults]
-        self.picture = without_present_data(self.picture)
+        self.symptoms = replace(self.symptoms, is_given_up=True)
 
     def leaves_at_fault(self) -> list[MemberLeaf]:
         evidence = self.diagnosis.evidence
-        is_suspected = any(each.rule.startswith(OF_CERTIFICATES) for each in self.faults)
+        is_suspected = any(each.rule.startswith(OF_CERTIFICATES) for each in self.curable)
         if not (is_suspected and self.has_files) or evidence.manager.owns_members:
             return []
         return unusable_leaves(evidence.installed, evidence.now)
@@ -136,7 +139,7 @@ class ForeignMembers:
 
     def mistakes(self) -> list[Finding]:
         """Return the findings with corrections. Those of a rejoining member wait for that."""
-        rejoins = (each for each in self.editable if is_rejoin(each) and not is_guess(each))
+        rejoins = (each for each in self.editable if is_rejoin(each) and not each.facts.is_guess)
         waiting = {each.where for each in rejoins} - self.attempts.treated(Cure.REJOIN)
         return [x for x in self.editable if not (is_start(x) or is_rejoin(x) or x.where in waiting)]
 
@@ -145,7 +148,7 @@ class ForeignMembers:
         members = [each for each in self.members if each.name in move.members]
         match move.cure:
             case Cure.CORRECT:
-                yield from self.correcting(picture)
+                yield from self.correcting(move.members)
             case Cure.START:
                 yield from in_place(self.starts(members))
                 needs_file = starts_after_adoption(members, self.diagnosis)
@@ -155,7 +158,7 @@ class ForeignMembers:
             case Cure.REPLACE_HOST:
                 yield Repair.by(cause, Command("member remove {}", move.members[0]))
             case Cure.PROMOTE:  # a new learner may be somebody's work in progress
-                yield from self.by_api("member promote")
+                yield from self.by_api(AilmentKind.READY_LEARNER)
             case Cure.FREE_SPACE:
                 yield from ways_to_free_space(cause, self.diagnosis.evidence)
             case Cure.DISARM:
@@ -167,50 +170,68 @@ class ForeignMembers:
             case Cure.CALL_PERSON:
                 yield self.task(next(iter(self.faults), INTERRUPTED))
 
-    def correcting(self, picture: Picture) -> Iterator[NextStep]:
-        """Corrected members start, and may need the stopped ones for a quorum."""
-        if self.unfinished:  # a member gets no other edit until these are made
-            remedy = Remedy("Finish the corrections:", REPAIR, edits=self.unfinished)
+    def mistaken_members(self) -> tuple[str, ...]:
+        edits = [*self.unfinished, *(edit for each in self.mistakes() for edit in each.facts.edits)]
+        names = [name_of(each.target, self.members) for each in edits]
+        names += (each.member for _, each in self.ailments(AilmentKind.OLD_PEER_URL))
+        return tuple(dict.fromkeys(names))
+
+    def correcting(self, names: tuple[str, ...]) -> Iterator[NextStep]:
+        """Touch only the members that the table has named."""
+
+        def is_allowed(edits: Sequence[MemberEdit]) -> bool:
+            return all(name_of(each.target, self.members) in names for each in edits)
+
+        if self.unfinished and is_allowed(self.unfinished):  # they come before any other edit
             earlier = (x.cause for *_, x in self.attempts.made if x.move.cure is Cure.SET_ASIDE)
-            yield Repair(next(earlier, INTERRUPTED), remedy)
-        idle = picture.names(lambda each: each.can_start and picture.can_have_quorum)
-        stopped = (x for x in self.editable if is_start(x) and x.where in idle and not is_guess(x))
-        yield from in_place([*self.mistakes(), *stopped])
-        yield from self.by_api("member update")
+            cause = next(earlier, INTERRUPTED)
+            yield Repair.by_edits(cause, "Finish the corrections", self.unfinished)
+        stopped = (x for x in self.editable if is_start(x) and not x.facts.is_guess)
+        stopped = (each for each in stopped if each.where in names)
+        yield from in_place(x for x in (*self.mistakes(), *stopped) if is_allowed(x.facts.edits))
+        for fault, ailment in self.ailments(AilmentKind.OLD_PEER_URL):
+            if ailment.member in names:
+                yield Repair.by(fault, ailment.command, THROUGH_API)
 
     def starts(self, members: Iterable[SeenMember]) -> Iterator[Finding]:
         """Beside a quorum, a crash without a known cause gets one more start before its rejoin."""
         for member in members:
-            yield from (x for x in self.editable if is_start(x) and edits_for(member, x.remedy))
+            yield from (
+                x for x in self.editable if is_start(x) and x.facts.about(member.installed).edits
+            )
             crashes = (x for x in self.faults if (x.rule, x.where) == (UNKNOWN_CRASH, member.name))
             edits = service_edits(member.failed) if member.failed else []
             if self.picture.has_quorum and self.can_make(edits):
-                yield from (replace(each, remedy=Remedy(*edits)) for each in crashes)
+                yield from (each.instead(Remedy(*edits)) for each in crashes)
 
     def rejoining(
         self, cause: Finding, cure: Cure, seen: SeenMember, picture: Picture
     ) -> Iterator[NextStep]:
         """Remove no member that could not be brought back afterwards."""
         member = picture.member(seen.name)
-        own = [each for each in self.editable if edits_for(seen, each.remedy)]
+        own = [each for each in self.editable if each.facts.about(seen.installed).edits]
         is_decided = member.data is Data.GIVEN_UP or seen.name in self.attempts.treated(Cure.REMOVE)
         if member.may_have_data and member.service is not ServiceState.FAILS and not is_decided:
-            yield from in_place(self.starts([seen]))  # such as a learner that was stopped
-        elif not (self.has_files and seen.installed) or is_split_widely(picture):
+            return  # no start has shown that its data is at fault
+        if not (self.has_files and seen.installed) or is_split_widely(picture):
             return
-        elif seen.installed.manager.owns_members or not seen.installed.manager.can_start:
+        if seen.installed.manager.owns_members or not seen.installed.manager.can_start:
             return  # only its manager adds a member, or only a person starts it
-        elif cure is Cure.REMOVE:
+        if cure is Cure.REMOVE:
             entry = seen.failed.entry if seen.failed else None
             name = f"{entry.id:x}" if entry and not entry.name else seen.name
             remedy = Remedy(f"Remove {seen.name}, and let it rejoin later:", REPAIR)
             yield Repair(cause, remedy, Command("member remove {}", name))
         elif is_decided or member.seat is Seat.VOTER:
-            edits = [edit for x in own if not is_guess(x) for edit in edits_for(seen, x.remedy)]
+            edits = [
+                edit
+                for x in own
+                if not x.facts.is_guess
+                for edit in x.facts.about(seen.installed).edits
+            ]
             edits += (*edits_before_start(seen.installed), Rejoin(target_of(seen.installed)))
-            remedy = Remedy(f"Let {seen.name} rejoin:", REPAIR, edits=edits)
-            yield Repair(cause, remedy)
-        else:  # it may have been removed on purpose
+            yield Repair.by_edits(cause, f"Let {seen.name} rejoin", edits)
+        elif any(each.facts.rules_out_data for each in own):  # it may have been removed on purpose
             yield from in_place(own)
 
     def renewing(self, cause: Finding) -> Iterator[Repair]:
@@ -224,24 +245,26 @@ class ForeignMembers:
             yield from self.adopting(cause)
 
     def mending(self) -> Iterator[NextStep]:
-        yield from self.by_api("defrag")
-        for fault in self.faults:
+        yield from self.by_api(AilmentKind.FRAGMENTED)
+        for fault in self.curable:
             if fault.rule in FULL:
                 yield from ways_to_free_space(fault, self.diagnosis.evidence)
             elif needs_cluster_file(fault):
                 yield from self.adopting(fault)
 
-    def by_api(self, verb: str) -> list[Repair]:
-        """Return the repairs of the findings whose advice begins with this command."""
-        return [
-            Repair.by(fault, command, "Repair it through etcd's API")
-            for fault in self.faults
-            for command in Remedy(fault.remedy).commands[:1]
-            if command.verb == verb and not command.placeholders and self.diagnosis.quorum.holds
-        ]
+    def ailments(self, kind: AilmentKind) -> Iterator[tuple[Finding, Ailment]]:
+        """Yield those of this kind, if there is a quorum that could cure them."""
+        for fault in self.curable:
+            ailment = fault.facts.ailment
+            if ailment and ailment.kind is kind and self.diagnosis.quorum.holds:
+                yield fault, ailment
+
+    def by_api(self, kind: AilmentKind) -> Iterator[Repair]:
+        for fault, ailment in self.ailments(kind):
+            yield Repair.by(fault, ailment.command, THROUGH_API)
 
     def adopting(self, cause: Finding) -> list[Repair]:
-        return [Repair(cause, ADOPT, REPAIR)] if self.has_files else []
+        return [by_adoption(cause)] if self.has_files else []
 
     def task(self, fault: Finding) -> ManualTask:
         config, diagnosis = self.cluster.config, self.diagnosis
@@ -268,7 +291,7 @@ class ForeignMembers:
             return [
                 x.reissued(self.cluster.ca_key, self.diagnosis.evidence.now) for x in self.leaves
             ]
-        return member_edits(repair.remedy)
+        return repair.member_edits
 
     @property
     def answering(self) -> tuple[str, ...]:
@@ -293,11 +316,8 @@ class ForeignMembers:
                         return False
         return True
 
-    def adopts(self, repair: Repair) -> bool:
-        return self.has_files and plans_itself(repair)
-
     async def would_help(self, repair: Repair) -> bool:
-        if plans_itself(repair):
+        if repair.means is not Means.PLAN:
             return True
         edits = self.edits_of(repair)
         async with open_repair(repair, edits) as change:
@@ -311,7 +331,7 @@ class ForeignMembers:
             return await plan_if_allowed(context, change, is_trial=is_trial)
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
-        if plans_itself(repair):
+        if repair.means is Means.ADOPTION:
             await adopt(self.diagnosis.evidence, next(iter(self.faults), repair.cause), run)
             return
         for leaf in self.leaves if repair.move.cure is Cure.RENEW else ():
@@ -351,23 +371,22 @@ def open_repair(repair: Repair, edits: Sequence[MemberEdit]) -> AbstractAsyncCon
 def in_place(findings: Iterable[Finding]) -> Iterator[NextStep]:
     """Make all certain edits together, and then ask about each guess."""
     faults = list(findings)
-    if certain := [each for each in faults if not is_guess(each)]:
-        edits = [edit for each in certain for edit in member_edits(each.remedy)]
-        remedy = Remedy("Correct and start the members in place:", REPAIR, edits=edits)
-        yield Repair(certain[0], remedy)
-    yield from map(question_about_guess, filter(is_guess, faults))
+    if certain := [each for each in faults if not each.facts.is_guess]:
+        edits = [edit for each in certain for edit in each.facts.edits]
+        yield Repair.by_edits(certain[0], "Correct and start the members in place", edits)
+    yield from (question_about_guess(each) for each in faults if each.facts.is_guess)
 
 
 def edits_before_start(member: InstalledMember) -> tuple[MemberEdit, ...]:
     """Return the edits without which it would leave the cluster of its new data at once."""
     if not member.founds_cluster:
         return ()
-    return member_edits(change_options(member, {"force-new-cluster": None}))
+    return edits_for_options(member, {"force-new-cluster": None}) or ()
 
 
 def without_joining_options(fault: Finding, installed: Sequence[InstalledMember]) -> Finding:
     """Drop the edits that only a rejoin by hand needs. Ours gives the member a WAL instead."""
-    edits = member_edits(fault.remedy)
+    edits = fault.facts.edits
     targets = [each.target for each in edits if isinstance(each, Rejoin)]
     member = next((x for x in installed if any(each.is_for(x) for each in targets)), None)
     if member is None or not member.files:
@@ -380,19 +399,18 @@ def without_joining_options(fault: Finding, installed: Sequence[InstalledMember]
         changed = {name for name, _ in before.items() ^ after.items()}
         return bool(changed) and changed <= JOINING_OPTIONS
 
-    needed = [each for each in edits if not only_joins(each)]
-    return replace(fault, remedy=Remedy(Remedy(fault.remedy).parts, edits=needed))
+    needed = tuple(each for each in edits if not only_joins(each))
+    return replace(fault, facts=replace(fault.facts, edits=needed))
 
 
 def is_start(fault: Finding) -> bool:
-    edits = member_edits(fault.remedy)
+    edits = fault.facts.edits
     return fault.rule in WITHOUT_CAUSE and all(isinstance(each, ServiceEdit) for each in edits)
 
 
 def is_rejoin(fault: Finding) -> bool:
     """A new member that has begun alone, and has stored no key, only needs a correction."""
-    edits = member_edits(fault.remedy)
-    return fault.rule not in ABOUT_HISTORIES and any(isinstance(each, Rejoin) for each in edits)
+    return fault.rule not in ABOUT_HISTORIES and fault.facts.rules_out_data
 
 
 def is_split_widely(picture: Picture) -> bool:

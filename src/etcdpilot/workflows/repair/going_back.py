@@ -4,7 +4,6 @@ That is the only repair of a healthy cluster. All its data counts as given up, s
 a rebuild, which asks the user. An ordinary backup never has this effect: it is a last resort.
 """
 
-from dataclasses import replace
 from pathlib import PurePath
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER
@@ -12,7 +11,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import REBUILD
-from etcdpilot.model.repair_picture import Cure, Picture
+from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.kept_copies import split_name
 from etcdpilot.workflows.context.kept_copies import IN_STATE
 from etcdpilot.workflows.repair.interface import RepairRun
@@ -41,12 +40,6 @@ def names_kept_copy(backup: str) -> bool:
     path = PurePath(backup)
     is_in_state = any(path.match(x) or path.match(f"{x}.age") for x in IN_STATE)
     return is_in_state or ".aside-" in path.name or split_name(backup) is not None
-
-
-def without_present_data(picture: Picture) -> Picture:
-    """Nothing is left to choose between histories, if all are given up."""
-    everyone = [each.name for each in picture.members]
-    return replace(picture.giving_up(everyone), histories=())
 
 
 def use_restore(name: str, reason: str = "Nothing needs a repair") -> SpecError:

@@ -3,29 +3,25 @@
 from collections.abc import Iterable
 
 from etcdpilot.model.advice import Advice, AdvisedEdit, Command, Remedy
-from etcdpilot.model.edits import AccessEdit, Rejoin, ServiceEdit, member_edits, spec_edits
+from etcdpilot.model.edits import AccessEdit, Rejoin, ServiceEdit, SpecEdit
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.next_step import (
-    ACCEPT_GUESS,
-    ACCEPT_LOSS,
-    REPAIR,
-    Question,
-    Repair,
-    Topic,
-)
+from etcdpilot.model.next_step import ACCEPT_GUESS, ACCEPT_LOSS, REPAIR, Question, Repair, Topic
 
 
-def is_guess(fault: Finding) -> bool:
-    return any(each.is_guess for each in member_edits(fault.remedy))
-
-
-def question_about_guess(fault: Finding) -> Question:
-    edits = Remedy(fault.remedy).edits
-    command = Command("apply") if spec_edits(fault.remedy) else None
+def question_about_guess(fault: Finding, edits: tuple[AdvisedEdit, ...] = ()) -> Question:
+    """Ask about these edits, or else about those of the finding."""
+    edits = edits or fault.facts.edits
+    command = Command("apply") if any(isinstance(each, SpecEdit) for each in edits) else None
     may_lose = any(isinstance(each, Rejoin) and each.is_guess for each in edits)
     remedy = Remedy(wording_of(edits), command, edits=edits)
     answers = (
-        Repair(fault, remedy, command, options=(ACCEPT_LOSS if may_lose else ACCEPT_GUESS,)),
+        Repair(
+            fault,
+            remedy,
+            command,
+            options=(ACCEPT_LOSS if may_lose else ACCEPT_GUESS,),
+            edits=edits,
+        ),
     )
     wording = Remedy(answers[0].remedy, "To answer, run:", REPAIR)
     if may_lose:

@@ -15,7 +15,7 @@ from etcdpilot.model.advice import Advice
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.losses import LossReport
-from etcdpilot.model.next_step import ACCEPT_LOSS, REPAIR, NextStep, Option, Question, Repair, Topic
+from etcdpilot.model.next_step import ACCEPT_LOSS, Means, NextStep, Option, Question, Repair, Topic
 from etcdpilot.model.repair_picture import Cure, Move, Picture
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.survivors import Survivor
@@ -36,8 +36,11 @@ class RepairPlatform(Protocol):
     """Stands for one look at a cluster. It says how a move is made there, never which."""
 
     diagnosis: Diagnosis
-    picture: Picture
     machine: str  # "host" or "node"
+
+    @property
+    def picture(self) -> Picture:
+        """Return what the classifier makes of its symptoms."""
 
     def ways(self, move: Move, picture: Picture) -> Iterable[NextStep]:
         """Yield the ways to make a move, the gentlest first. `picture` includes the answers."""
@@ -104,7 +107,7 @@ class Attempts:
             self.made.pop()  # the quorum was lost meanwhile: try it again once that is back
         self.was_refused_with_quorum = platform.picture.has_quorum and not has_run
         self.made.append((platform.picture, faults_of(platform), repair))
-        if has_run and platform.picture.has_quorum and repair.command != REPAIR:
+        if has_run and platform.picture.has_quorum and repair.means is Means.PLAN:
             self.beside_quorum.append(repair.move)
 
     def has_tried(self, platform: RepairPlatform, repair: Repair) -> bool:
@@ -152,6 +155,10 @@ class RepairRun:
     def selection(self) -> object:
         """Changes if the next look selects the cluster in another way."""
         return self.report.cluster_file, self.has_tried_other_hosts
+
+    @property
+    def named(self) -> tuple[str, ...]:
+        return tuple(str(each[1]) for each in self.options if each[0] == "--member")
 
     @property
     def may_start_with_loss(self) -> bool:

@@ -15,7 +15,6 @@ from etcdpilot.libs.countdown import waiting_up_to
 from etcdpilot.libs.memory import return_large_blocks
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.consent import Consent, ShownCopy
-from etcdpilot.model.edits import member_edits
 from etcdpilot.model.errors import (
     Busy,
     EtcdpilotError,
@@ -32,9 +31,10 @@ from etcdpilot.model.losses import LossReport
 from etcdpilot.model.next_step import (
     ACCEPT_LOSS,
     NEW_HOST,
-    REPAIR,
     ManualTask,
+    Means,
     NextStep,
+    Option,
     Question,
     Repair,
     Topic,
@@ -43,7 +43,6 @@ from etcdpilot.model.repair_picture import Cure, HostState, MemberPicture, Seat
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.model.reports.way_back import by_restore
-from etcdpilot.planning.checks.suspects import FAILED_BEFORE
 from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.workflows.context.external import open_endpoints
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
@@ -59,15 +58,24 @@ from etcdpilot.workflows.repair.adoption import (
 from etcdpilot.workflows.repair.external import foreign_step
 from etcdpilot.workflows.repair.foreign_members import is_ours
 from etcdpilot.workflows.repair.going_back import must_go_back, use_restore
-from etcdpilot.workflows.repair.guesses import is_guess, question_about_guess, wording_of
+from etcdpilot.workflows.repair.guesses import question_about_guess, wording_of
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.losses import REBUILDS, explained, kept_for
 from etcdpilot.workflows.repair.lost_writes import losses_to_settle, settle_losses
-from etcdpilot.workflows.repair.next_step import ABOUT_HISTORIES, require_choice_honoured
+from etcdpilot.workflows.repair.next_step import (
+    ABOUT_HISTORIES,
+    answers_in,
+    require_choice_honoured,
+)
 from etcdpilot.workflows.repair.own_step import own_platform, own_step, without_ca_key
 from etcdpilot.workflows.repair.report import MadeMove
 from etcdpilot.workflows.repair.space import can_be_measured, with_space_forecast
 from etcdpilot.workflows.repair.symptoms import task_for
+from etcdpilot.workflows.repair.wording import (
+    advises_with_cluster,
+    after_lost_lock,
+    while_repairing,
+)
 
 MOST_ROUNDS = 40
 SETTLING_SECONDS = 8.0  # for members that have just started
@@ -107,8 +115,7 @@ class RepairLoop:
                     if self.is_done_after_round(cluster):
                         return
         except Refused as refusal:
-            is_advised = any(each.selects for each in refusal.advice.commands)
-            is_needless = refusal.code in DECLINED and not is_advised
+            is_needless = refusal.code in DECLINED and not advises_with_cluster(refusal)
             if report.cluster_file and is_needless and discard_if_unused(Path(report.cluster_file)):
                 report.cluster_file = None
             raise
@@ -180,7 +187,7 @@ class RepairLoop:
             if (
                 finding.denies is HealthQuestion.DATA
                 or finding.rule == UNREACHABLE_FROM_HERE
-                or is_guess(finding)
+                or finding.facts.is_guess
             ):
                 self.run.user.show_finding(finding)
         for gap in diagnosis.evidence.unseen_certificates:
@@ -219,7 +226,7 @@ class RepairLoop:
                     return platform, step
         except EtcdpilotError as error:  # give the advice of `doctor`: the site may be lost
             diagnosis = await diagnose_unopened(cluster.wanted, cluster.state, error)
-            if error.facts.get("setting") == "adopted.ca-key" and error.advice.edits:
+            if error.facts.get("setting") == "adopted.ca-key" and error.edits:
                 return await self.look(without_ca_key(cluster, diagnosis.findings[0], error, run))
             error.advice = Remedy(diagnosis.findings[0].remedy)
             raise
@@ -291,14 +298,14 @@ class RepairLoop:
         if "topic" in task.facts:
             return Refused(what, remedy=task.remedy, code="REF-001").with_facts(**task.facts)
         error = LeftUnhealthy(what, remedy=task.remedy).with_facts(**task.facts)
-        if cause.rule == FAILED_BEFORE:  # only a person knows whether the change was at fault
-            error.promise = FAILED_BEFORE
+        error.promise = cause.facts.promise
         return error
 
     def show_causes(self, step: Repair | Question, diagnosis: Diagnosis) -> None:
         """Show each cause once. One step may make the edits of several findings."""
-        edits, shown = set(step.remedy.edits), self.run.report.causes
-        cured = (x for x in diagnosis.findings if edits.intersection(member_edits(x.remedy)))
+        repairs = (each for each in answers_in(step) if isinstance(each, Repair))
+        edits, shown = {edit for each in repairs for edit in each.edits}, self.run.report.causes
+        cured = (x for x in diagnosis.findings if edits.intersection(x.facts.edits))
         alarms = (x for x in diagnosis.findings if x.rule in ALARMS)  # writes are refused
         rebuilds = isinstance(step, Repair) and step.move.cure is Cure.REBUILD
         outage = (x for x in diagnosis.findings if rebuilds and x.rule == NO_QUORUM)
@@ -313,7 +320,7 @@ class RepairLoop:
         if run.attempts.has_tried(platform, repair):
             raise LeftUnhealthy("The last round has made no progress.", remedy=repair.cause.remedy)
         require_choice_honoured(repair, platform, run)
-        if wording := wording_of(repair.remedy.edits):
+        if wording := wording_of(repair.edits):
             run.user.tell(wording, "")
         self.failure = self.made = None
         try:
@@ -342,10 +349,8 @@ class RepairLoop:
 
     def go_on_after(self, error: EtcdpilotError, repair: Repair, platform: RepairPlatform) -> None:
         """Note a failure, so that the next round takes another move. Raise it if none may."""
-        if isinstance(error, LockLost) and Command("plan") in error.advice.commands:
-            error.advice = Remedy(
-                "Run the same command again: it continues from the current state."
-            )
+        if isinstance(error, LockLost):
+            error.advice = after_lost_lock(error.advice)
         is_declined = isinstance(error, Refused) and error.code in DECLINED
         lacks_room = "disks" in error.facts  # any other way would fill the same disk
         is_cut_off = "peer_urls" in error.facts  # or would need the same connection
@@ -362,16 +367,16 @@ class RepairLoop:
         has_run = not isinstance(error, Refused | StalePlanError)
         self.run.attempts.note(platform, repair, has_run=has_run)
         self.failure = error
-        self.run.user.tell(error.summary if REPAIR in error.advice.commands else error.whole)
-        if edits := error.advice.edits:
-            question = question_about_guess(replace(repair.cause, remedy=Remedy(*edits)))
+        self.run.user.tell(while_repairing(error))
+        if edits := error.edits:
+            question = question_about_guess(repair.cause, edits)
             self.attempt(self.run.answer(question), platform)
 
     def may_rebuild_again(
         self, error: EtcdpilotError, repair: Repair, before: RepairPlatform
     ) -> bool:
         """Keep a failed rebuild from leading to an older backup, which would lose more."""
-        has_unused_backup = self.run.backup is not None and repair.command != REPAIR
+        has_unused_backup = self.run.backup is not None and repair.means is Means.PLAN
         if error.facts.get("no_data") or (has_unused_backup and isinstance(error, Refused)):
             return True
         if not (isinstance(error, HostFailed) or "not_started" in error.facts):
@@ -424,13 +429,20 @@ def may_pass_by_itself(step: NextStep) -> bool:
 
 
 def late_answers(refusal: Refused, repair: Repair, topic: Topic) -> Iterator[Repair]:
-    for command in (each for each in refusal.advice.commands if each.verb in RECOVERIES):
-        answer = replace(repair, remedy=Remedy(command), command=command, is_offered=True)
-        if topic is Topic.HISTORY:
-            shown = tuple(ShownCopy(**each) for each in refusal.facts.get("copies", ()))
-            options = (("--member", *command.values_of("--member")),)
-            yield replace(answer, consent=Consent(shown=shown), options=options)
-        elif ACCEPT_LOSS[0] in command.words:
-            yield replace(
-                answer, shown_loss=tuple(refusal.why.splitlines()), options=(ACCEPT_LOSS,)
-            )
+    """Yield the refused recovery again: with each choice of a member, or with the consent."""
+    recovery = refusal.recovery
+    if recovery is None or recovery.verb not in RECOVERIES:
+        return
+
+    def again_with(option: Option) -> Repair:
+        command = recovery.plus("{}", option)
+        return replace(
+            repair, remedy=Remedy(command), command=command, is_offered=True, options=(option,)
+        )
+
+    if topic is not Topic.HISTORY:
+        yield replace(again_with(ACCEPT_LOSS), shown_loss=tuple(refusal.why.splitlines()))
+        return
+    shown = tuple(ShownCopy(**each) for each in refusal.facts["copies"])
+    for copy in shown:
+        yield replace(again_with(("--member", copy.name)), consent=Consent(shown=shown))

@@ -116,7 +116,7 @@ class StepFinder:
                     replace(step, remedy=Remedy(title_for(kept, histories), step.remedy))
                 )
                 continue
-            remedy = Remedy(way_to_keep(kept, histories), edits=step.remedy.edits)
+            remedy = Remedy(way_to_keep(kept, histories), edits=step.edits)
             step = replace(step, cause=cause, remedy=remedy, consent=consent)
             if is_empty and set(step.options) <= {REBUILD}:
                 return replace(step, loses="", options=())

@@ -11,7 +11,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import StalePlanError
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.next_step import REPAIR, USE_REPAIR, Repair
+from etcdpilot.model.next_step import REPAIR, USE_REPAIR, Means, Repair
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
 from etcdpilot.model.repair_picture import Cure, Picture, Seat
 from etcdpilot.model.steps.member_steps import PromoteLearner
@@ -98,7 +98,7 @@ class CurePlanner:
         leaving = self.leaving_id(inputs)
         if joins and needs_tls_migration(inputs):
             joins = False
-            if command == REPAIR:  # the user has allowed it
+            if self.repair.means is Means.TLS_CHANGE:  # the user has allowed it
                 return cures.tls_migration_plan(inputs, names[0])
         return cures.rejoin_plan(inputs, leaving, names[0] if joins else "")
 

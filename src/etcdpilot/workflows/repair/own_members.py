@@ -8,7 +8,7 @@ from functools import partial
 from etcdpilot.applying.ca_signer import require_signers
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.edits import SpecEdit, spec_edits
+from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.next_step import (
     ACCEPT_LOSS,
@@ -95,9 +95,8 @@ class OwnMembers:
         require_no_refusals(plan)
         if repair.move.cure in (Cure.REPLACE_HOST, Cure.SET_ASIDE):
             return True
-        return bool(plan.steps) and not (
-            repair.move.cure is Cure.START and self.is_in_vain(plan, repair)
-        )
+        is_for_start = repair.move.cure in (Cure.START, Cure.RENEW) and repair.move.members
+        return bool(plan.steps) and not (is_for_start and self.is_in_vain(plan, repair))
 
     async def as_advice(self, step: NextStep) -> NextStep:
         """Name `repair` in place of a command that would do more than its move, or be refused."""
@@ -198,7 +197,7 @@ class OwnMembers:
         absent = self.picture.names(lambda x: x.seat is Seat.OUT and x.host is not HostState.UP)
         moving = repair.move.members if repair.move.cure is Cure.REPLACE_HOST else ()
         lost = change.lost if change.command in RESTORES else frozenset(absent).difference(moving)
-        edits = spec_edits(repair.remedy)
+        edits = [each for each in repair.edits if isinstance(each, SpecEdit)]
         limit = OnlyCure(
             self.goal.inseparable, Remedy(*edits, repair.command), repair.move, self.inputs
         )
@@ -216,7 +215,7 @@ class OwnMembers:
             if run.dry_run:
                 return dialog.show_plan(await preview(cluster.file, cluster.state, change))
             await execute(cluster.file, cluster.state, change, dialog)
-        if dialog.unhealthy and dialog.unhealthy.advice.edits:
+        if dialog.unhealthy and dialog.unhealthy.edits:
             raise dialog.unhealthy
         if command.verb in RESTORES:
             run.user.show_restored(cluster)

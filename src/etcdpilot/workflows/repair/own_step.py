@@ -12,7 +12,7 @@ from etcdpilot.clusterfile.edit import with_edit
 from etcdpilot.clusterfile.loaded import FilePlace
 from etcdpilot.files.user_files import folder_of, read_text
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.edits import spec_edits
+from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.findings import Finding
@@ -27,6 +27,7 @@ from etcdpilot.planning.checks.ownership import is_of_another_state, of_another_
 from etcdpilot.planning.commands.open_operations import refusal_by
 from etcdpilot.planning.converge.members import voting
 from etcdpilot.planning.converge.returned import returned_names
+from etcdpilot.planning.repair.classifier import classify
 from etcdpilot.planning.repair.table import is_healthy
 from etcdpilot.platforms.registry import platform_of
 from etcdpilot.state.restores import unfinished
@@ -46,7 +47,7 @@ from etcdpilot.workflows.repair.interface import Attempts, RepairRun
 from etcdpilot.workflows.repair.lost_hosts import probed
 from etcdpilot.workflows.repair.next_step import next_step
 from etcdpilot.workflows.repair.own_members import OwnMembers
-from etcdpilot.workflows.repair.own_picture import keeping_put_back, own_picture
+from etcdpilot.workflows.repair.own_symptoms import own_symptoms
 from etcdpilot.workflows.repair.own_ways import NEW_CA, OwnWays
 from etcdpilot.workflows.repair.space import with_space_forecast
 from etcdpilot.workflows.repair.symptoms import (
@@ -86,10 +87,8 @@ async def own_platform(
         operations = tuple(binding_operations(context.state, inputs.observed.membership))
         if not diagnosis.is_bad and (rest := unfinished(context.state)) and rest.started:
             operations += (OpenOperation.of_restore(rest),)  # interrupted in its last checks
-        picture = own_picture(diagnosis, inputs, operations, run.attempts if run else Attempts())
-        if run is not None:
-            named = [each[1] for each in run.options if each[0] == "--member"]
-            picture = keeping_put_back(picture, inputs, named)
+        symptoms = own_symptoms(diagnosis, inputs, operations, run.attempts if run else Attempts())
+        picture = classify(replace(symptoms, named=run.named if run else ()))
         hosts = [str(each[1]) for each in (run.options if run else ()) if each[0] == NEW_HOST[0]]
         ways = OwnWays(
             diagnosis, inputs, operations, hosts, {x.name: x.host for x in cluster.wanted.members}
@@ -177,7 +176,7 @@ def entry_step(platform: OwnMembers) -> NextStep | None:
             return task_for(cause, refusal_by(operation, inputs.wanted.name).error)
     for denial in inputs.observed.etcd.refusing.values():
         known = ManualTask(cause, Remedy(denial.remedy))
-        if Command("recover password") not in known.remedy.commands:
+        if not platform.context.connection.can_reset_password:
             return known
         text = "Is the password of root lost? A new one locks out whoever uses the old one."
         new = replace(
@@ -219,7 +218,7 @@ def without_ca_key(
     cluster: SelectedCluster, cause: Finding, error: EtcdpilotError, run: RepairRun
 ) -> SelectedCluster:
     """Ask whether the key of an adopted cluster is lost, and write that into its file."""
-    edits = spec_edits(error.advice)
+    edits = [each for each in error.edits if isinstance(each, SpecEdit)]
     elsewhere = Remedy("No: Start the host that has it, or set adopted.ca-key-file to a copy.")
     lost = Repair(cause, Remedy(f"Yes: {NEW_CA}", *edits), options=(("--new-ca",),))
     text = f"{error.what} Is it lost?"

@@ -7,6 +7,7 @@ from itertools import chain
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.consent import Consent
+from etcdpilot.model.facts import AilmentKind
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.member_refs import retired
 from etcdpilot.model.next_step import (
@@ -17,22 +18,14 @@ from etcdpilot.model.next_step import (
     REBUILD,
     REPAIR,
     ManualTask,
+    Means,
     NextStep,
     Question,
     Repair,
     Topic,
-    first_repair,
 )
 from etcdpilot.model.plans.plans import PlanningInput
-from etcdpilot.model.repair_picture import (
-    Cure,
-    Data,
-    HostState,
-    MemberPicture,
-    Move,
-    Picture,
-    Seat,
-)
+from etcdpilot.model.repair_picture import Cure, Data, HostState, MemberPicture, Move, Picture, Seat
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.survivors import RECOVERIES
@@ -49,12 +42,8 @@ from etcdpilot.planning.converge.encryption import needs_tls_migration
 from etcdpilot.planning.converge.members import voting
 from etcdpilot.planning.converge.membership import is_added_by_others
 from etcdpilot.workflows.repair.space import ways_to_free_space
-from etcdpilot.workflows.repair.symptoms import (
-    DISK_FAULT,
-    FULL,
-    cause_of,
-    faults_in,
-)
+from etcdpilot.workflows.repair.symptoms import DISK_FAULT, FULL, cause_of, denials_in, faults_in
+from etcdpilot.workflows.repair.wording import unless_circular
 
 LOSSES = {
     "recover quorum": "Writes that no remaining member has are lost.",
@@ -63,7 +52,14 @@ LOSSES = {
 }
 NEW_CA = "Every client needs a new certificate."
 APPLY = Command("apply")
-MENDING = ("apply", "defrag", "member update", "pki renew", "restart", "up")
+# Their cures lose nothing, and need no decision.
+MENDABLE = (
+    AilmentKind.DRIFT,
+    AilmentKind.ORIGINAL_FILES,
+    AilmentKind.FRAGMENTED,
+    AilmentKind.OLD_PEER_URL,
+    AilmentKind.BAD_CERTIFICATE,
+)
 RESTARTED = "HOST-003"
 # What `apply` has left undone, or cannot do. A repair only names these.
 OF_OTHER_COMMANDS = ("TOOL-001", "TOOL-002", "TOOL-003")
@@ -87,7 +83,6 @@ class OwnWays:
                 all_run = all(x in hosts and hosts[x].runs for x in move.members)
                 purpose = "Restart what hangs" if all_run else "Start what is down"
                 yield from (Repair.by(cause, each, purpose) for each in starts)
-                yield from self.renewals(cause) if self.has_fault("TLS-") else ()
             case Cure.SET_ASIDE:
                 yield Repair.by(cause, APPLY, "Stop the old members, and rename their data")
             case Cure.REJOIN | Cure.PROMOTE | Cure.REMOVE:
@@ -95,7 +90,7 @@ class OwnWays:
             case Cure.REPLACE_HOST:
                 yield from self.without_host(cause, name, picture)
             case Cure.RENEW:
-                yield from self.renewals(cause)
+                yield from self.renewals(cause, is_after_start=bool(move.members))
             case Cure.FREE_SPACE:
                 if any(disarm_steps(self.inputs)):
                     yield Repair.by(cause, APPLY, "Raise the quota, and clear the alarm")
@@ -110,9 +105,6 @@ class OwnWays:
                 yield from chain.from_iterable(map(self.mending, faults_in(self.diagnosis)))
             case _:
                 yield from self.tasks(cause, move.members, picture)
-
-    def has_fault(self, prefix: str) -> bool:
-        return any(each.rule.startswith(prefix) for each in faults_in(self.diagnosis))
 
     def rejoining(self, cause: Finding, cure: Cure, member: MemberPicture) -> Iterator[NextStep]:
         name = member.name
@@ -151,7 +143,7 @@ class OwnWays:
     def after_change_of_tls(self, cause: Finding, name: str) -> NextStep:
         text = f"{name} cannot join during the change of tls.mode. May the others finish it first?"
         purpose = "The others restart with the new tls.mode. If only two are left, writes pause"
-        answer = Repair.by(cause, REPAIR, purpose)
+        answer = Repair.through(Means.TLS_CHANGE, cause, purpose)
         answer = replace(answer, options=(("--finish-change",),))
         return Question(cause, Topic.CONSENT, text, (answer,))
 
@@ -184,7 +176,8 @@ class OwnWays:
             can_leave &= not self.new_hosts  # each lost member is to get one
             yield Question(cause, Topic.LOST_HOST, "", (move, remove) if can_leave else (move,))
 
-    def renewals(self, cause: Finding) -> Iterator[NextStep]:
+    def renewals(self, cause: Finding, *, is_after_start: bool = False) -> Iterator[NextStep]:
+        """`is_after_start`: that has installed the certificates of the cluster file already."""
         rescue = Command("pki rescue --new-ca")
         answer = replace(Repair.by(cause, rescue, loses=NEW_CA), options=(("--new-ca",),))
         if any(each.kind is OperationKind.RESCUE for each in self.operations):
@@ -195,7 +188,7 @@ class OwnWays:
             return
         if self.inputs.wanted.abilities.follows_manager:  # this also restarts its control plane
             yield Repair.by(cause, Command("pki rescue"))
-        if not self.inputs.wanted.issues_certificates:
+        if not (self.inputs.wanted.issues_certificates or is_after_start):
             yield Repair.by(cause, APPLY, "Install the new certificates")
         if self.inputs.observed.membership.quorum.holds:
             yield Repair.by(cause, Command("pki renew"))
@@ -295,9 +288,10 @@ class OwnWays:
         return Question(cause, Topic.DATA_LOSS, text, (ManualTask(cause, keeping), finish))
 
     def mending(self, fault: Finding) -> Iterator[NextStep]:
-        command = first_repair(fault.remedy) or Command()
+        ailment = fault.facts.ailment
         if fault.rule in FULL:
-            yield from [Repair.by(fault, command)] if command.verb == "defrag" else ()
+            if ailment and ailment.kind is AilmentKind.FRAGMENTED:
+                yield Repair.by(fault, ailment.command)
             yield from ways_to_free_space(fault, self.diagnosis.evidence)
         elif fault.rule == RESTARTED:
             restart = Command("restart --member {}", fault.where)
@@ -308,13 +302,17 @@ class OwnWays:
             )
             text = f"{fault.where} runs now. Is the cause of its crashes gone?"
             yield Question(fault, Topic.CONSENT, text, answers)
-        elif command.verb == "pki rotate-ca":
-            answer = replace(Repair.by(fault, command, loses=NEW_CA), options=(("--new-ca",),))
+        elif ailment is None:
+            return
+        elif ailment.kind is AilmentKind.AGING_CA:
+            answer = replace(
+                Repair.by(fault, ailment.command, loses=NEW_CA), options=(("--new-ca",),)
+            )
             yield Question(fault, Topic.CONSENT, "May the CA be replaced?", (answer,))
-        elif command.verb == "pki rescue":
+        elif ailment.kind in (AilmentKind.LOCKED_OUT, AilmentKind.EXPIRED_CA):
             yield from self.renewals(fault)
-        elif command.verb in MENDING and not command.placeholders:
-            yield Repair.by(fault, command)
+        elif ailment.kind in MENDABLE:
+            yield Repair.by(fault, ailment.command)
 
     def unfinished(self) -> Iterator[Remedy]:
         """Name what other commands have left undone."""
@@ -336,6 +334,7 @@ class OwnWays:
             faults = [
                 x for x in faults if all(x.rule != each.code for each in desired.plan.refusals)
             ]
+        faults += denials_in(self.diagnosis)
         held = sorted(dict(self.diagnosis.evidence.stops).keys() & set(idle))
         members = self.inputs.observed.membership
         is_blocked = set(idle) - set(held) or members.learners or self.inputs.observed.etcd.alarms
@@ -349,9 +348,7 @@ class OwnWays:
             yield ManualTask(cause, Remedy("End the maintenance first:", start))
         elif faults or is_blocked:
             cause = cause if is_blocked else faults[0]
-            is_circular = not cause.remedy or first_repair(cause.remedy) == REPAIR
-            search = Remedy("Look for the cause: " + Command("logs MEMBER"))
-            yield ManualTask(cause, search if is_circular else Remedy(cause.remedy))
+            yield ManualTask(cause, unless_circular(cause.remedy))
 
 
 def damaged_members(picture: Picture, inputs: PlanningInput) -> set[str]:

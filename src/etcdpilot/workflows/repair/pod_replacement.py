@@ -2,7 +2,7 @@
 
 from etcdpilot.diagnosing.pod_faults import HAS_VOLUME, advisers_of
 from etcdpilot.model.errors import Refused
-from etcdpilot.model.next_step import REPAIR, USE_REPAIR, Repair
+from etcdpilot.model.next_step import REPAIR, USE_REPAIR, Means, Repair
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.planning.repair.table import moves
 from etcdpilot.workflows.doctor.external import diagnose_external_cluster
@@ -27,13 +27,15 @@ async def replace_pod(cluster: ForeignCluster, name: str, run: RepairRun) -> boo
         return True
     chart, move = ChartMembers(cluster, diagnosis, run.attempts), Move(Cure.REJOIN, (name,))
     if diagnosis.quorum.holds:
-        await chart.complete_picture(cluster.pods, run, name)
+        await chart.complete_symptoms(cluster.pods, run, name)
     is_kept = not pods[name].pod.data_volume  # an emptyDir is deleted, so it must hold no write
     picture = chart.picture.giving_up([name] if is_kept else [])
     if name not in chart.unusable or move not in moves(picture):
         why = "That needs all other members up, no alarm, and no doubt about its data."
         raise Refused(f"{name} cannot rejoin now.", why=why, remedy=USE_REPAIR, code="REF-009")
-    await chart.carry_out(Repair(cause_of(diagnosis, move), USE_REPAIR, REPAIR, move=move), run)
+    await chart.carry_out(
+        Repair(cause_of(diagnosis, move), USE_REPAIR, REPAIR, move=move, means=Means.DATA), run
+    )
     for _, path in run.report.kept:
         run.user.tell(f"Its old data is in {path}")
     return True

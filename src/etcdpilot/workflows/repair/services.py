@@ -10,22 +10,12 @@ from functools import partial
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.diagnosing.histories import answering_copies
-from etcdpilot.diagnosing.member_pictures import SeenMember
 from etcdpilot.diagnosing.option_edits import target_of
 from etcdpilot.hosts.member_data import STAGING, MemberData
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.next_step import NEW_HOST, REPAIR, ManualTask, NextStep, Question, Repair
-from etcdpilot.model.repair_picture import (
-    Cure,
-    Data,
-    HostState,
-    MemberPicture,
-    Move,
-    Picture,
-    Seat,
-    ServiceState,
-)
+from etcdpilot.model.next_step import NEW_HOST, ManualTask, Means, NextStep, Question, Repair
+from etcdpilot.model.repair_picture import Cure, Move, Picture, Seat
 from etcdpilot.model.reports.certificate_rows import is_blocking
 from etcdpilot.model.reports.copies import CopyKind
 from etcdpilot.model.reports.histories import strangers_among
@@ -34,10 +24,16 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.rebuild_record import rebuild_record_of
+from etcdpilot.planning.repair.classifier import may_recover
+from etcdpilot.planning.repair.symptoms import (
+    ClusterSymptoms,
+    MemberSymptoms,
+    PlatformTraits,
+    ReturnedCluster,
+)
 from etcdpilot.workflows.change.failed_starts import question_about
-from etcdpilot.workflows.repair.adoption import ADOPT, adopt, plans_itself
-from etcdpilot.workflows.repair.foreign_members import ForeignMembers, edits_before_start, is_start
-from etcdpilot.workflows.repair.foreign_picture import MOVED
+from etcdpilot.workflows.repair.adoption import adopt, by_adoption
+from etcdpilot.workflows.repair.foreign_members import ForeignMembers, edits_before_start
 from etcdpilot.workflows.repair.guesses import wording_of
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.old_members import OldMembers
@@ -49,11 +45,11 @@ from etcdpilot.workflows.repair.symptoms import DISK_FAULT, INTERRUPTED, NO_LOGI
 from etcdpilot.workflows.repair.volume_change import volumes_locked
 from etcdpilot.workflows.repair.without_manager import steps_around_data_dir
 
-LOOK_FURTHER = Remedy("Look at the hosts of the other members too, and repair them:", REPAIR)
+LOOK_FURTHER = "Look at the hosts of the other members too, and repair them"
 
 
 class ServiceMembers(ForeignMembers):
-    async def complete_picture(self, run: RepairRun | None) -> None:
+    async def complete_symptoms(self, run: RepairRun | None) -> None:
         installed = self.cluster.config.installed
         self.founders = tuple(filter(self.belongs, installed)) or installed
         self.supervisor = ServiceSupervisor({each.name: each for each in self.founders})
@@ -62,14 +58,19 @@ class ServiceMembers(ForeignMembers):
         options = run.options if run else ()
         self.new_hosts = [str(each[1]) for each in options if each[0] == NEW_HOST[0]]
         self.may_look_further = self.has_hosts and not (run and run.has_tried_other_hosts)
-        if self.has_hosts:
-            self.picture = replace(self.picture, is_rebuilding=await self.is_rebuilding())
-            if not (self.may_look_further or self.picture.has_quorum):
-                self.strangers = strangers_among(self.diagnosis.evidence.copies)
-                self.rebuild.foreign_urls = self.peer_urls_of_strangers
-                self.picture = self.without_strangers()
-            has_returned = self.diagnosis.evidence.returned
-            self.picture = self.with_old_members() if has_returned else self.with_silent_hosts()
+        if not self.has_hosts:
+            return
+        has_started = self.attempts.has_made(Cure.START)
+        self.symptoms = replace(
+            self.symptoms,
+            traits=PlatformTraits(asks_about_hosts=True),
+            has_start_to_try=self.symptoms.has_start_to_try and not has_started,
+        )
+        await self.note_rebuild()
+        if not (self.may_look_further or self.symptoms.has_quorum):
+            self.note_strangers()
+        if self.diagnosis.evidence.returned:
+            self.note_old_members()
 
     def belongs(self, member: InstalledMember) -> bool:
         """Tell whether a rebuild includes it. One that was removed may have been meant to leave."""
@@ -78,70 +79,43 @@ class ServiceMembers(ForeignMembers):
         was_removed = any(fault.fault is StartFault.REMOVED for x in own for fault in x.faults)
         return not was_removed or bool(self.picture.histories)
 
-    async def is_rebuilding(self) -> bool:
-        """Once all members have the new data, mistakes in their files come first."""
-        if not any(STAGING in each.machine.names(each.data) for each in self.founders):
-            return False
-        begun = [each for each in (await self.rebuild.look()).values() if each.has_begun]
-        return bool(begun) and not (self.picture.has_mistakes and all(x.is_done for x in begun))
+    async def note_rebuild(self) -> None:
+        if any(STAGING in each.machine.names(each.data) for each in self.founders):
+            begun = [each for each in (await self.rebuild.look()).values() if each.has_begun]
+            is_swapped = all(each.is_done for each in begun)
+            self.symptoms = replace(self.symptoms, is_rebuilding=bool(begun), is_swapped=is_swapped)
 
-    def without_strangers(self) -> Picture:
-        """Their data is no choice, and the members whose addresses they have give no sign."""
-        picture, names = self.picture, {each.name for each in self.strangers}
-        urls = self.peer_urls_of_strangers
+    def note_strangers(self) -> None:
+        """Note unrelated clusters, and that the members whose addresses they have are not there."""
+        self.strangers = strangers_among(self.diagnosis.evidence.copies)
+        urls = self.rebuild.foreign_urls = self.peer_urls_of_strangers
         gone = {x.name for x in self.members if not x.installed and urls.intersection(x.peer_urls)}
         members = (
-            x._replace(host=HostState.SILENT, service=ServiceState.DOWN) if x.name in gone else x
-            for x in picture.members
-            if x.name not in names
+            replace(each, works=False, is_unreachable=True) if each.name in gone else each
+            for each in self.symptoms.members
         )
-        histories = tuple(each for each in picture.histories if not names.issuperset(each))
-        return replace(
-            picture, members=tuple(members), histories=histories if histories[1:] else ()
-        )
+        names = tuple(each.name for each in self.strangers)
+        self.symptoms = replace(self.symptoms, members=tuple(members), strangers=names)
 
-    def with_silent_hosts(self) -> Picture:
-        """Without a quorum, ask about unread hosts once nothing else is left to try."""
-        picture = self.picture
-        has_started = self.attempts.has_made(Cure.START)
-        can_start = any(map(is_start, self.editable)) and picture.can_have_quorum
-        is_early = (can_start and not has_started) or self.has_cause_outside_data
-        if picture.has_quorum or (is_early and not picture.is_rebuilding):
-            return picture
-        silent = {each.name for each in self.members if gives_no_sign(each)}
-        members = (
-            x._replace(host=HostState.SILENT) if x.name in silent else x for x in picture.members
-        )
-        return replace(picture, members=tuple(members))
-
-    @property
-    def has_cause_outside_data(self) -> bool:
-        """Tell whether the quorum may come back once an option or a host is corrected."""
-        picture = self.picture
-        faults = (fault for each in self.members if each.failed for fault in each.failed.faults)
-        has_cause = any(not each.fault.spoils_data for each in faults)
-        return picture.is_expired or (has_cause and picture.can_have_quorum)
-
-    def with_old_members(self) -> Picture:
+    def note_old_members(self) -> None:
         """Describe only the copies, because the member list may be that of the old cluster."""
         evidence = self.diagnosis.evidence
-        service = ServiceState.HUNG if self.do_old_members_run else ServiceState.DOWN
-        members = [
-            MemberPicture(each.name, HostState.UP, service, Data.SUPERSEDED, Seat.OUT)
-            for each in evidence.returned
-        ]
         copies = evidence.copies or answering_copies(evidence)
         present = [each for each in copies if each.kind is not CopyKind.RETURNED]
-        for copy in present:
-            service = ServiceState.WORKS if copy.leader else ServiceState.DOWN
-            members.append(MemberPicture(copy.name, HostState.UP, service, Data.SOUND, Seat.VOTER))
-        has_quorum = any(each.leader for each in present)
-        # Two clusters must not take writes. But if the new one has none, clients may need the old.
+        members = [MemberSymptoms(x.name, Seat.OUT, is_superseded=True) for x in evidence.returned]
+        members += (MemberSymptoms(x.name, Seat.VOTER, works=bool(x.leader)) for x in present)
         first = evidence.rebuilt.revision if evidence.rebuilt else 0
-        is_used = any((each.revision or 0) > first for each in present)
-        do_old_serve = any(each.has_leader for each in evidence.returned)
-        stops_first = has_quorum and self.do_old_members_run and (is_used or not do_old_serve)
-        return Picture(tuple(members), has_quorum, () if stops_first else self.picture.histories)
+        returned = ReturnedCluster(
+            runs=self.do_old_members_run,
+            serves=any(each.has_leader for each in evidence.returned),
+            is_new_one_used=any((each.revision or 0) > first for each in present),
+        )
+        self.symptoms = ClusterSymptoms(
+            tuple(members),
+            has_quorum=any(each.leader for each in present),
+            histories=self.picture.histories,
+            returned=returned,
+        )
 
     @property
     def do_old_members_run(self) -> bool:
@@ -150,7 +124,7 @@ class ServiceMembers(ForeignMembers):
     def with_other_hosts(self, step: NextStep | None) -> NextStep | None:
         """Before a question, a rebuild or giving up, try the hosts that the user has not named."""
         picture = self.picture
-        is_local = isinstance(step, Repair) and not plans_itself(step)
+        is_local = isinstance(step, Repair) and step.means is Means.PLAN
         is_split = picture.histories or self.diagnosis.evidence.returned
         concerns_all = is_split or picture.is_rebuilding or not picture.has_quorum
         if step is None or is_local or not (concerns_all and self.may_look_further):
@@ -160,7 +134,7 @@ class ServiceMembers(ForeignMembers):
             return step  # its cause is here
         if not self.unnamed_hosts():
             return step
-        return Repair(step.cause, LOOK_FURTHER, REPAIR)
+        return Repair.through(Means.MORE_HOSTS, step.cause, LOOK_FURTHER)
 
     def unnamed_hosts(self) -> list[str]:
         evidence = self.diagnosis.evidence
@@ -176,7 +150,7 @@ class ServiceMembers(ForeignMembers):
         if isinstance(step, Repair | Question) or not (names := tuple(self.newcomers())):
             return step
         what = f"The cluster was rebuilt without {listed(names)}."
-        return Repair(Finding.error("CLU-002", CLUSTER, what, "", ""), ADOPT, REPAIR)
+        return by_adoption(Finding.error("CLU-002", CLUSTER, what))
 
     def newcomers(self) -> dict[str, str]:
         is_ready = self.picture.has_quorum and all(each.is_well for each in self.picture.members)
@@ -190,30 +164,26 @@ class ServiceMembers(ForeignMembers):
         cause = cause_of(self.diagnosis, move)
         match move.cure:
             case Cure.FINISH_REBUILD:
-                yield Repair.by(INTERRUPTED, REPAIR, "Finish it")
+                yield Repair.through(Means.DATA, INTERRUPTED, "Finish it")
             case Cure.REBUILD if self.needs_adoption:
                 yield from self.adopting(cause)
             case Cure.REBUILD if self.has_hosts and not picture.is_rebuilding:
                 yield from self.obstacles(cause)
-                yield Repair.by(cause, REPAIR, "Rebuild it from the data that is left")
+                yield Repair.through(Means.DATA, cause, "Rebuild it from the data that is left")
             case Cure.SET_ASIDE if len(self.old_members()) == len(move.members):
-                yield Repair.by(cause, REPAIR, "Stop the old members, and rename their data")
+                yield Repair.through(
+                    Means.DATA, cause, "Stop the old members, and rename their data"
+                )
             case _:
                 yield from super().ways(move, picture)
 
     @property
     def needs_adoption(self) -> bool:
         """Tell whether the new cluster needs certificates that cannot be issued in place."""
-        has_moved = any((each.rule, each.where) == MOVED for each in self.faults)
+        has_moved = self.symptoms.has_moved
         lacks_certificates = any(map(is_blocking, self.faults)) or (has_moved and self.leaves)
         can_issue = self.leaves and self.cluster.ca_key
         return self.has_files and bool(lacks_certificates) and not can_issue
-
-    def adopts(self, repair: Repair) -> bool:
-        if repair.move.cure is Cure.REBUILD:
-            return self.needs_adoption
-        is_in_place = repair.move.cure in (Cure.FINISH_REBUILD, Cure.SET_ASIDE)
-        return super().adopts(repair) and not is_in_place
 
     def obstacles(self, cause: Finding) -> Iterator[ManualTask]:
         """Yield what a person must settle before any member is stopped."""
@@ -229,7 +199,9 @@ class ServiceMembers(ForeignMembers):
     def task(self, fault: Finding) -> ManualTask:
         picture, evidence = self.picture, self.diagnosis.evidence
         is_unmanaged = any(not each.manager.can_start for each in evidence.installed)
-        has_other_cause = picture.histories or self.has_cause_outside_data or fault.rule == NO_LOGIN
+        has_other_cause = (
+            picture.histories or may_recover(picture, self.symptoms) or fault.rule == NO_LOGIN
+        )
         task = super().task(fault)
         sound = {
             each.name for each in self.members if each.installed and each.picture.may_have_data
@@ -251,11 +223,11 @@ class ServiceMembers(ForeignMembers):
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
         config = self.cluster.config
-        if repair.remedy == LOOK_FURTHER:
+        if repair.means is Means.MORE_HOSTS:
             return await add_hosts(self.unnamed_hosts(), config, run)
-        if self.adopts(repair) and (newcomers := self.newcomers()):
+        if repair.means is Means.ADOPTION and (newcomers := self.newcomers()):
             return await adopt(self.diagnosis.evidence, repair.cause, run, newcomers.items())
-        if self.adopts(repair) or not plans_itself(repair):
+        if repair.means is not Means.DATA:
             return await super().carry_out(repair, run)
         with volumes_locked(self.rebuild, None) as state:
             if repair.move.cure is Cure.SET_ASIDE:
@@ -284,10 +256,6 @@ class ServiceMembers(ForeignMembers):
         taken = {x.name for each in copies if each.kind is CopyKind.MEMBER for x in each.members}
         rejoining = [x for x in old if old[x].name not in taken and not old[x].manager.owns_members]
         return OldMembers(ServiceSupervisor(old), run, self.do_old_members_run, copies, rejoining)
-
-
-def gives_no_sign(member: SeenMember) -> bool:
-    return not (member.installed or member.standing.works or member.standing.runs_in_vain)
 
 
 def why_not_rebuilt(member: InstalledMember, everyone: Sequence[InstalledMember]) -> str:

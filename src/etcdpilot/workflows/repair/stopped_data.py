@@ -15,20 +15,14 @@ from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.errors import LeftUnhealthy, Refused
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import REBUILD, Repair
-from etcdpilot.model.repair_picture import (
-    Cure,
-    Data,
-    HostState,
-    MemberPicture,
-    Picture,
-    Seat,
-    ServiceState,
-)
+from etcdpilot.model.repair_picture import Cure, Seat
 from etcdpilot.model.reports.way_back import WayBack
 from etcdpilot.model.spec.embedded_etcd import Embedded
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.planning.checks.stops import in_deleted_files
+from etcdpilot.planning.repair.classifier import classify
+from etcdpilot.planning.repair.symptoms import ClusterSymptoms, MemberSymptoms
 from etcdpilot.planning.repair.table import moves
 from etcdpilot.workflows.backup.salvage import not_in_use
 from etcdpilot.workflows.repair.interface import RepairRun
@@ -96,12 +90,9 @@ async def repair_stopped(user: StoppedByUser, run: RepairRun, home: Path | None)
 
     async def needs_rebuild(remains: Remains) -> bool:
         is_sound = any(not each.source.alarms for each in remains.found) and not remains.damage
-        data = Data.SOUND if is_sound else Data.UNUSABLE
-        picture = Picture(
-            (MemberPicture(name, HostState.UP, ServiceState.DOWN, data, Seat.VOTER),), False
-        )
-        if run.backup or REBUILD in run.options:
-            picture = picture.giving_up([name])
+        member = MemberSymptoms(name, Seat.VOTER, is_spoiled=not is_sound)
+        is_given_up = bool(run.backup) or REBUILD in run.options
+        picture = classify(ClusterSymptoms((member,), has_quorum=False, is_given_up=is_given_up))
         return next(moves(picture)).cure is Cure.REBUILD
 
     run.user.tell("checking that nothing starts etcd with this data", "… ")

@@ -1,23 +1,23 @@
-"""Reads from a diagnosis the parts of the picture that are the same on all platforms."""
+"""Reads from a diagnosis the symptoms that are the same on all platforms."""
 
 from collections.abc import Iterable
 
 from etcdpilot.applying.ca_signer import SET_SIGNER_BACK, SignerChanged
 from etcdpilot.diagnosing.data import raised
 from etcdpilot.diagnosing.histories import sides_of
+from etcdpilot.diagnosing.member_pictures import SeenMember
 from etcdpilot.diagnosing.start_faults import FailedMember, failed_members, is_full
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.next_step import ManualTask
-from etcdpilot.model.repair_picture import Cure, Data, MemberPicture, Move, Picture, ServiceState
+from etcdpilot.model.repair_picture import Cure, Move, Seat
 from etcdpilot.model.reports.certificate_rows import is_blocking
 from etcdpilot.model.reports.diagnosis import Diagnosis
-from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.starts import StartFault
-from etcdpilot.model.state.member_state import Standing
+from etcdpilot.planning.repair.symptoms import ClusterSymptoms, MemberSymptoms
 from etcdpilot.workflows.repair.interface import Attempts
 
 FULL = ("DATA-005", "DATA-006")
@@ -31,34 +31,47 @@ INTERRUPTED = Finding("TOOL-001", Severity.ERROR, "cluster", "A repair was inter
 
 
 def faults_in(diagnosis: Diagnosis) -> list[Finding]:
-    return [each for each in diagnosis.findings if each.severity.is_bad]
+    """Return the errors that a repair may cure, or must wait for."""
+    return [each for each in diagnosis.findings if each.severity.is_bad and not each.denies]
 
 
-def picture_with(diagnosis: Diagnosis, members: Iterable[MemberPicture]) -> Picture:
+def denials_in(diagnosis: Diagnosis) -> list[Finding]:
+    """Return the errors of members that work, such as a closed client port. A person cures them."""
+    return [each for each in diagnosis.findings if each.severity.is_bad and each.denies]
+
+
+def cluster_symptoms(diagnosis: Diagnosis, members: Iterable[MemberSymptoms]) -> ClusterSymptoms:
     faults, alarms = faults_in(diagnosis), {each.type for each in raised(diagnosis.evidence)}
-    return Picture(
+    return ClusterSymptoms(
         tuple(members),
         diagnosis.quorum.holds,
-        tuple(tuple(each.name for each in side) for side in sides_of(diagnosis.evidence)),
+        histories=tuple(tuple(x.name for x in side) for side in sides_of(diagnosis.evidence)),
         is_expired=any(map(is_blocking, faults)),
         is_full=AlarmType.NOSPACE in alarms,
         is_corrupt=AlarmType.CORRUPT in alarms,
-        has_other_faults=bool(faults),
+        has_errors=bool(faults or denials_in(diagnosis)),
     )
 
 
-def idle_service(
-    name: str, standing: Standing, diagnosis: Diagnosis, attempts: Attempts
-) -> ServiceState:
-    """Judge a member that does not work. If it runs without a leader, the network is suspect."""
-    if name in attempts.treated(Cure.REJOIN):
-        return ServiceState.STUCK
-    faults = faults_in(diagnosis)
+def member_symptoms(member: SeenMember, diagnosis: Diagnosis, attempts: Attempts) -> MemberSymptoms:
+    name, failed, faults = member.name, member.failed, faults_in(diagnosis)
     has_cause = any(name in x.where.split() and x.rule not in WITHOUT_CAUSE for x in faults)
-    has_cause |= any(map(is_blocking, faults)) or standing not in (Standing.DOWN, Standing.STALLED)
-    if name in attempts.treated(Cure.START) and diagnosis.quorum.holds and not has_cause:
-        return ServiceState.FAILS
-    return ServiceState.HUNG if standing.may_hang else ServiceState.DOWN
+    copies = (each for each in diagnosis.evidence.copies if each.name == name)
+    return MemberSymptoms(
+        name,
+        member.seat,
+        member.standing,
+        works=member.standing.works and member.seat is not Seat.OUT,
+        is_unmounted=bool(failed and failed.seen.unmounted),
+        blocks_rejoin=bool(failed and blocks_rejoin(failed)),
+        is_spoiled=bool(failed and failed.is_spoiled),
+        is_empty=bool(failed and failed.is_empty),
+        is_contained=any(each.fate is Relation.CONTAINS for each in copies),
+        has_cause=has_cause or any(map(is_blocking, faults)),
+        was_started=name in attempts.treated(Cure.START),
+        was_removed=name in attempts.treated(Cure.REMOVE),
+        has_rejoined=name in attempts.treated(Cure.REJOIN),
+    )
 
 
 def blocks_rejoin(member: FailedMember) -> bool:
@@ -66,12 +79,6 @@ def blocks_rejoin(member: FailedMember) -> bool:
     faults, seen = {each.fault for each in member.faults}, member.seen
     lacks_room = StartFault.DISK_FULL in faults and is_full(seen)
     return bool(lacks_room or seen.is_read_only or faults & {StartFault.PORT, StartFault.LOCKED})
-
-
-def compared_data(name: str, evidence: ClusterEvidence) -> Data:
-    """Judge data in which no damage was found."""
-    own = (each for each in evidence.copies if each.name == name)
-    return Data.SOUND if any(each.fate is Relation.CONTAINS for each in own) else Data.UNKNOWN
 
 
 def unmounted_under_member(diagnosis: Diagnosis) -> Finding | None:
@@ -87,7 +94,7 @@ def cause_of(diagnosis: Diagnosis, move: Move) -> Finding:
     causes = [x for x in faults if x.rule in rules or (move.cure is Cure.RENEW and is_blocking(x))]
     causes += (each for each in faults if each.where in move.members)
     if not diagnosis.quorum.holds or not move.members:
-        causes += faults
+        causes += (*faults, *denials_in(diagnosis))
     causes += (x for x in diagnosis.findings if x.where in move.members and x.rule in WITHOUT_CAUSE)
     absent = (
         Finding.error("CLU-004", x, "The member does not vote.", "", "") for x in move.members

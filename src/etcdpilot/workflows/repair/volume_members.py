@@ -9,18 +9,8 @@ from functools import partial
 from etcdpilot.diagnosing.histories import answering_copies
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.model.errors import StalePlanError
-from etcdpilot.model.next_step import (
-    REPAIR,
-    NextStep,
-    Repair,
-)
-from etcdpilot.model.repair_picture import (
-    Cure,
-    Data,
-    MemberPicture,
-    Move,
-    Picture,
-)
+from etcdpilot.model.next_step import Means, NextStep, Repair
+from etcdpilot.model.repair_picture import Cure, Data, MemberPicture, Move, Picture
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
@@ -29,9 +19,7 @@ from etcdpilot.state.given_up import note_place
 from etcdpilot.state.lock import locked
 from etcdpilot.workflows.change.cluster_lock import hosts_locked
 from etcdpilot.workflows.context.cluster_context import ClusterContext, open_external, with_lock
-from etcdpilot.workflows.repair.adoption import plans_itself
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
-from etcdpilot.workflows.repair.foreign_picture import MOVED
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild import Rebuild
 from etcdpilot.workflows.repair.rebuild_change import RebuildChange
@@ -59,14 +47,14 @@ class VolumeMembers(ForeignMembers, ABC):
         cause = cause_of(self.diagnosis, move)
         match move.cure:
             case Cure.FINISH_REBUILD:
-                yield Repair.by(INTERRUPTED, REPAIR, "Finish it")
+                yield Repair.through(Means.DATA, INTERRUPTED, "Finish it")
             case Cure.REBUILD if self.can_rebuild() and not picture.is_rebuilding:
-                yield Repair.by(cause, REPAIR, "Rebuild it from the data that is left")
+                yield Repair.through(Means.DATA, cause, "Rebuild it from the data that is left")
             case Cure.REJOIN | Cure.REMOVE if not self.has_rival(picture):
                 member = picture.member(move.members[0])
                 if member.name not in self.attempts.treated(Cure.REJOIN):
                     yield from self.ways_to_rejoin(
-                        Repair.by(cause, REPAIR, f"Let {member.name} rejoin"), member
+                        Repair.through(Means.DATA, cause, f"Let {member.name} rejoin"), member
                     )
 
     def has_rival(self, picture: Picture) -> bool:
@@ -75,19 +63,16 @@ class VolumeMembers(ForeignMembers, ABC):
 
     def can_rebuild(self) -> bool:
         """A rebuild keeps the peer URLs that are in the data."""
-        return all((each.rule, each.where) != MOVED for each in self.faults)
+        return not self.symptoms.has_moved
 
     def honour_choice(self, run: RepairRun) -> None:
         """Never discard the member that --member names, unless the others have its writes."""
-        picture, copies = self.picture, (*self.diagnosis.evidence.copies, *self.volume_copies)
-        unproven = {each.name for each in copies if each.fate is not Relation.CONTAINS}
-        for name in picture.names(lambda each: each.must_rejoin and each.name in unproven):
-            if ("--member", name) in run.options and picture.has_quorum and not picture.histories:
-                others = {each.name for each in picture.members} - {name}
-                self.picture = replace(picture.giving_up(others), kept=name)
+        copies = (*self.diagnosis.evidence.copies, *self.volume_copies)
+        unproven = tuple(each.name for each in copies if each.fate is not Relation.CONTAINS)
+        self.symptoms = replace(self.symptoms, named=run.named, unproven=unproven)
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
-        if not plans_itself(repair):
+        if repair.means is not Means.DATA:
             return await super().carry_out(repair, run)
         with self.lock() as state:
             await self.change_volumes(repair, run, state)

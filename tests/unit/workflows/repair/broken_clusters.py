@@ -90,7 +90,7 @@ def cluster_of(evidence, **changes):
 
 def after(cure, *edits, name="m2"):
     """Return the attempts of a run that has made this move beside a quorum."""
-    repair = Repair(fault(), Remedy(*edits), move=Move(cure, (name,)))
+    repair = Repair(fault(), Remedy(), edits=edits, move=Move(cure, (name,)))
     return Attempts([(None, frozenset(), repair)], [repair.move])
 
 

@@ -77,7 +77,9 @@ async def test_a_dry_run_changes_no_unit_of_others(monkeypatch, dry_run):
     evidence = one_down(seen(2), installed=three())
     platform = ForeignMembers(cluster_of(evidence), diagnosed(evidence), Attempts())
     platform.preview = AsyncMock()
-    await platform.carry_out(Repair(fault(), Remedy(Rejoin(M2))), unattended(dry_run=dry_run))
+    await platform.carry_out(
+        Repair.by_edits(fault(), "", [Rejoin(M2)]), unattended(dry_run=dry_run)
+    )
     assert foreign_members.correct_in_place.called is not dry_run
 
 

@@ -14,6 +14,8 @@ from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.observing.starts.log_endings import log_report
+from etcdpilot.planning.repair.classifier import classify_member
+from etcdpilot.planning.repair.symptoms import PlatformTraits
 from etcdpilot.workflows.repair import chart_pods
 from etcdpilot.workflows.repair.chart_pods import ChartMembers, is_unusable
 from etcdpilot.workflows.repair.interface import Attempts
@@ -54,6 +56,11 @@ def outage(report):
     return in_pods(report, failed=tuple(dead(number, SILENT) for number in (1, 2, 3)))
 
 
+def second_pod(chart):
+    cluster = replace(chart.symptoms, traits=PlatformTraits(starts_itself=True))
+    return classify_member(chart.symptoms_of(advisers_of(chart.diagnosis.evidence)[1]), cluster)
+
+
 def chart_with(evidence, *findings, unusable=(), has_claims=True):
     chart = ChartMembers(cluster_of(evidence), diagnosed(evidence, *findings), Attempts())
     chart.rebuild = Mock(members={"m2": Mock(place=seen(2).asked)})
@@ -84,10 +91,10 @@ def test_a_volume_is_unusable_only_if_it_explains_the_failure(evidence, volume, 
 @cases(
     "evidence, expected",
     {
-        "a voter": (in_pods(), "WORKS UNKNOWN"),
+        "a voter": (in_pods(), "WORKS SOUND"),
         "a learner": (
             in_pods(failed=(member(2, entry={"is_learner": True}),)),
-            "WORKS UNKNOWN LEARNER",
+            "WORKS SOUND LEARNER",
         ),
         "failing": (failing(KILLED), "STUCK UNKNOWN"),
         "known by its URL": (
@@ -100,7 +107,7 @@ def test_a_volume_is_unusable_only_if_it_explains_the_failure(evidence, volume, 
 )
 def test_a_pod_with_a_usable_volume_is_left_to_kubernetes(evidence, expected):
     chart = chart_with(evidence)
-    assert chart.picture_of(advisers_of(evidence)[1]) == pictured("m2", expected)
+    assert second_pod(chart) == pictured("m2", expected)
     assert not any(chart.ways(Move(Cure.REJOIN, ("m2",)), picture(m2="FAILS UNUSABLE")))
 
 
@@ -118,7 +125,7 @@ def test_an_unusable_volume_is_spent_only_if_the_quorum_can_do_without_it(copy, 
     evidence = failing(CRASHED, copies=(DataCopy("m1", "c1", leader=1),))
     chart = chart_with(evidence, unusable=["m2"])
     chart.volume_copies = (copy,)
-    assert chart.picture_of(advisers_of(evidence)[1]) == pictured("m2", expected)
+    assert second_pod(chart) == pictured("m2", expected)
 
 
 @cases(
@@ -160,7 +167,7 @@ async def test_sound_volumes_stay_unless_the_user_names_them(
     chart = chart_with(outage(WAITING))
     chart.lock = nullcontext
     found = Mock(group=Mock(repair_note=note, stateful_set={}))
-    await chart.complete_picture(found, unattended(), requested)
+    await chart.complete_symptoms(found, unattended(), requested)
     assert list(chart.picture.names(lambda each: each.must_rejoin)) == unusable
     assert chart.picture.is_rebuilding is is_rebuilding
 

@@ -13,6 +13,7 @@ from etcdpilot.model.next_step import Repair
 from etcdpilot.model.repair_picture import Cure, Data, Move
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.spec.containers import Engine
+from etcdpilot.planning.repair.classifier import with_wishes
 from etcdpilot.workflows.repair import foreign_members, volume_members
 from etcdpilot.workflows.repair.containers import ContainerMembers, rebuild_of
 from etcdpilot.workflows.repair.interface import Attempts
@@ -47,7 +48,7 @@ async def containers(evidence, *findings, attempts=None, stamp=""):
     platform = ContainerMembers(cluster_of(evidence), diagnosis, attempts or Attempts())
     rebuild = rebuild_of(evidence.installed)
     rebuild.unfinished = AsyncMock(return_value=stamp)
-    await platform.complete_picture(rebuild)
+    await platform.complete_symptoms(rebuild)
     return platform
 
 
@@ -204,9 +205,11 @@ async def test_a_rebuild_needs_all_containers(third, findings, stamp, is_offered
 )
 async def test_a_quorum_is_given_up_only_for_the_named_member(seen_as, fate, options, given_up):
     platform = await containers(one_down(STOPPED, copies=(copy_of(2, fate),)))
-    platform.picture = seen_as
     platform.honour_choice(unattended(options))
-    assert platform.picture.names(lambda each: each.data is Data.GIVEN_UP) == given_up
+    assert (
+        with_wishes(seen_as, platform.symptoms).names(lambda each: each.data is Data.GIVEN_UP)
+        == given_up
+    )
 
 
 @cases(

@@ -8,7 +8,8 @@ from etcdpilot.model.repair_picture import Cure, HostState
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.spec.embedded_etcd import K3s
-from etcdpilot.workflows.repair.foreign_picture import foreign_picture
+from etcdpilot.planning.repair.classifier import classify
+from etcdpilot.workflows.repair.foreign_symptoms import foreign_symptoms
 from etcdpilot.workflows.repair.interface import Attempts
 from tests.unit.doctor_evidence import NO_LEADER, cluster_evidence, dead, member
 from tests.unit.start_evidence import all_down, one_down, seen
@@ -37,7 +38,9 @@ START = ServiceEdit(M2, "etcd.service")
 def classified(evidence, *findings, attempts=None):
     evidence = replace(evidence, installed=evidence.installed or three())
     diagnosis = diagnosed(evidence, *findings)
-    return foreign_picture(diagnosis, seen_members(evidence), attempts or Attempts()).member("m2")
+    return classify(
+        foreign_symptoms(diagnosis, seen_members(evidence), attempts or Attempts())
+    ).member("m2")
 
 
 def beside_quorum(copy):
@@ -132,5 +135,7 @@ def test_an_attempt_counts_only_if_it_has_touched_the_member(start, attempts, ex
 
 def test_the_members_of_another_history_are_in_the_picture():
     evidence = cluster_evidence(copies=(SERVING, DataCopy("rival", "c2")))
-    members = foreign_picture(diagnosed(evidence), seen_members(evidence), Attempts()).members
+    members = classify(
+        foreign_symptoms(diagnosed(evidence), seen_members(evidence), Attempts())
+    ).members
     assert members[3:] == (pictured("rival", "WORKS UNKNOWN OUT"),)

@@ -8,21 +8,25 @@ import pytest
 from etcdpilot.diagnosing.histories import answering_copies
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.diagnosing.unit_remedies import service_edits
-from etcdpilot.model.advice import Command
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.edits import FileEdit, Rejoin, ServiceEdit
+from etcdpilot.model.facts import READY_LEARNER, FindingFacts
+from etcdpilot.model.findings import HealthQuestion
 from etcdpilot.model.knowledge import Unknown
+from etcdpilot.model.next_step import Means, Repair
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.sightings import Sightings
 from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.spec.embedded_etcd import K3s
 from etcdpilot.model.spec.managers import Kubeadm, Manager
+from etcdpilot.planning.repair.table import correcting
 from etcdpilot.workflows.doctor.diagnose import diagnosis_of
 from etcdpilot.workflows.repair import foreign_members
-from etcdpilot.workflows.repair.adoption import plans_itself
 from etcdpilot.workflows.repair.external import foreign_step
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.interface import Attempts
+from etcdpilot.workflows.repair.next_step import answers_in
 from tests.unit.doctor_evidence import cluster_evidence, dead, entry
 from tests.unit.start_evidence import all_down, one_down, seen
 from tests.unit.tables import cases
@@ -100,7 +104,7 @@ async def test_yes_repairs_only_what_needs_no_decision(evidence, expected):
 @cases(
     "start, findings, expected",
     {
-        "a certain edit": (STOPPED, [fault("CLU-035", EDIT)], "CORRECT"),
+        "a certain edit": (STOPPED, [fault("CLU-035", EDIT)], "CORRECT m2"),
         "a guess": (STOPPED, [fault("CLU-035", replace(EDIT, is_guess=True))], "--accept-guess"),
         "partly a guess": (
             STOPPED,
@@ -113,7 +117,7 @@ async def test_yes_repairs_only_what_needs_no_decision(evidence, expected):
             "REJOIN m2",
         ),
         "a start without a login": (STOPPED, [fault("CLU-004", START), NO_LOGIN], "START m2"),
-        "an edit without a login": (STOPPED, [fault("CLU-035", EDIT), NO_LOGIN], "CORRECT"),
+        "an edit without a login": (STOPPED, [fault("CLU-035", EDIT), NO_LOGIN], "CORRECT m2"),
         "a rejoin without a login": (EMPTIED, [fault("DATA-001"), NO_LOGIN], "a person"),
     },
 )
@@ -180,14 +184,14 @@ async def test_yes_neither_corrects_nor_starts_a_member_with_another_history(clu
 @cases(
     "evidence, seen_as, attempts, edits",
     {
-        "a stopped learner": (one_down(STOPPED), picture(m2="DOWN UNKNOWN LEARNER"), None, [START]),
+        "a stopped learner": (one_down(STOPPED), picture(m2="DOWN UNKNOWN LEARNER"), None, []),
         "a failing voter": (
             one_down(STOPPED),
             picture(m2="FAILS SOUND"),
             None,
             [START, Rejoin(M2)],
         ),
-        "removed by somebody": (removed(STOPPED), picture(m2="DOWN UNUSABLE OUT"), None, [START]),
+        "removed by somebody": (removed(STOPPED), picture(m2="DOWN UNUSABLE OUT"), None, []),
         "removed by this run": (
             removed(STOPPED),
             picture(m2="DOWN UNKNOWN OUT"),
@@ -251,17 +255,16 @@ def test_what_a_manager_owns_is_not_edited(manager, edits, is_made):
 
 
 @cases(
-    "evidence, advice, is_run",
+    "evidence, ailment, is_run",
     {
-        "advised": (cluster_evidence(), ["member promote m2"], True),
-        "not advised": (cluster_evidence(), [], False),
-        "only the second choice": (cluster_evidence(), ["status", "member promote m2"], False),
-        "incomplete": (cluster_evidence(), ["member promote MEMBER"], False),
-        "no quorum": (all_down(), ["member promote m2"], False),
+        "it has caught up": (cluster_evidence(), READY_LEARNER, True),
+        "only its advice says so": (cluster_evidence(), None, False),
+        "no quorum": (all_down(), READY_LEARNER, False),
     },
 )
-def test_somebody_elses_learner_is_promoted_only_if_doctor_advises_it(evidence, advice, is_run):
-    platform = platform_for(evidence, fault("CLU-007", *map(Command, advice)))
+def test_somebody_elses_learner_is_promoted_only_if_it_is_ready(evidence, ailment, is_run):
+    finding = fault("CLU-007", Command("member promote"), facts=FindingFacts(ailment))
+    platform = platform_for(evidence, finding)
     assert any(platform.ways(Move(Cure.PROMOTE, ("m2",)), platform.picture)) is is_run
 
 
@@ -281,7 +284,7 @@ def test_no_renewal_restarts_a_member_that_could_not_reconnect(
     platform = platform_for(evidence, fault("TLS-001", stops=has_expired), ca_key=ca_key)
     platform.leaves = [Mock(member=installed(each)) for each in names]
     ways = platform.ways(Move(Cure.RENEW), platform.picture)
-    assert ["adoption" if plans_itself(each) else "in place" for each in ways] == expected
+    assert ["adoption" if each.means is Means.ADOPTION else "in place" for each in ways] == expected
 
 
 @cases(
@@ -299,7 +302,8 @@ def test_no_renewal_restarts_a_member_that_could_not_reconnect(
 )
 def test_a_correction_also_starts_only_members_that_can_help(seen_as, start, is_started):
     platform = platform_for(all_down(STOPPED), fault("CLU-004", start))
-    assert any(platform.ways(Move(Cure.CORRECT), seen_as)) is is_started
+    (move,) = correcting(replace(seen_as, mistaken=("m1",)))
+    assert any(platform.ways(move, seen_as)) is is_started
 
 
 @cases(
@@ -342,4 +346,54 @@ def test_certificates_are_replaced_only_in_units_that_fail_for_them(
 
 async def test_an_interrupted_correction_is_finished_without_a_finding(monkeypatch):
     monkeypatch.setattr(foreign_members, "unfinished_edits", lambda _: (EDIT,))
-    assert outcome(await step_for(cluster_evidence())) == "CORRECT"
+    assert outcome(await step_for(cluster_evidence())) == "CORRECT m2"
+
+
+async def test_a_stopped_learner_gets_a_start_and_keeps_its_data():
+    evidence = cluster_evidence(dead(2, entry={"is_learner": True}), starts=(STOPPED,))
+    step = await step_for(evidence, fault("CLU-004", START))
+    assert (outcome(step), step.edits) == ("START m2", (START,))
+
+
+async def test_the_table_holds_back_a_choosing_correction_that_a_finding_offers():
+    evidence = one_down(STOPPED)
+    apart = copy_of(2, Relation.DIFFERS, revision=9, missing_in={"m1", "m3"})
+    evidence = replace(evidence, copies=(*answering_copies(evidence), apart))
+    assert outcome(await step_for(evidence, fault("CLU-035", EDIT))) == "--member m1 or --member m2"
+
+
+@cases(
+    "evidence, others, expected",
+    {
+        "alone": (cluster_evidence(), [], "a person"),
+        "beside a fault": (one_down(STOPPED), [fault("CLU-004", START)], "START m2"),
+    },
+)
+async def test_a_risk_of_working_members_is_left_to_a_person(evidence, others, expected):
+    risk = fault("CLU-035", EDIT, denies=HealthQuestion.RESTART)
+    assert outcome(await step_for(evidence, risk, *others)) == expected
+
+
+@cases(
+    "evidence",
+    {
+        "stopped": one_down(STOPPED),
+        "unread data": one_down(replace(STOPPED, data=Unknown("no"))),
+        "empty": one_down(EMPTIED),
+        "damaged": one_down(BROKEN),
+        "removed": removed(EMPTIED),
+        "a wrong option": one_down(STOPPED, findings=(fault("CLU-035", EDIT),)),
+        "an outage": all_down(seen(1), BROKEN, seen(3, data=DAMAGED)),
+    },
+)
+@pytest.mark.parametrize(
+    "advice", ["", Remedy(Command("pki rescue"), Rejoin(M2))], ids=["blank", "wrong"]
+)
+async def test_other_advice_changes_no_decision(evidence, advice):
+    async def decision(findings):
+        step = await step_for(evidence, *findings)
+        return [(x.doing, x.options) for x in answers_in(step) if isinstance(x, Repair)]
+
+    findings = diagnosis_of(replace(evidence, installed=three())).findings
+    expected = await decision(findings)
+    assert expected and await decision([each.reworded(advice) for each in findings]) == expected

@@ -15,10 +15,11 @@ from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.restore_record import Former
 from etcdpilot.model.state.returned import ReturnedMember
+from etcdpilot.planning.repair.classifier import classify
 from etcdpilot.planning.repair.table import moves
 from etcdpilot.rendering.pods import STATEFUL_SET_FILE
 from etcdpilot.workflows.repair.interface import Attempts
-from etcdpilot.workflows.repair.own_picture import own_picture, silent_hosts
+from etcdpilot.workflows.repair.own_symptoms import own_symptoms, silent_hosts
 from tests.unit.doctor_evidence import NOW, cluster_evidence, dead
 from tests.unit.planning.checks.inputs import (
     DATA,
@@ -55,7 +56,7 @@ def classified(observed, evidence=(), operations=(), attempts=None):
     answers = cluster_evidence(*(dead(number) for number, each in standings if not each.works))
     members = [replace(each, name=NAMES[at]) for at, each in enumerate(answers.members)]
     diagnosis = diagnosed(replace(answers, members=members, managed=True, **dict(evidence)))
-    return own_picture(diagnosis, observed, operations, attempts or Attempts())
+    return classify(own_symptoms(diagnosis, observed, operations, attempts or Attempts()))
 
 
 @cases(
@@ -115,7 +116,9 @@ def test_a_member_that_works_between_crashes_rejoins_only_if_it_can_be_spared(
     monkeypatch, states, kind, expected
 ):
     failed = FailedMember(A, seen(1), None, True, True, (Crash("", kind, ""),))
-    monkeypatch.setattr("etcdpilot.workflows.repair.own_picture.failed_members", lambda _: [failed])
+    monkeypatch.setattr(
+        "etcdpilot.workflows.repair.own_symptoms.failed_members", lambda _: [failed]
+    )
     assert classified(inputs(states=states)).member(A) == pictured(A, expected)
 
 
@@ -225,6 +228,6 @@ def test_a_pod_without_a_node_is_silent_unless_a_change_may_be_at_fault(
 def test_a_new_address_rules_out_data_only_if_no_quorum_can_form(
     monkeypatch, refusals, moved, expected
 ):
-    monkeypatch.setattr(f"{own_picture.__module__}.new_address_refusals", lambda _: refusals)
-    monkeypatch.setattr(f"{own_picture.__module__}.moved_members", lambda _: moved)
+    monkeypatch.setattr(f"{own_symptoms.__module__}.new_address_refusals", lambda _: refusals)
+    monkeypatch.setattr(f"{own_symptoms.__module__}.moved_members", lambda _: moved)
     assert classified(inputs(states="ddd")).member(A) == pictured(A, expected)

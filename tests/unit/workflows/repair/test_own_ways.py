@@ -8,6 +8,15 @@ import pytest
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import ClusterFailed, Refused, StalePlanError
+from etcdpilot.model.facts import (
+    AGING_CA,
+    BAD_CERTIFICATE,
+    DRIFT,
+    FRAGMENTED,
+    LOST_DATA,
+    LOST_QUORUM,
+    FindingFacts,
+)
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.next_step import ManualTask, Repair
 from etcdpilot.model.plans.plans import Refusal
@@ -91,6 +100,10 @@ def test_nothing_is_rebuilt_while_a_disk_is_not_mounted():
     assert ways_of(REBUILDING, seen_as(), fault("DATA-021"), starts=starts)[0] == "a person"
 
 
+def having(ailment):
+    return fault("CLU-009", facts=FindingFacts(ailment))
+
+
 def advising(command):
     return fault("CLU-009", Command(command))
 
@@ -98,15 +111,16 @@ def advising(command):
 @cases(
     "finding, expected",
     {
-        "a defragmentation": (advising("defrag"), ["defrag"]),
-        "a renewal": (advising("pki renew"), ["pki renew"]),
-        "an incomplete command": (advising("restart --member MEMBER"), []),
+        "a defragmentation": (having(FRAGMENTED), ["defrag"]),
+        "a renewal": (having(BAD_CERTIFICATE), ["pki renew"]),
+        "drift": (having(DRIFT), ["apply"]),
+        "a command that is only printed": (advising("apply"), []),
         "a removal": (advising("member remove m2"), []),
         "a replacement": (advising("member replace m2"), []),
-        "a restore": (advising("restore latest"), []),
-        "a recovery": (advising("recover quorum"), []),
+        "a restore": (having(LOST_DATA), []),
+        "a recovery": (having(LOST_QUORUM), []),
         "a new password": (advising("recover password"), []),
-        "a new CA": (advising("pki rotate-ca"), ["--new-ca: pki rotate-ca"]),
+        "a new CA": (having(AGING_CA), ["--new-ca: pki rotate-ca"]),
         "past crashes": (fault("HOST-003"), ["--accept-guess: restart --member m2"]),
         "a full database": (
             fault("DATA-005"),
@@ -114,7 +128,7 @@ def advising(command):
         ),
     },
 )
-def test_yes_follows_only_advice_that_loses_nothing(finding, expected):
+def test_yes_mends_only_what_loses_nothing(finding, expected):
     assert ways_of(Move(Cure.MEND), seen_as(), finding) == expected
 
 
@@ -234,16 +248,17 @@ def test_a_repair_needs_a_cluster_and_its_current_state(evidence, expected):
 
 
 @cases(
-    "advice, expected",
+    "is_in_state, expected",
     {
-        "the password may be lost": ("recover password", "--reset-password"),
-        "another denial": ("doctor", "a person"),
+        "the password may be lost": (True, "--reset-password"),
+        "another denial": (False, "a person"),
     },
 )
-def test_yes_resets_no_password(monkeypatch, advice, expected):
-    monkeypatch.setattr(EtcdObservation, "refusing", {A: Mock(remedy=Remedy(Command(advice)))})
+def test_yes_resets_no_password(monkeypatch, is_in_state, expected):
+    monkeypatch.setattr(EtcdObservation, "refusing", {A: Mock(remedy="")})
     platform = Mock(inputs=inputs(), picture=seen_as(), diagnosis=diagnosed(cluster_evidence()))
     platform.own_ways.operations = ()
+    platform.context.connection.can_reset_password = is_in_state
     assert outcome(entry_step(platform)) == expected
 
 

@@ -15,8 +15,8 @@ from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.next_step import (
     ACCEPT_LOSS,
     REBUILD,
-    REPAIR,
     ManualTask,
+    Means,
     Question,
     Repair,
     Topic,
@@ -169,7 +169,7 @@ def test_an_unanswered_question_changes_nothing(question, options, is_made):
         "another member": ({"move": Move(Cure.REJOIN, ("m3",))}, False),
         "another command": ({"command": Command("restore latest")}, False),
         "another history": ({"consent": Consent(("m1",))}, False),
-        "another edit": ({"remedy": Remedy(Rejoin(M2))}, False),
+        "another edit": ({"edits": (Rejoin(M2),)}, False),
     },
 )
 def test_a_persons_answer_counts_only_if_the_next_look_asks_the_same(changes, is_made):
@@ -180,11 +180,13 @@ def test_a_persons_answer_counts_only_if_the_next_look_asks_the_same(changes, is
     assert bool(platform.made) is is_made
 
 
-def refusal(code, command):
-    return Refused("No.", why="It loses 3 writes.", remedy=Remedy(Command(command)), code=code)
+def refusal(code, recovery=None):
+    error = Refused("No.", why="It loses 3 writes.", code=code)
+    error.recovery = recovery
+    return error.with_facts(copies=[ShownCopy("m1", 7, 0)._asdict()])
 
 
-LATE_LOSS = refusal("REF-043", "recover quorum --accept-data-loss")
+LATE_LOSS = refusal("REF-043", RECOVER.command)
 
 
 @cases(
@@ -193,12 +195,12 @@ LATE_LOSS = refusal("REF-043", "recover quorum --accept-data-loss")
         "a loss in a rebuild": (RECOVER, LATE_LOSS, "--accept-data-loss"),
         "histories in a rebuild": (
             RECOVER,
-            refusal("CLU-002", "recover quorum --member m1"),
+            refusal("CLU-002", RECOVER.command),
             "--member m1",
         ),
         "a loss at the gate": (
             REJOIN,
-            refusal("REF-043", "repair --accept-data-loss"),
+            refusal("REF-043"),
             "--accept-data-loss",
         ),
         "an edit after a failure": (
@@ -256,7 +258,7 @@ def test_a_failure_leads_to_no_repair_that_loses_more(repair, error, run, goes_o
         "stale": (picture(), REJOIN, [StalePlanError("No.")], set()),
         "failed": (picture(), REJOIN, [ClusterFailed("No.")], {"m2"}),
         "without a quorum": (picture("DOWN SOUND", "DOWN SOUND"), REJOIN, [], set()),
-        "an adoption": (picture(), replace(REJOIN, command=REPAIR), [], set()),
+        "an adoption": (picture(), replace(REJOIN, means=Means.ADOPTION), [], set()),
     },
 )
 def test_a_cure_counts_as_tried_only_if_it_could_have_helped(seen_as, repair, errors, treated):
@@ -270,7 +272,7 @@ def test_a_cure_counts_as_tried_only_if_it_could_have_helped(seen_as, repair, er
     "step, settled_at, is_made",
     {
         "a loss, while members start": (LOSS, math.inf, False),
-        "a rebuild, while members start": (replace(RECOVER, command=REPAIR), math.inf, False),
+        "a rebuild, while members start": (replace(RECOVER, means=Means.DATA), math.inf, False),
         "a loss, afterwards": (LOSS, 0, True),
     },
 )
@@ -306,7 +308,7 @@ def test_the_gate_gets_only_the_consent_that_was_given(options, accepts_loss):
 
 
 def test_a_yes_to_one_loss_at_the_gate_answers_no_other_question():
-    platform = WillingPlatform(errors=[refusal("REF-043", "repair --accept-data-loss")])
+    platform = WillingPlatform(errors=[refusal("REF-043")])
     loop = RepairLoop(attended())
     start = replace(REJOIN, move=Move(Cure.START, ("m1",)))
     loop.take(start, platform)
@@ -316,7 +318,7 @@ def test_a_yes_to_one_loss_at_the_gate_answers_no_other_question():
 
 
 def test_histories_that_only_the_gate_sees_get_a_closer_look_and_no_consent():
-    platform = WillingPlatform(errors=[refusal("CLU-002", "repair --member m1")] * 2)
+    platform = WillingPlatform(errors=[refusal("CLU-002")] * 2)
     loop = RepairLoop(attended())
     loop.take(REJOIN, platform)
     assert (loop.effort, asked(loop.run)) == (Effort.COMPLETE, [])

@@ -6,6 +6,7 @@ from unittest.mock import AsyncMock
 import pytest
 
 from etcdpilot.model.consent import NO_CONSENT
+from etcdpilot.model.next_step import Means
 from etcdpilot.model.reports.clearance import open_topic
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.histories import strangers_among
@@ -19,7 +20,6 @@ from etcdpilot.workflows.repair.external import foreign_step
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.other_hosts import were_founded_together
-from etcdpilot.workflows.repair.services import LOOK_FURTHER
 from tests.unit.doctor_evidence import cluster_evidence, entry
 from tests.unit.start_evidence import all_down, seen
 from tests.unit.tables import cases
@@ -64,9 +64,9 @@ async def look(evidence, *findings, run=None):
     },
 )
 async def test_a_rebuild_adopts_nothing_and_needs_members_that_it_can_start(third, expected):
-    platform, step = await look(all_down(*TWO_LOST, installed=(*three()[:2], third)), fault())
+    _, step = await look(all_down(*TWO_LOST, installed=(*three()[:2], third)), fault())
     assert outcome(step) == expected
-    assert expected == "a person" or not platform.adopts(step)
+    assert expected == "a person" or step.means is Means.DATA
 
 
 async def test_a_disk_that_is_not_mounted_may_have_the_newest_data():
@@ -77,8 +77,8 @@ async def test_a_disk_that_is_not_mounted_may_have_the_newest_data():
 
 async def test_a_rebuild_with_expired_certificates_needs_an_adoption():
     evidence = all_down(*TWO_LOST, installed=three())
-    platform, step = await look(evidence, fault("TLS-001", stops=True))
-    assert platform.adopts(step)
+    _, step = await look(evidence, fault("TLS-001", stops=True))
+    assert step.means is Means.ADOPTION
 
 
 async def test_new_hosts_are_only_for_members_that_a_rebuild_has_left_out(monkeypatch):
@@ -87,12 +87,12 @@ async def test_new_hosts_are_only_for_members_that_a_rebuild_has_left_out(monkey
     record = RebuildRecord("c1", (), {"m3": "", "m4": ""})
     monkeypatch.setattr("etcdpilot.workflows.repair.services.rebuild_record_of", lambda _: record)
     platform, step = await look(evidence, run=run)
-    assert platform.adopts(step) and platform.newcomers() == {"m4": "h4"}
+    assert step.means is Means.ADOPTION and platform.newcomers() == {"m4": "h4"}
 
 
 async def test_unnamed_hosts_are_tried_and_probed_before_they_can_be_given_up(probe):
     evidence, run = all_down(seen(1), installed=three()[:1]), unattended()
-    assert (await look(evidence, fault(), run=run))[1].remedy == LOOK_FURTHER
+    assert (await look(evidence, fault(), run=run))[1].means is Means.MORE_HOSTS
     run.has_tried_other_hosts = True
     assert outcome((await look(evidence, fault(), run=run))[1]) == "--lost m2 --lost m3"
     assert probe.call_args.args[1] == {f"m{x}": entry(x).peer_urls for x in (2, 3)}

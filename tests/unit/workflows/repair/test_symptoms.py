@@ -2,22 +2,23 @@
 
 from dataclasses import replace
 
+from etcdpilot.diagnosing.member_pictures import SeenMember
 from etcdpilot.diagnosing.start_faults import FailedMember
 from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.repair_picture import Cure, Data, Move, Picture, ServiceState
+from etcdpilot.model.repair_picture import Cure, Data, Move, Picture, Seat, ServiceState
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.starts import Crash, StartFault
 from etcdpilot.model.state.member_state import Standing
+from etcdpilot.planning.repair.classifier import classify
 from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.symptoms import (
     blocks_rejoin,
     cause_of,
-    compared_data,
-    idle_service,
-    picture_with,
+    cluster_symptoms,
+    member_symptoms,
     unmounted_under_member,
 )
 from tests.unit.doctor_evidence import cluster_evidence
@@ -28,6 +29,11 @@ from tests.unit.workflows.repair.broken_clusters import after, copy_of, diagnose
 HEALTHY, ONE_DOWN = cluster_evidence(), one_down(seen(2))
 EXPIRED = fault("TLS-001", where="m1", stops=True)
 STARTED = after(Cure.START)
+
+
+def classified(standing, diagnosis, attempts):
+    member = member_symptoms(SeenMember("m2", Seat.VOTER, standing), diagnosis, attempts)
+    return classify(cluster_symptoms(diagnosis, [member])).member("m2")
 
 
 @cases(
@@ -44,7 +50,10 @@ STARTED = after(Cure.START)
     },
 )
 def test_data_is_sound_only_if_a_comparison_has_proved_it(copies, data):
-    assert compared_data("m2", replace(ONE_DOWN, copies=copies)) is data
+    assert (
+        classified(Standing.DOWN, diagnosed(replace(ONE_DOWN, copies=copies)), Attempts()).data
+        is data
+    )
 
 
 @cases(
@@ -73,11 +82,11 @@ def test_data_is_sound_only_if_a_comparison_has_proved_it(copies, data):
 def test_a_member_fails_only_after_a_start_and_without_a_cause(
     standing, findings, attempts, service
 ):
-    assert idle_service("m2", standing, diagnosed(ONE_DOWN, *findings), attempts).name == service
+    assert classified(standing, diagnosed(ONE_DOWN, *findings), attempts).service.name == service
 
 
 def test_no_member_counts_as_failing_without_a_quorum():
-    assert idle_service("m2", Standing.DOWN, diagnosed(all_down()), STARTED) is ServiceState.DOWN
+    assert classified(Standing.DOWN, diagnosed(all_down()), STARTED).service is ServiceState.DOWN
 
 
 @cases(
@@ -118,7 +127,9 @@ def alarmed(kind):
     },
 )
 def test_the_picture_has_the_faults_of_the_whole_cluster(diagnosis, changes):
-    assert picture_with(diagnosis, ()) == replace(Picture((), has_quorum=True), **changes)
+    assert classify(cluster_symptoms(diagnosis, ())) == replace(
+        Picture((), has_quorum=True), **changes
+    )
 
 
 @cases(

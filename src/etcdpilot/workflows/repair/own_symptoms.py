@@ -1,22 +1,15 @@
-"""Classifies the members of a cluster file for the table."""
+"""Collects the symptoms of the members of a cluster file."""
 
 from collections.abc import Sequence
 from dataclasses import replace
 
+from etcdpilot.diagnosing.member_pictures import SeenMember
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.member_refs import MemberRole, plain_name, retired, role_of
 from etcdpilot.model.plans.plans import PlanningInput
-from etcdpilot.model.repair_picture import (
-    Data,
-    HostState,
-    MemberPicture,
-    Picture,
-    Seat,
-    ServiceState,
-)
+from etcdpilot.model.repair_picture import Seat
 from etcdpilot.model.reports.diagnosis import Diagnosis
-from etcdpilot.model.state.member_state import Standing
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.rollout import ChangedMember
@@ -27,22 +20,18 @@ from etcdpilot.planning.commands.recover_quorum import with_former_id
 from etcdpilot.planning.converge.members import voting
 from etcdpilot.planning.converge.membership import is_added_by_others
 from etcdpilot.planning.converge.returned import returned_names
+from etcdpilot.planning.repair.symptoms import ClusterSymptoms, MemberSymptoms, PlatformTraits
 from etcdpilot.rendering.pods import STATEFUL_SET_FILE, placement
 from etcdpilot.workflows.repair.interface import Attempts
-from etcdpilot.workflows.repair.symptoms import (
-    blocks_rejoin,
-    compared_data,
-    idle_service,
-    picture_with,
-)
+from etcdpilot.workflows.repair.symptoms import cluster_symptoms, faults_in, member_symptoms
 
 
-def own_picture(
+def own_symptoms(
     diagnosis: Diagnosis,
     inputs: PlanningInput,
     operations: Sequence[OpenOperation],
     attempts: Attempts,
-) -> Picture:
+) -> ClusterSymptoms:
     """A successor counts only once the member that it replaces has left, or if it has joined,
     was removed again, or its host is silent."""
     listed = inputs.observed.membership.names
@@ -55,77 +44,50 @@ def own_picture(
     voters = inputs.observed.membership.voters
     for name in (*returned_names(inputs), *(each.name for each in diagnosis.evidence.returned)):
         if name not in voters and retired(name) not in voters:
-            members[name] = MemberPicture(
-                name, HostState.UP, ServiceState.DOWN, Data.SUPERSEDED, Seat.OUT
-            )
-    has_quorum = inputs.observed.membership.quorum.holds
-    if not has_quorum:  # a rebuild must know of every host that may run an old member
+            members[name] = MemberSymptoms(name, Seat.OUT, is_superseded=True)
+    quorum = inputs.observed.membership.quorum
+    if not quorum.holds:  # a rebuild must know of every host that may run an old member
         for name in sorted(silent_hosts(inputs) - members.keys()):
-            members[name] = MemberPicture(
-                name, HostState.SILENT, ServiceState.DOWN, Data.UNKNOWN, Seat.OUT
-            )
-    picture = picture_with(diagnosis, members.values())
+            members[name] = MemberSymptoms(name, Seat.OUT, is_unreachable=True)
     restore = next((each.restore for each in operations if each.restore), None)
-    is_rescuing = any(each.kind is OperationKind.RESCUE for each in operations)
-    is_rescuing &= not (has_quorum and picture.names(lambda x: x.data is Data.UNUSABLE))
     return replace(
-        picture.with_lost(restore.lost if restore else ()),
-        has_quorum=has_quorum,
+        cluster_symptoms(diagnosis, members.values()),
+        has_quorum=quorum.holds,
+        traits=PlatformTraits(has_records=True),
+        can_spare_member=quorum.is_complete and quorum.tolerance > 0,
+        put_back=tuple(with_former_id(inputs)),
+        has_bad_certificates=any(each.rule.startswith("TLS-") for each in faults_in(diagnosis)),
         is_rebuilding=restore is not None,
-        is_expired=picture.is_expired or is_rescuing,
+        lost=restore.lost if restore else (),
+        is_rescuing=any(each.kind is OperationKind.RESCUE for each in operations),
     )
-
-
-def keeping_put_back(picture: Picture, inputs: PlanningInput, named: Sequence[object]) -> Picture:
-    """Keep the data from before a restore that `--member` names, instead of setting it aside.
-
-    People undo a restore by renaming the old data back. That is no choice between histories: the
-    restore has had the consent to give this data up, and the other side may be gone.
-    """
-    contested = {name for history in picture.histories for name in history}
-    for name in with_former_id(inputs):
-        if name in named and name not in contested and not picture.is_rebuilding:
-            everyone = [each.name for each in picture.members]
-            return replace(picture.giving_up(everyone), histories=(), kept=name)
-    return picture
 
 
 def own_member(
     name: str, diagnosis: Diagnosis, inputs: PlanningInput, attempts: Attempts
-) -> MemberPicture:
-    wanted, members = inputs.wanted, inputs.observed.membership
+) -> MemberSymptoms:
+    evidence, members = diagnosis.evidence, inputs.observed.membership
     seat = Seat.LEARNER if name in members.learners else Seat.OUT
     if name in members.voters or not members.voters:  # with kubeadm, no list may be recorded
         seat = Seat.VOTER
-    member = MemberPicture(
-        name, HostState.UP, ServiceState.WORKS, Data.SOUND, seat, name in wanted.names
-    )
-    place, standing = data.host_name(name, inputs.observed), members.standing_of(name)
-    failed = next((x for x in failed_members(diagnosis.evidence) if x.name == place), None)
-    if seat is not Seat.OUT and standing.works:
-        can_be_spared = members.quorum.is_complete and members.quorum.tolerance > 0
-        if not (failed and failed.is_spoiled and can_be_spared):  # it works between its crashes
-            return member
+    place = data.host_name(name, inputs.observed)
+    failed = next((each for each in failed_members(evidence) if each.name == place), None)
+    seen = SeenMember(name, seat, members.standing_of(name), failed=failed)
+    member = member_symptoms(seen, diagnosis, attempts)
     is_unasked = seat is Seat.LEARNER and is_added_by_others(name, inputs)  # by plans
-    if is_unasked and any(x.name == name and x.answers for x in diagnosis.evidence.members):
-        return member
-    is_held = name in dict(diagnosis.evidence.stops)
+    answers = any(each.name == name and each.answers for each in evidence.members)
     is_silent = place in silent_hosts(inputs) or place not in inputs.observed.reachable
-    if members.quorum.holds and role_of(name) is MemberRole.RETIRED:  # the user has given it up
-        return member._replace(service=ServiceState.FAILS)
-    if standing is Standing.NEVER_STARTED and not (member.stays or members.quorum.holds):
-        return member._replace(service=ServiceState.DOWN, data=Data.UNUSABLE)
-    if is_silent and not (is_held and members.quorum.holds):
-        return member._replace(host=HostState.SILENT, service=ServiceState.DOWN, data=Data.UNKNOWN)
-    if failed and failed.seen.unmounted:
-        return member._replace(service=ServiceState.STUCK, data=Data.UNKNOWN)
-    service = idle_service(name, standing, diagnosis, attempts)
-    if not is_silent and (is_unusable(name, inputs) or (failed and failed.is_spoiled)):
-        is_held |= failed is not None and blocks_rejoin(failed)
-        member = member._replace(data=Data.UNUSABLE)
-    elif member.stays and seat is Seat.VOTER:  # the gate compares what a former member has left
-        member = member._replace(data=compared_data(name, diagnosis.evidence))
-    return member._replace(service=ServiceState.STUCK if is_held else service)
+    is_idle_here = not (is_silent or member.works)
+    return replace(
+        member,
+        works=member.works or (is_unasked and answers),
+        stays=name in inputs.wanted.names,
+        is_retired=role_of(name) is MemberRole.RETIRED,
+        is_held=name in dict(evidence.stops),
+        is_unreachable=is_silent,
+        is_spoiled=member.is_spoiled or (is_idle_here and is_unusable(name, inputs)),
+        crashes_on_data=member.is_spoiled,
+    )
 
 
 def is_unusable(name: str, inputs: PlanningInput) -> bool:

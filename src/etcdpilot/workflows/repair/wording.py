@@ -1,0 +1,34 @@
+"""Fits advice to a reader who is already running `repair`. Nothing here chooses a step."""
+
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.next_step import REPAIR, first_repair
+
+
+def advises_with_cluster(error: EtcdpilotError) -> bool:
+    """Tell whether a printed command would name the cluster file, which must then stay."""
+    return any(each.selects for each in error.advice.commands)
+
+
+def after_lost_lock(advice: Remedy) -> Remedy:
+    if Command("plan") not in advice.commands:
+        return advice
+    return Remedy("Run the same command again: it continues from the current state.")
+
+
+def while_repairing(error: EtcdpilotError) -> Advice:
+    return error.summary if leads_back(error.advice) else error.whole
+
+
+def leads_back(advice: Advice) -> bool:
+    return REPAIR in Remedy(advice).commands
+
+
+def unless_circular(advice: Advice) -> Remedy:
+    if not advice or first_repair(advice) == REPAIR:
+        return Remedy("Look for the cause: " + Command("logs MEMBER"))
+    return Remedy(advice)
+
+
+def only_prose(advice: Advice) -> Advice:
+    return "" if Remedy(advice).commands else advice
