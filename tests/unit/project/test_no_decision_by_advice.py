@@ -34,8 +34,8 @@ def is_advice(node):
     match node:
         case ast.Attribute(attr="remedy" | "advice") | ast.Name("remedy" | "advice"):
             return True
-        case ast.Call(ast.Name("Remedy")):
-            return True
+        case ast.Call(ast.Name(name)):
+            return bool(re.search("(?i)remedy|advice", name))
     return False
 
 

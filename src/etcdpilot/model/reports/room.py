@@ -87,21 +87,27 @@ def way_to_fewer_keys(contents: Contents, needed: int, quota: int) -> Remedy:
     )
 
 
-def quota_remedy(in_use: int, wanted: ClusterSpec | None) -> Remedy:
-    """Advise a quota with room to grow. It is a guess, because it takes disk and memory."""
-    quota = math.ceil(1.5 * in_use / MIB)
+def roomy_quota(in_use: int) -> int:
+    """Return a quota with room to grow, in MiB."""
+    return math.ceil(1.5 * in_use / MIB)
+
+
+def quota_edits(in_use: int, wanted: ClusterSpec | None) -> tuple[SpecEdit, ...]:
+    """Raise the quota if the cluster file sets it. That is a guess: it takes disk and memory."""
     if wanted is None or not wanted.has_hosts or wanted.abilities.follows_manager:
-        return Remedy(
-            instruct(
-                f"To keep all keys, restart each member with `{QUOTA_OPTION}={quota * MIB}`.",
-                Act.RESTART,
-            )
-        )
-    edits = [SpecEdit(f"etcd.options.{QUOTA_OPTION}", f"{quota}MiB", is_guess=True)]
-    if len({member.quota for member in wanted.members}) > 1:
-        own = replace(edits[0], key=f"options.{QUOTA_OPTION}")
-        edits = [replace(own, member=member.name) for member in wanted.members]
-    return Remedy("To keep all keys, raise the quota.", *edits, Command("apply"))
+        return ()
+    edit = SpecEdit(f"etcd.options.{QUOTA_OPTION}", f"{roomy_quota(in_use)}MiB", is_guess=True)
+    if len({member.quota for member in wanted.members}) <= 1:
+        return (edit,)
+    own = replace(edit, key=f"options.{QUOTA_OPTION}")
+    return tuple(replace(own, member=member.name) for member in wanted.members)
+
+
+def quota_remedy(in_use: int, wanted: ClusterSpec | None) -> Remedy:
+    if edits := quota_edits(in_use, wanted):
+        return Remedy("To keep all keys, raise the quota.", *edits, Command("apply"))
+    option = f"{QUOTA_OPTION}={roomy_quota(in_use) * MIB}"
+    return Remedy(instruct(f"To keep all keys, restart each member with `{option}`.", Act.RESTART))
 
 
 def what_to_delete(contents: Contents) -> Remedy:

@@ -26,7 +26,7 @@ from etcdpilot.model.reports.room import (
     COMPACT_ALL,
     DELETE_HISTORY,
     has_much_history,
-    quota_remedy,
+    quota_edits,
     usage_text,
     way_to_fewer_keys,
 )
@@ -53,9 +53,9 @@ def ways_to_free_space(cause: Finding, evidence: ClusterEvidence) -> Iterator[Re
         answer = Repair(cause, DELETE_HISTORY, COMPACT_ALL, options=(CONSENT,))
         yield Question(cause, Topic.CONSENT, text, (answer,))
     if forecast and forecast.choice is None:
-        edits = quota_remedy(forecast.file, evidence.wanted).edits
+        edits = quota_edits(forecast.file, evidence.wanted)
         if edits:
-            question = question_about_guess(cause.instead(Remedy(*edits)))
+            question = question_about_guess(cause, edits)
             yield replace(question, text="May the quota be raised? That takes disk and memory.")
 
 
