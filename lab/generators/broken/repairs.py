@@ -71,6 +71,8 @@ def repair(program: Program, client: Client, before: Health, *, kills: bool) -> 
 
 def answer_to(output: str, case: Case, given: list[str]) -> list[str]:
     """Return the options of the first true answer that `repair` offers, and has not got yet."""
+    if "writes are lost. Do you accept that?" in output:  # no: its copy still has the keys
+        return []
     offers = [line.split() for line in re.findall(OFFER, output)]
     offers = [words for words in offers if not {"--lost", "--new-ca"}.intersection(words)]
     names = [words[words.index("--member") + 1] for words in offers if "--member" in words]

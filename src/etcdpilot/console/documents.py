@@ -23,8 +23,9 @@ if TYPE_CHECKING:  # most commands that import this module need neither plans no
     from etcdpilot.model.plans.plans import Plan, Refusal
     from etcdpilot.model.reports.backups import Backups
     from etcdpilot.model.reports.health import Health
-    from etcdpilot.model.reports.status import MemberRow, RunningChange, Status
+    from etcdpilot.model.reports.status import MemberRow, Status
     from etcdpilot.model.state.entrances import Entrance
+    from etcdpilot.model.state.locks import RunningChange
     from etcdpilot.model.state.membership import Membership, Quorum
     from etcdpilot.model.steps.steps import Step
 

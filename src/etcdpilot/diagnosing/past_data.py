@@ -36,7 +36,11 @@ def with_lost_writes(found: Sequence[Finding], evidence: ClusterEvidence) -> lis
     past, errors = evidence.past, {each.rule for each in found if each.severity.is_bad}
     if past is None or not errors.isdisjoint((*OF_HISTORIES, EMPTY_CONTAINER)):
         return list(found)
-    losses = [*started_empty(evidence), *behind_its_backup(past, evidence)]
+    losses = list(started_empty(evidence))
+    if losses and (with_mounts := [each for each in found if each.rule == EMPTY_CONTAINER]):
+        found = [each for each in found if each.rule != EMPTY_CONTAINER]
+        losses = [replace(each, severity=Severity.ERROR) for each in with_mounts]  # now proven
+    losses += behind_its_backup(past, evidence)
     causes = (x for x in found if x.severity.is_bad and x.denies is None and x.where != CLUSTER)
     if first := next(causes, None):
         later = f"Keep that copy. First follow the finding {first.rule}."
@@ -161,6 +165,12 @@ def way_back_to(nearby: NearbyCopy, evidence: ClusterEvidence) -> Remedy:
     name, entries = nearby.copy.name, [each.entry for each in evidence.members if each.entry]
     if evidence.managed:
         return Remedy(comparing(name), GO_BACK, Command("restore {}", name))
+    if nearby.is_on_other_volume:
+        return Remedy(
+            "A mount, or the name of a volume or project, may have changed. If that was a mistake, "
+            "change it back. First save what was written since:",
+            Command("backup save since.db"),
+        )
     ids, names = {each.id for each in entries}, {each.name for each in entries}
     others = tuple(sorted(y for x, y in nearby.members if y and x not in ids and y not in names))
     if others and len(nearby.members) > 1:
@@ -188,8 +198,9 @@ def data_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> Healt
         return HealthAnswer.in_doubt("it lacks the writes of a backup that may be its own")
     if any(each.rule in OF_HISTORIES and each.severity.is_bad for each in findings):
         return HealthAnswer.not_checked("there is more than one history")
-    if any(each.rule == EMPTY_CONTAINER for each in findings):
-        return HealthAnswer.not_checked("it has no keys, and data on its host may be its own")
+    is_accepted = evidence.past and any(each.is_accepted for each in evidence.past.starts)
+    if not is_accepted and any(each.rule == EMPTY_CONTAINER for each in findings):
+        return HealthAnswer.in_doubt("it has no keys, and data on its host may be its own")
     if not quorum_of(evidence).holds:
         return HealthAnswer.not_checked("no quorum has answered")
     if evidence.past is None:
@@ -220,5 +231,6 @@ def answer_without_loss(past: PastData, evidence: ClusterEvidence) -> HealthAnsw
         proofs.append(f"{names} did not start empty beside older data")
     if proofs:
         return HealthAnswer.yes("; ".join(proofs))
-    places = "volumes" if evidence.pods else "data directories"
-    return HealthAnswer.not_checked(f"no backup of it is known, and its {places} were not read")
+    return HealthAnswer.not_checked(
+        "no backup of it is known, and its data directories were not read"
+    )

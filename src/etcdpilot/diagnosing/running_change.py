@@ -4,8 +4,8 @@ from collections.abc import Collection, Sequence
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.reports.status import RunningChange
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.locks import RunningChange
 
 CHANGING = "TOOL-008"
 # What any member shows that is stopped, starts, joins or leaves.

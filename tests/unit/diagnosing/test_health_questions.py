@@ -16,8 +16,8 @@ from etcdpilot.model.reports.backups import Backups
 from etcdpilot.model.reports.health_answers import Overall, Reply
 from etcdpilot.model.reports.kept_copies import KeptCopy
 from etcdpilot.model.reports.past_data import DataStart, NearbyCopy, PastData
-from etcdpilot.model.reports.status import RunningChange
 from etcdpilot.model.spec.backups import BackupComparison, BackupMark, LastBackup, LastWrite
+from etcdpilot.model.state.locks import RunningChange
 from etcdpilot.observing.members.own_backups import MemberReach, judged_by
 from etcdpilot.workflows.doctor.diagnose import diagnosis_of
 from etcdpilot.workflows.repair.advice import during_change

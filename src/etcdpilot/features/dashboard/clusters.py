@@ -28,7 +28,7 @@ from etcdpilot.state.runs import FOLDER as RUNS
 from etcdpilot.state.runs import read_run
 from etcdpilot.workflows.change.status import status_of_cluster
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
-from etcdpilot.workflows.doctor.running_change import with_running_change
+from etcdpilot.workflows.doctor.status_verdict import with_running_change
 
 if TYPE_CHECKING:
     from etcdpilot.backups.catalogue import StoredBackups

@@ -26,7 +26,7 @@ class LogOrigin(NamedTuple):
 
 def read_origin(head: bytes, written: int) -> LogOrigin | None:
     """Return None unless the log reaches back to an empty start. `written`: the file's mtime."""
-    founders, member_id, cluster_id = set(), 0, 0
+    founders, member_id, cluster_id = set[int](), 0, 0
     for _, kind, data in frames.intact_records(head):
         if kind == frames.METADATA:
             member_id, cluster_id = frames.number(data, 1), frames.number(data, 2)

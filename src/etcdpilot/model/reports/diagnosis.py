@@ -14,7 +14,7 @@ from etcdpilot.model.state.membership import Quorum
 if TYPE_CHECKING:
     from etcdpilot.model.next_step import NextStep
     from etcdpilot.model.plans.plans import PlanningInput
-    from etcdpilot.model.reports.status import RunningChange
+    from etcdpilot.model.state.locks import RunningChange
 
 
 @dataclass(frozen=True, slots=True)

@@ -21,6 +21,7 @@ class NearbyCopy:
     written: int  # when its files were last changed, in seconds since 1970
     members: tuple[tuple[int, str], ...] = ()  # ID and name
     is_ours: bool = False  # etcdpilot has set it aside
+    is_on_other_volume: bool = False  # which no container uses
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.reports.evidence import Inquiry
     from etcdpilot.model.state.entrances import Entrance
     from etcdpilot.model.state.installed import InstalledMember
+    from etcdpilot.model.state.locks import RunningChange
     from etcdpilot.model.state.observation import EtcdObservation
     from etcdpilot.model.state.returned import ReturnedMember
 
@@ -68,19 +69,6 @@ class MemberRow:
     def is_fine(self) -> bool:
         """It votes, and nothing is known against it."""
         return not self.errors and self.is_voter and (self.state == "voting" or bool(self.note))
-
-
-@dataclass(frozen=True, slots=True)
-class RunningChange:
-    """A command of ours that is at work, and the members that it keeps out of service."""
-
-    command: str
-    step: int
-    steps: int
-    stopped: frozenset[str] = frozenset()
-
-    def __str__(self) -> str:
-        return f"`{self.command}` is running, at step {self.step} of {self.steps}"
 
 
 @dataclass(frozen=True, slots=True)

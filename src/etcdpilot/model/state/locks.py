@@ -38,6 +38,19 @@ class Progress:
         return f"step {self.number}/{self.total} '{self.step}'"
 
 
+@dataclass(frozen=True, slots=True)
+class RunningChange:
+    """A command of ours that is at work, and the members that it keeps out of service."""
+
+    command: str
+    step: int
+    steps: int
+    stopped: frozenset[str] = frozenset()
+
+    def __str__(self) -> str:
+        return f"`{self.command}` is running, at step {self.step} of {self.steps}"
+
+
 # The command that holds the lock may wait for an answer in another terminal.
 QUESTION = "If it waits for an answer, answer it there, or press Ctrl-C there."
 STOPPED = (

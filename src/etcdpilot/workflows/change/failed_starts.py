@@ -65,10 +65,8 @@ async def with_installed_starts(
     evidence: ClusterEvidence, earlier: Diagnosis | None
 ) -> ClusterEvidence:
     """Of the members that something else has installed on the machines that were read."""
-    if evidence.pods is not None:  # no script runs there, and Kubernetes has the logs
-        return evidence
     looks, servers = [], []
-    for etcd in (each for each in evidence.installed if not each.is_hidden):
+    for etcd in members_with_shell(evidence):
         asked = question_about(etcd)
         is_alone = len(entries_of(evidence)) == 1 and "," in etcd.options.get("initial-cluster", "")
         is_due = not works(asked, evidence) or is_alone or has_just_started(asked, evidence)
@@ -90,6 +88,12 @@ def with_starts(evidence: ClusterEvidence, starts: tuple[StartEvidence, ...]) ->
             member = replace(member, connections=seen.connections)
         members.append(member)
     return replace(evidence, members=tuple(members))
+
+
+def members_with_shell(evidence: ClusterEvidence) -> list[InstalledMember]:
+    if evidence.pods is not None:  # no script runs there, and Kubernetes has the logs
+        return []
+    return [each for each in evidence.installed if not each.is_hidden]
 
 
 def question_about(etcd: InstalledMember) -> StartQuestion:

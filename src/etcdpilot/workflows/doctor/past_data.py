@@ -24,7 +24,7 @@ from etcdpilot.state.directory import StateFolder, root_without_file
 from etcdpilot.state.journal import entries
 from etcdpilot.state.last_backup import accept_marks, marks_of
 from etcdpilot.state.records import DETACHED, OLDER_DATA
-from etcdpilot.workflows.change.failed_starts import question_about, works
+from etcdpilot.workflows.change.failed_starts import members_with_shell, question_about, works
 from etcdpilot.workflows.context.dry_run import IS_DRY_RUN
 
 if TYPE_CHECKING:
@@ -43,6 +43,7 @@ class DataShell(NamedTuple):
     run: RunScript
     place: StartQuestion
     others: tuple[str, ...]  # the data directories of other etcds on its host
+    unused: tuple[str, ...] = ()  # those on volumes without a container
 
 
 async def past_of_cluster(evidence: ClusterEvidence, context: ClusterContext) -> PastData | None:
@@ -70,7 +71,7 @@ async def past_of_external(evidence: ClusterEvidence, config: ClientConfig) -> P
     if marks := marks_of(state, None if config.state else config.addresses):
         async with open_endpoints(config) as connection:
             backups = await compare_with_backups(marks, connection, writable(state))
-    shells = installed_shells(evidence, config)
+    shells = installed_shells(evidence)
     starts = await asyncio.gather(*(start_of(x, needs_age=bool(backups.missed)) for x in shells))
     return remembered(PastData(backups, tuple(starts), bool(config.state)), evidence, state)
 
@@ -99,16 +100,17 @@ def own_shells(evidence: ClusterEvidence, context: ClusterContext) -> list[DataS
     return [each for each in shells if works(each.place, evidence)]
 
 
-def installed_shells(evidence: ClusterEvidence, config: ClientConfig) -> list[DataShell]:
-    if config.pods is not None:
-        return []
-    members = (x for x in config.installed if x.data.startswith("/") and not x.is_hidden)
-    shells = (DataShell(x.machine.run, question_about(x), tuple(x.data_on_host)) for x in members)
+def installed_shells(evidence: ClusterEvidence) -> list[DataShell]:
+    shells = (
+        DataShell(x.machine.run, question_about(x), tuple(x.data_on_host), x.seen.unused_data)
+        for x in members_with_shell(evidence)
+        if x.data.startswith("/")
+    )
     return [each for each in shells if works(each.place, evidence)]
 
 
 async def start_of(shell: DataShell, *, needs_age: bool = False) -> DataStart:
-    run, place, others = shell
+    run, place, others, unused = shell
     try:
         async with asyncio.timeout(scaled(SEARCH_SECONDS)):
             said = answers(await run("looking beside its data", DATA_START, place.data, *others))
@@ -122,11 +124,12 @@ async def start_of(shell: DataShell, *, needs_age: bool = False) -> DataStart:
                 is_accepted=bool(said["accepted"]),
             )
             is_chosen = start.restored_at or start.has_rejoined or start.is_accepted
-            if start.is_closed or not (needs_age or (said["beside"] and not is_chosen)):
+            has_doubt = bool(said["beside"] or unused) and not is_chosen
+            if start.is_closed or not (needs_age or has_doubt):
                 return start
             from etcdpilot.observing.starts.nearby_copies import with_nearby_copies
 
-            start = await with_nearby_copies(start, run, place, others)
+            start = await with_nearby_copies(start, run, place, others, unused)
             return replace(start, copies=()) if is_chosen else start
     except HostFailed as error:
         return DataStart(place.name, error.what.removesuffix("."))
@@ -179,5 +182,5 @@ async def accept_losses(
     assert evidence.past is not None
     accept_marks(state, evidence.past.backups.missed)
     if abandoned_copies(evidence):
-        for run, place, _ in shells:
+        for run, place, *_ in shells:
             await run("noting the accepted loss", ACCEPT_START, place.data)

@@ -2,41 +2,18 @@
 
 from __future__ import annotations
 
-import os
 from contextlib import suppress
-from dataclasses import replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from etcdpilot.files.file_locks import open_handle, try_lock
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.reports.status import RunningChange, Status
+from etcdpilot.model.state.locks import RunningChange
 
 if TYPE_CHECKING:
     from etcdpilot.model.plans.runs import RecordedRun
     from etcdpilot.state.directory import StateFolder
 
 RENEWED_SECONDS = 6  # a command renews its lease every two
-
-
-def with_running_change(status: Status, state: StateFolder, since: datetime) -> Status:
-    """`since`: when the members were asked. An idle, healthy cluster costs one look at a file."""
-    if status.healthy and not has_locked_run(state):
-        return status
-    change = running_change(state, since)
-    if change is None:
-        return status
-    from etcdpilot.diagnosing.running_change import during
-
-    return replace(status, change=change, findings=during(change, status.findings, status.failed))
-
-
-def has_locked_run(state: StateFolder) -> bool:
-    newest = max(state.root.glob("runs/*.jsonl"), default=None)
-    if newest is not None:
-        with suppress(OSError), open_handle(newest, os.O_RDONLY) as handle:
-            return not try_lock(handle, shared=True)
-    return False
 
 
 def running_change(state: StateFolder, since: datetime) -> RunningChange | None:

@@ -8,12 +8,15 @@ rules of `doctor` judge the answers that are there, so that nobody waits for tho
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING
 
+from etcdpilot.files.file_locks import open_handle, try_lock
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.knowledge import Known
@@ -29,7 +32,6 @@ from etcdpilot.workflows.change.status import (
     unfinished_work,
 )
 from etcdpilot.workflows.doctor import status_certificates
-from etcdpilot.workflows.doctor.running_change import with_running_change
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig
@@ -77,6 +79,28 @@ async def has_faulty_route(context: ClusterContext) -> bool:
     return any(each.reach.is_closed for each in ports)
 
 
+def with_running_change(status: Status, state: StateFolder, since: datetime) -> Status:
+    """`since`: when the members were asked. An idle, healthy cluster costs one look at a file."""
+    if status.healthy and not has_locked_run(state):
+        return status
+    from etcdpilot.workflows.doctor.running_change import running_change
+
+    change = running_change(state, since)
+    if change is None:
+        return status
+    from etcdpilot.diagnosing.running_change import during
+
+    return replace(status, change=change, findings=during(change, status.findings, status.failed))
+
+
+def has_locked_run(state: StateFolder) -> bool:
+    newest = max(state.root.glob("runs/*.jsonl"), default=None)
+    if newest is not None:
+        with suppress(OSError), open_handle(newest, os.O_RDONLY) as handle:
+            return not try_lock(handle, shared=True)
+    return False
+
+
 async def may_lack_data(status: Status, context: ClusterContext) -> bool:
     """Use what needs no new login: the notes of earlier looks, the backups, and open sessions."""
     state = context.state
@@ -104,11 +128,15 @@ async def has_lost_writes(status: Status, config: ClientConfig, state: StateFold
     """Judge an external cluster as `doctor` does, by the answers that are there."""
     if not (status.inquiry and status.observed and (config.installed or marks_of(state))):
         return False
+    with suppress(EtcdpilotError, OSError):
+        if config.installed and state.read(OLDER_DATA):  # `doctor` also searches other volumes
+            return True
     from etcdpilot.diagnosing.past_data import with_lost_writes
     from etcdpilot.workflows.doctor.past_data import past_of_external
 
     members, entries = status.inquiry.members, status.observed.members
     evidence = ClusterEvidence(status.name, datetime.now(UTC), members, entries)
+    evidence = replace(evidence, installed=config.installed)
     past = await past_of_external(evidence, config)
     return bool(with_lost_writes((), replace(evidence, past=past)))
 

@@ -5,7 +5,7 @@ Nothing is remembered between runs. After an interruption, the first look finds 
 
 import asyncio
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -26,7 +26,7 @@ from etcdpilot.model.errors import (
     StalePlanError,
 )
 from etcdpilot.model.etcd.comparison import Effort
-from etcdpilot.model.findings import HealthQuestion
+from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.losses import LossReport
 from etcdpilot.model.next_step import (
     ACCEPT_LOSS,
@@ -145,6 +145,7 @@ class RepairLoop:
             run.user.tell(f"An earlier repair has adopted this cluster. Using {file}")
             run.report.cluster_file = str(file)
         elif losses := losses_to_settle(diagnosis, step, run):
+            self.show_doubts(diagnosis, losses)
             settle_losses(losses, evidence, cluster, run)
         elif step is None:
             if run.backup and must_go_back(run) and not run.report.changes:
@@ -181,9 +182,9 @@ class RepairLoop:
         with waiting_up_to(self.settled_at - time.monotonic()):
             time.sleep(self.pause)
 
-    def show_doubts(self, diagnosis: Diagnosis) -> None:
+    def show_doubts(self, diagnosis: Diagnosis, others: Collection[Finding] = ()) -> None:
         """Show what speaks against a success, such as data beside an empty cluster."""
-        for finding in diagnosis.findings:
+        for finding in (each for each in diagnosis.findings if each not in others):
             if (
                 finding.denies is HealthQuestion.DATA
                 or finding.rule == UNREACHABLE_FROM_HERE

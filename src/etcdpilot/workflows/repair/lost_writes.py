@@ -71,7 +71,7 @@ def question_about(loss: Finding) -> Question:
 async def accept(evidence: ClusterEvidence, cluster: SelectedCluster | ForeignCluster) -> None:
     if isinstance(cluster, ForeignCluster):
         state = past_data.external_state(evidence, cluster.config)
-        shells = past_data.installed_shells(evidence, cluster.config)
+        shells = past_data.installed_shells(evidence)
         await past_data.accept_losses(evidence, state, shells)
         return
     async with cluster.open() as context:
