@@ -104,6 +104,13 @@ def chart_advice(evidence: ClusterEvidence, *, is_full: bool) -> Advice:
     return "" if is_full else manager.refusal
 
 
+def quota_of_chart(quota: int, evidence: ClusterEvidence) -> str:
+    """Say how the pods of a chart get this quota, or nothing for other members."""
+    if not isinstance(evidence.manager, InPods):
+        return ""
+    return f"Set ETCD_QUOTA_BACKEND_BYTES={quota} (Bitnami's `extraEnvVars`), and wait for the rollout."
+
+
 def needs_credentials(name: str, evidence: ClusterEvidence) -> bool:
     """Tell whether the member was reached, and a certificate is what this machine lacks."""
     handshakes = (each.handshake for each in evidence.members if each.name == name)

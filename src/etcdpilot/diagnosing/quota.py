@@ -2,12 +2,12 @@
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.option_edits import restart_with
+from etcdpilot.diagnosing.pod_faults import quota_of_chart
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.space import MIB, QUOTA_OPTION
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.room import quota_remedy
 from etcdpilot.model.spec.embedded_etcd import Embedded, K3s
-from etcdpilot.model.spec.pod_manager import InPods
 
 
 def way_to_larger_quota(evidence: ClusterEvidence) -> Remedy:
@@ -24,10 +24,8 @@ def way_to_larger_quota(evidence: ClusterEvidence) -> Remedy:
 def edit_and_restart(quota: int, evidence: ClusterEvidence) -> Remedy:
     """Return an empty remedy if it is not known where the members get their options."""
     manager, option = evidence.manager, f"`{QUOTA_OPTION}={quota}`"
-    if isinstance(manager, InPods):
-        return Remedy(
-            f"Set ETCD_QUOTA_BACKEND_BYTES={quota} (Bitnami's `extraEnvVars`), and wait for the rollout."
-        )
+    if in_chart := quota_of_chart(quota, evidence):
+        return Remedy(in_chart)
     if isinstance(manager, K3s):
         servers = {each.name: each.manager for each in evidence.installed} or {
             "each server": manager
