@@ -23,11 +23,11 @@ def test_a_release_without_a_password_over_a_volume_with_one(namespace: Namespac
     release.upgrade("replicaCount=1", "auth.rbac.create=false")
     eventually(lambda: "user name is empty" in namespace.kubectl("get", "events"))
     finding = release.first_finding("its release has no password")
-    print(laptop.run("status", *release.selection, code=1).stdout)
+    laptop.run("status", *release.selection, code=1)
     done = release.repair("--reset-password", code=1)
     assert "--reset-password was not used" in done.stdout + done.stderr
 
     disable = finding["commands"][0]["line"]
     namespace.shell(f"{disable} --password '{charts.PASSWORD}'")
     namespace.wait_until_ready(1)
-    print(laptop.run("doctor", *release.selection).stdout)
+    laptop.run("doctor", *release.selection)

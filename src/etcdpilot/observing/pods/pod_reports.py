@@ -153,7 +153,8 @@ def unreadiness_of(pod: KubeObject, events: Sequence[KubeObject]) -> Unreadiness
             seconds += probe.get("initialDelaySeconds", 0) + rounds * probe.get("periodSeconds", 10)
     messages = (each.get("message", "") for each in events)
     failures = [each for each in messages if each.startswith(("Readiness probe", "Startup probe"))]
-    return Unreadiness(since, timedelta(seconds=seconds), shortened("".join(failures[-1:])))
+    message = re.sub(r'\{"level":.*\n', "", "".join(failures[-1:]))  # etcdctl's log of retries
+    return Unreadiness(since, timedelta(seconds=seconds), shortened(message))
 
 
 def leaves_on_stop(container: KubeObject) -> bool:

@@ -112,7 +112,8 @@ async def step_on(platform: ForeignMembers) -> NextStep | None:
     repairs = [each for each in answers_in(step) if isinstance(each, Repair)]
     no_login = next((each for each in platform.faults if each.rule == NO_LOGIN), None)
     if no_login and not (repairs and all(map(needs_no_login, repairs))):
-        return platform.task(no_login)  # the members may have a quorum, and only hide it
+        causes = (x for x in platform.diagnosis.findings if (x.rule, x.where) == no_login.cause)
+        return platform.task(next(causes, no_login))  # the members may only hide their quorum
     if not isinstance(step, Question):
         return step
     if not repairs:
