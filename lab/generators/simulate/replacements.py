@@ -25,7 +25,7 @@ from cryptography.hazmat.primitives.kdf import scrypt
 import etcdpilot
 from etcdpilot.applying import outside_signer
 from etcdpilot.console.repair.heartbeat import Heartbeat
-from etcdpilot.etcd import cluster_connection, connections, fast_stream, v2_api
+from etcdpilot.etcd import connections, dialer, fast_stream, v2_api
 from etcdpilot.hosts import consumer_host, install, ssh, wal_extent
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.kube import api_factory, port_forward
@@ -65,7 +65,7 @@ LONGEST_PAUSE = 8.0
 # Their results are kept, only for speed: they depend on nothing but their arguments.
 PURE = (
     process_options.canonical,
-    cluster_connection.client_hello,
+    dialer.client_hello,
     cluster_file.interpret,
     certificate_parser.read_certificates,
     certificate_parser.load_certificates,

@@ -10,6 +10,9 @@ In a file, `[CURE]` has what its entries `[CURE.ID]` share. The keys are the fie
 A phrase consists of whole words, in either case. `…` is any text, `{}` a word to keep, `{…}` a text
 to keep, and `$` the end. In advice, `etcdpilot …` in backticks is a `Command`.
 `does` names the `Act`s that `todo` asks a person to do by hand, such as "stop set_aside".
+
+A harmless entry says in `harmless_if` when it is harmless, and in `todo` what to do otherwise.
+An entry without phrases is reached through `becomes`, or from `line_context.py`.
 """
 
 from __future__ import annotations
@@ -70,6 +73,9 @@ class CatalogEntry:
     is_step: bool = False  # it is normal, and a fault only as long as `until` does not follow
     is_symptom: bool = False  # many causes end in it, so any other message says more
     by_probes: bool = False  # a member also logs it when it refuses one of etcdpilot's checks
+    harmless_if: str = ""  # a clause
+    becomes: str = ""  # the entry that it is if one process logs it for more than `after_minutes`
+    after_minutes: int = 0
 
     def can_follow(self, cause: CatalogEntry) -> bool:
         names = {cause.id, cause.cure, cause.kind.name.lower()}
@@ -113,6 +119,8 @@ def take_phrases(keys: dict[str, Any]) -> tuple[tuple[int, str], ...]:
 
 def parse_entry(name: str, cure: str, keys: dict[str, Any]) -> CatalogEntry:
     todo = keys.pop("todo")
+    if condition := keys.get("harmless_if"):
+        todo = f"Nothing, if {condition}. Otherwise {todo}"
     acts = [Act[each.upper()] for each in keys.pop("does", "").split()]
     return CatalogEntry(
         id=name,

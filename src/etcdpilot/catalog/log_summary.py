@@ -4,13 +4,15 @@ import re
 from collections.abc import Iterable
 from dataclasses import replace
 from datetime import UTC, datetime
-from itertools import combinations
+from itertools import islice
 
 from etcdpilot.catalog.entry import MessageKind, entries
+from etcdpilot.catalog.line_context import LineContext
 from etcdpilot.catalog.lookup import LONGEST, Match, recognise, recognise_part
-from etcdpilot.catalog.tally import NEAR, PROBES, MessageTally
+from etcdpilot.catalog.own_probes import ROUTINE_PROBES, with_callers
+from etcdpilot.catalog.tally import NEAR, KnownLine, MessageTally, RefusedCaller
 from etcdpilot.libs.log_formats import Envelope, LogRecord, parse_record, unwrap, whole_entries
-from etcdpilot.libs.log_times import LogTime, parse_time
+from etcdpilot.libs.log_times import parse_time
 from etcdpilot.libs.systemd_failures import failure_in
 
 VARIANTS = 10  # of one entry, or of unknown lines at one level; the last one takes all further ones
@@ -38,8 +40,9 @@ COMMON_CURES = (
 ABOUT_ETCD = re.compile(r"etcd|:23[789]\d|data ?store|transport: |command failed|session", re.I)
 OTHER_SERVICE = re.compile(r"\[talos\]|:(?:6443|9345|102\d\d|5432|8008)\b|to upstream")
 OTHER_PORT = re.compile(r"dial tcp \S{1,255}:(?:644[34]|9345|102\d\d):")
+VICTIM = re.compile(r"(?:Kill(?:ed)? process \d+ \(|oom-kill:\S{1,2000},task=)(\w+)")
 SYSTEMD = re.compile(r"(?:Start|Stopp)(?:ing|ed) (?!task)|\S+\.service: |-- |\[WARNING\] Depr")
-ROUTINE_PROBES = ("no-client-certificate", "gateway-common-name")
+REFUSALS = 1000  # that are judged together
 SAMPLE = 300  # lines
 REFUSED = re.compile(r"rejected connection(?: on (client|peer))?|ignoring common name")
 OF_UNIT = re.compile(
@@ -65,30 +68,25 @@ class LogSummary:
         self._is_continued = False
         self._variants: dict[str, dict[str, MessageTally]] = {}
         self._tallies: list[MessageTally] = []
+        self._context = LineContext()
+        self._refusals: list[KnownLine] = []
         for line, length in whole_entries(lines):
             self._read(line)
             self.lines += length
             if len(self.sample) < SAMPLE:
                 self.sample.append(line[:LONGEST])
-        self._find_frequent_probes()
-
-    def _find_frequent_probes(self) -> None:
-        """Recognize `doctor --watch`: each check causes one refusal of each routine kind."""
-        routine = [x for x in self._tallies if x.refused and x.entry.id in ROUTINE_PROBES]
-        for one, other in combinations(routine, 2):
-            if one.count > PROBES and abs(one.count - other.count) <= 2 * len(one.sources):
-                one.is_probe = other.is_probe = True
+        self._count_refusals()
+        for tally in self._tallies:
+            tally.escalate_if_lasting()
 
     def take_as_excerpt(self) -> None:
         """Count refusals that fill a log up to its end: a paste is too short for their rate."""
         for tally in self._tallies:
+            if tally.caller is not RefusedCaller.ANY_CHECK or tally.entry.id in ROUTINE_PROBES:
+                continue
             is_recent = all(x.last.seconds_after(tally.last) < NEAR for x in self._tallies)
-            if (
-                is_recent
-                and tally.count * 10 >= self.lines
-                and tally.entry.id not in ROUTINE_PROBES
-            ):
-                tally.is_probe = False
+            if is_recent and tally.count * 10 >= self.lines:
+                tally.caller = RefusedCaller.OTHER
 
     def count_of(self, *entry_ids: str) -> int:
         return sum(each.count for each in self._tallies if each.entry.id in entry_ids)
@@ -123,7 +121,7 @@ class LogSummary:
         # Such as source code in a traceback, or etcd's list of its options.
         is_indented = not record.form and (envelope.text if envelope.time else line)[:1].isspace()
         if match and not (is_indented and match.entry.kind in SAYS_LITTLE):
-            self._count(match, record, envelope)
+            self._note(match, record, envelope)
 
     def _match(self, record: LogRecord) -> Match | None:
         is_etcds = record.form in OWN_FORMATS or SYSTEMD.match(record.words)
@@ -143,14 +141,35 @@ class LogSummary:
             return Match(entries()["unknown"], (), is_fallback=True)
         return None
 
-    def _count(self, match: Match, record: LogRecord, envelope: Envelope) -> None:
-        entry, time = match.entry, parse_time(record.time[:40], self._now)
+    def _note(self, match: Match, record: LogRecord, envelope: Envelope) -> None:
+        time, source = parse_time(record.time[:40], self._now), envelope.source[:100]
         if self._since and time.at and not time.lacks and time.at < self._since:
             return
-        peer = PEER.search(envelope.text) if "peer-active" in (entry.id, entry.until) else None
-        origin = (envelope.source[:100], peer[1] if peer else "")
-        counted = self._tally_for(match, record, time)
-        counted.add(time, origin, envelope.text[:LONGEST])
+        refusal = REFUSED.search(record.words)
+        refused = (refusal[1] or "caller") if refusal else ""
+        texts = record.words[:LONGEST], envelope.text[:LONGEST]
+        for meaning in self._context.meanings(match, record, source, time):
+            line = KnownLine(meaning, self.lines + 1, *texts, record.level, time, source, refused)
+            if refused and not (self.is_message or meaning.entry.until):
+                self._refusals.append(line)
+            else:
+                self._count(line)
+        if len(self._refusals) >= REFUSALS:
+            self._count_refusals(keep=REFUSALS // 10)
+
+    def _count_refusals(self, keep: int = 0) -> None:
+        """Whose a refusal is may show only in the next lines, so the last ones can be kept."""
+        done = len(self._refusals) - keep
+        for line, caller in islice(with_callers(self._refusals), done):
+            self._count(line, caller)
+        del self._refusals[:done]
+
+    def _count(self, line: KnownLine, caller: RefusedCaller = RefusedCaller.OTHER) -> None:
+        entry, time = line.match.entry, line.time
+        peer = PEER.search(line.text) if "peer-active" in (entry.id, entry.until) else None
+        origin = (line.source, peer[1] if peer else "")
+        counted = self._tally_for(line, caller)
+        counted.add(time, origin, line.text)
         for ending in self._variants.get(counted.until, {}).values():
             # Talos lists its events by age, with the newest first.
             if time.lacks == "date" and ending.last.seconds_after(time) > 0:
@@ -158,13 +177,14 @@ class LogSummary:
         for tally in self._tallies if entry.at_info else ():
             if tally.until == entry.id:
                 tally.end(time, origin)
+            if entry.id == "begins":
+                tally.began.pop(line.source, None)
 
-    def _tally_for(self, match: Match, record: LogRecord, time: LogTime) -> MessageTally:
-        entry, refusal = match.entry, REFUSED.search(record.words)
-        refused = (refusal[1] or "caller") if refusal else ""
-        group, variant = entry.id, match.sentence + refused
+    def _tally_for(self, line: KnownLine, caller: RefusedCaller) -> MessageTally:
+        match, entry = line.match, line.match.entry
+        group, variant = entry.id, match.sentence + line.refused + caller.name
         if entry.kind is MessageKind.UNKNOWN:
-            group, variant = f"level {record.level}", VARYING.sub("", record.words[:300])[:150]
+            group, variant = f"level {line.level}", VARYING.sub("", line.words[:300])[:150]
         variants = self._variants.setdefault(group, {})
         if variant not in variants and len(variants) >= VARIANTS:
             variant = "…"
@@ -172,13 +192,20 @@ class LogSummary:
         if variant not in variants:
             until = entry.until or ("serves" if entry.cure == "no-answer" else "")
             tally = MessageTally(
-                match, record.words, self.lines + 1, until, record.level, refused, time, time
+                match,
+                line.words,
+                line.number,
+                until,
+                line.level,
+                line.refused,
+                line.time,
+                line.time,
             )
-            tally.is_probe = bool(refused) and entry.by_probes and not self.is_message
+            tally.caller = caller
             variants[variant] = tally
             self._tallies.append(tally)
         tally = variants[variant]
-        if record.level == "fatal":
+        if line.level == "fatal":
             tally.level, tally.until = "fatal", tally.until or "serves"
         return tally
 
@@ -208,6 +235,8 @@ def match_at_info(words: str, *, neighbours: bool = False) -> Match | None:
 
 def is_about_another(match: Match, record: LogRecord) -> bool:
     """Tell whether a neighbour reports a common error, such as a missing file, and not of etcd."""
+    if match.entry.id == "out-of-memory" and (victim := VICTIM.search(record.words)):
+        return not victim[1].startswith(("etcd", "k3s", "milvus"))
     if match.entry.cure == "no-answer" and OTHER_PORT.search(record.words):
         return match.is_fallback
     is_neighbours = record.form in NEIGHBOURS_FORMATS or OTHER_SERVICE.search(record.words)

@@ -4,17 +4,35 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass, field
+from enum import Enum, auto
+from typing import NamedTuple
 
-from etcdpilot.catalog.entry import CatalogEntry, MessageKind
+from etcdpilot.catalog.entry import CatalogEntry, MessageKind, entries
 from etcdpilot.catalog.lookup import Match
 from etcdpilot.libs.log_times import LogTime
 
 SOURCES = 100
 NEAR = 300  # seconds between a cause and its consequence
 PAUSE = 60  # seconds without a line, after which another episode begins
-PROBES = 10  # refusals in a minute; a real peer or client retries more often
 REMOTE_HOST = re.compile(r"(?<![\d.])(?!127\.|0\.)(\d+\.\d+\.\d+\.\d+|\[\w+:[\w:]+\]):\d")
 NOT_CONNECTED = re.compile(r"connect: |dial tcp \S+ i/o timeout")
+
+
+class RefusedCaller(Enum):
+    OWN = auto()  # provably one of etcdpilot's checks
+    ANY_CHECK = auto()  # no more than checks leave in a log
+    OTHER = auto()
+
+
+class KnownLine(NamedTuple):
+    match: Match
+    number: int
+    words: str  # its message and its error
+    text: str  # also its other fields
+    level: str
+    time: LogTime
+    source: str
+    refused: str
 
 
 @dataclass(slots=True)
@@ -32,11 +50,19 @@ class MessageTally:
     last: LogTime
     count: int = 0
     episodes: int = 1
-    is_probe: bool = False  # no more than etcdpilot's own checks leave in a log
+    caller: RefusedCaller = RefusedCaller.OTHER
     sources: set[str] = field(default_factory=set)
     hosts: set[str] = field(default_factory=set)  # the addresses that its lines name
     lasting: dict[tuple[str, str], LogTime] = field(default_factory=dict)
-    _recent: dict[str, list[LogTime]] = field(default_factory=dict)
+    began: dict[str, LogTime] = field(default_factory=dict)  # by source, since its last start
+
+    @property
+    def is_probe(self) -> bool:
+        return self.caller is not RefusedCaller.OTHER
+
+    @property
+    def seconds(self) -> float:
+        return self.last.seconds_after(self.first)
 
     @property
     def entry(self) -> CatalogEntry:
@@ -72,7 +98,7 @@ class MessageTally:
         says_little = (is_remark, self.kind is MessageKind.GENERIC, self.entry.is_symptom)
         is_vague = self.match.is_fallback or self.entry.is_step
         is_ending = self.level == "fatal" and not is_vague
-        return (*standing, *says_little, not is_ending, self.kind.value, is_vague)
+        return (*standing, *says_little, not is_ending, self.kind.value, is_vague, self.line)
 
     def can_follow(self, cause: MessageTally) -> bool:
         if cause.is_probe or cause.is_leftover or self.is_over != cause.is_over:
@@ -108,10 +134,16 @@ class MessageTally:
             self.lasting[origin] = time
         if len(self.hosts) < SOURCES and self.kind is not MessageKind.UNKNOWN:
             self.hosts.update(REMOTE_HOST.findall(text))
-        if self.is_probe:
-            recent = self._recent.setdefault(origin[0], [])
-            recent.append(time)
-            self.is_probe = len(recent) <= PROBES or abs(time.seconds_after(recent.pop(0))) > PAUSE
+        if self.entry.becomes:
+            self.began.setdefault(origin[0], time)
+
+    def escalate_if_lasting(self) -> None:
+        """Change its meaning if one process has logged it for too long."""
+        ends = ((self.began.get(source, last), last) for (source, _), last in self.lasting.items())
+        if self.entry.becomes and self.count > 1:
+            seconds = max((last.seconds_after(first) for first, last in ends), default=0)
+            if seconds > 60 * self.entry.after_minutes:
+                self.match = Match(entries()[self.entry.becomes], (), is_fallback=False)
 
     def end(self, time: LogTime, origin: tuple[str, str]) -> None:
         if time.seconds_after(self.lasting.get(origin, time)) >= 0:

@@ -26,7 +26,8 @@ def explain(call: Invocation, code: str | None) -> None:
     argument, list all codes.
 
     FILE is a log of etcd, Kubernetes, k3s, Talos, Patroni or another client, and - is standard
-    input. Causes come first. The exit code is 1 if an error or a warning is unknown."""
+    input. It may be compressed with gzip, and have up to 1 GiB of text. Causes come first. The exit
+    code is 1 if an error or a warning is unknown."""
     if code and (not CODE.fullmatch(code) or os.path.lexists(code)):
         explain_messages(call, code)
         return
@@ -47,7 +48,7 @@ def explain_messages(call: Invocation, text: str) -> None:
     from etcdpilot.catalog.log_summary import LogSummary
     from etcdpilot.console.explanations import find_code
     from etcdpilot.console.log_explanations import show_summary
-    from etcdpilot.files.user_files import read_log
+    from etcdpilot.files.log_files import read_log
 
     if os.path.lexists(text) or PATH.fullmatch(text):
         summary = LogSummary(read_log(text))

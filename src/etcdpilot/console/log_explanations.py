@@ -12,10 +12,11 @@ from etcdpilot.catalog.log_summary import COMMON_CURES, LogSummary
 from etcdpilot.catalog.programs import LoggingProgram, program_of
 from etcdpilot.catalog.right_values import right_value
 from etcdpilot.catalog.safe_lines import safe_line
-from etcdpilot.catalog.tally import MessageTally
+from etcdpilot.catalog.tally import MessageTally, RefusedCaller
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.advice import UNSELECTED, Advice, remedy_fields
 
+NO_CAUSES = (MessageKind.HARMLESS, MessageKind.UNKNOWN)
 SUBJECT = re.compile(r"^((?:one of |an internal check of )?)it(s)?\b")
 
 
@@ -28,11 +29,13 @@ def show_summary(summary: LogSummary, *, as_json: bool) -> bool:
     unknown = sum(x.count for x in tallies if x.kind is MessageKind.UNKNOWN)
     unknown -= sum(x.count for x in tallies if x.is_aside and not summary.is_message)
     unknown = unknown if is_log else summary.lines
-    if summary.lines > 1:
-        tallies = [x for x in tallies if is_worth_showing(x, summary)]
+    omitted = [x for x in tallies if not is_worth_showing(x, summary)]
+    tallies = [x for x in tallies if is_worth_showing(x, summary)]
+    harmless = [x for x in omitted if x.entry.cure != "events" and not x.is_probe]
     if as_json:
         messages = [tally_document(each, tallies, program) for each in tallies]
         document = {"lines": summary.lines, "unknown_lines": unknown, "messages": messages}
+        document["harmless"] = [tally_document(each, [], program) for each in harmless]
         click.echo(json.dumps(document, indent=2))
     elif tallies:
         known = [x for x in tallies if not x.is_leftover]
@@ -44,6 +47,8 @@ def show_summary(summary: LogSummary, *, as_json: bool) -> bool:
         verdict = "No known fault" if is_log else "Unknown: no message of etcd or its clients"
         click.echo(f"{verdict} was found. Lines read: {summary.lines}")
         click.echo(wrapped("", program.advice_for(all_entries()["nothing"])))
+    if harmless and not as_json and all(x.kind in NO_CAUSES or x.is_probe for x in tallies):
+        click.echo("\n   ".join(harmless_lines(harmless)))
     return is_log and not unknown
 
 
@@ -51,6 +56,10 @@ def is_worth_showing(tally: MessageTally, summary: LogSummary) -> bool:
     """A harmless line is the answer if most of the log consists of it, or if it was the end."""
     if tally.kind is not MessageKind.HARMLESS or tally.entry.is_step:
         return True
+    if tally.entry.cure == "unusual-starts":
+        return True
+    if summary.lines == 1:
+        return tally is summary.ordered()[0]
     if tally.entry.id == "elected":
         starts = max(len(tally.sources), summary.count_of("begins"))
         return tally.count > 2 * (starts + summary.count_of("stops"))  # each logs up to two
@@ -73,6 +82,14 @@ def leftover_lines(
         yield wrapped("   ", "What to do: " + advice_for(tallies[0], program)).lstrip()
 
 
+def harmless_lines(tallies: list[MessageTally]) -> Iterator[str]:
+    yield click.style("\nThese lines are harmless under a condition:", bold=True)
+    for tally in tallies:
+        more = f" and {tally.count - 1} more" if tally.count > 1 else ""
+        yield f"Line {tally.line}{more}: {safe_line(tally.example)}"
+        yield f"  Harmless if {tally.entry.harmless_if}."
+
+
 def heading_of(tally: MessageTally) -> str:
     """Name the subject. Any program can miss a file, or hit a limit of its host."""
     subject = "the program" if tally.entry.cure in COMMON_CURES else "the member"
@@ -92,6 +109,8 @@ def tally_document(
         "count": tally.count,
         "first": tally.first.text or None,
         "last": tally.last.text or None,
+        "seconds": tally.seconds,
+        "harmless_if": tally.entry.harmless_if or None,
         "sources": sorted(filter(None, tally.sources)),
         "over": tally.is_over,
         "probe": tally.is_probe,
@@ -106,7 +125,7 @@ def tally_lines(
 ) -> Iterator[str]:
     number = f"{tallies.index(tally) + 1}. " if len(tallies) > 1 else ""
     label = "over" if tally.is_over else tally.kind.name.lower()
-    if tally.is_probe or (label == "harmless" and tally.entry.todo != "Nothing."):
+    if tally.is_probe or label == "harmless":
         label = "notice"
     yield click.style(wrapped(f"{number}{label}: ", heading_of(tally)), bold=True)
     if summary.lines > 1:
@@ -120,6 +139,9 @@ def tally_lines(
         yield safe_line(", ".join(filter(None, facts)))
     if tally.is_over:
         yield f"A later line shows that {all_entries()[tally.until].meaning}."
+    if tally.caller is RefusedCaller.OWN:
+        yield "These lines come from etcdpilot's own checks."
+        return
     if tally.is_probe:
         yield "Checks such as etcdpilot's own leave a few of these lines."
     if causes := [str(n) for n, each in enumerate(tallies, 1) if tally.can_follow(each)]:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import ssl
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import field, replace
@@ -11,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.etcd import dialer
+from etcdpilot.etcd.dialer import answer_to, client_hello
 from etcdpilot.etcd.endpoints import HTTP2_GREETING, Endpoint
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.libs.values import dataclass
@@ -300,31 +300,3 @@ async def speaks_tls(endpoint: Endpoint, seconds: float) -> bool | None:
         if greeted is not None and await answer_to(HTTP2_GREETING, endpoint, seconds)
         else None
     )
-
-
-def client_hello(endpoint: Endpoint) -> bytes:
-    """What a TLS client sends first."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # loads no authorities, which takes time
-    outgoing = ssl.MemoryBIO()
-    with suppress(ssl.SSLWantReadError):
-        context.wrap_bio(
-            ssl.MemoryBIO(), outgoing, server_hostname=endpoint.name or endpoint.host
-        ).do_handshake()
-    return outgoing.read()
-
-
-async def answer_to(request: bytes, endpoint: Endpoint, seconds: float) -> bytes | None:
-    """The first byte of the answer, or nothing if the connection was closed; None without a
-    listener or an answer."""
-    try:
-        async with asyncio.timeout(seconds + dialer.opening_seconds()):
-            reader, writer = await dialer.connect(endpoint.host, endpoint.port)
-            try:
-                writer.write(request)
-                return await reader.read(1)
-            finally:
-                writer.transport.abort()
-    except ConnectionResetError:
-        return b""
-    except (TimeoutError, OSError):
-        return None

@@ -123,7 +123,7 @@ class Connection:
         async with open_channel(self.endpoint, self._tls) as direct:
             if await final_state(direct) is not grpc.ChannelConnectivity.TRANSIENT_FAILURE:
                 return not_sent(self.endpoint, WORKS_NOW)
-        from etcdpilot.etcd.tls_relay import TlsRelay
+        from etcdpilot.etcd.tls_relay import TlsRelay, sign_failed_handshakes
 
         tls = self._tls or Tls()
         name = self.endpoint.name or tls.server_name or self.endpoint.host
@@ -135,7 +135,9 @@ class Connection:
         async with AsyncExitStack() as unused:
             unused.callback(relay.close)
             channel = await unused.enter_async_context(open_channel(self.endpoint, tls, relay.path))
-            if await final_state(channel) is not READY or self.is_ready:
+            signing = sign_failed_handshakes(self.endpoint)
+            state, _ = await asyncio.gather(final_state(channel), signing)
+            if state is not READY or self.is_ready:
                 return not_sent(self.endpoint, WORKS_NOW)
             unused.pop_all()
         self._relays.append(relay)

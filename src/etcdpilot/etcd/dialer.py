@@ -9,13 +9,16 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import ssl
 import time
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from concurrent.futures import Future
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
+
+from etcdpilot.model.unreachable import PROBE_NAME
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.endpoints import Endpoint
@@ -96,6 +99,8 @@ async def connect(
     each."""
     if is_mute(host, port):
         raise TimeoutError
+    if options.get("server_hostname"):
+        options["server_hostname"] = name_to_send(options["ssl"], options["server_hostname"])
     if forward := forward_to(host, port):
         return await asyncio.open_connection(sock=await forward.open(), **options)
     if not DETOURS:
@@ -142,3 +147,38 @@ def near(endpoint: Endpoint) -> Endpoint:
     if address is None:
         return endpoint
     return replace(endpoint, host=address[0], port=address[1], name=certified_name(endpoint))
+
+
+def name_to_send(context: ssl.SSLContext, name: str) -> str:
+    """Sign a probe that checks no certificate, so that `doctor` finds it in the member's log. A DNS
+    name stays, because a proxy may route by it."""
+    is_direct = name == "localhost" or ":" in name or name.replace(".", "").isdigit()
+    return PROBE_NAME if is_direct and context.verify_mode == ssl.CERT_NONE else name
+
+
+def client_hello(endpoint: Endpoint) -> bytes:
+    """What a TLS client sends first."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # loads no authorities, which takes time
+    outgoing = ssl.MemoryBIO()
+    with suppress(ssl.SSLWantReadError):
+        context.wrap_bio(
+            ssl.MemoryBIO(), outgoing, server_hostname=endpoint.name or endpoint.host
+        ).do_handshake()
+    return outgoing.read()
+
+
+async def answer_to(request: bytes, endpoint: Endpoint, seconds: float) -> bytes | None:
+    """The first byte of the answer, or nothing if the connection was closed; None without a
+    listener or an answer."""
+    try:
+        async with asyncio.timeout(seconds + opening_seconds()):
+            reader, writer = await connect(endpoint.host, endpoint.port)
+            try:
+                writer.write(request)
+                return await reader.read(1)
+            finally:
+                writer.transport.abort()
+    except ConnectionResetError:
+        return b""
+    except (TimeoutError, OSError):
+        return None

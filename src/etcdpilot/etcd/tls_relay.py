@@ -15,10 +15,12 @@ import ssl
 import tempfile
 import threading
 from contextlib import ExitStack, suppress
+from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.etcd import dialer
 from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.model.unreachable import RELAY_NAME
 
 LONGEST_DIRECTORY = 70  # the path of a socket has at most 104 bytes on macOS
 PIECE = 256 * 1024
@@ -70,6 +72,11 @@ class TlsRelay:
             for task in tasks:
                 stack.callback(task.cancel)
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+
+
+async def sign_failed_handshakes(endpoint: Endpoint) -> None:
+    """Leave a line in the member's log, by which `doctor` knows whose gRPC has just failed."""
+    await dialer.answer_to(dialer.client_hello(replace(endpoint, name=RELAY_NAME)), endpoint, 1.0)
 
 
 async def pass_on(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

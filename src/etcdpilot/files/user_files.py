@@ -29,7 +29,6 @@ from etcdpilot.model.inputs import CLUSTER_FILE, SECRET, InputKind
 STANDARD_INPUT = "-"  # as a `str`; a `Path` is always a file
 Source = Path | str
 HEAD, PIECE = 16, 1 << 18  # bytes: enough to know the encoding, and how many are read at once
-LOG_LINE = 1 << 14  # characters
 
 
 class UnreadableFile(SpecError):
@@ -129,33 +128,6 @@ def read_lines(file: BinaryIO, source: Source, kind: InputKind) -> Iterator[tupl
         raise NotATextFile(name, wrongly_encoded(number + 1, error.encoding)) from None
     except NotText as error:
         raise NotATextFile(name, error) from None
-
-
-def read_log(source: Source) -> Iterator[str]:
-    """Read the lines of a log, which may be compressed. Long lines are cut, and the zeros and
-    broken characters that a crash leaves do no harm."""
-    import gzip
-    import zlib
-
-    with opened(source) as file:
-        stream = io.BufferedReader(cast(io.RawIOBase, file))
-        try:
-            if stream.peek(HEAD).startswith(b"\x1f\x8b"):
-                stream = io.BufferedReader(cast(io.RawIOBase, gzip.open(stream)))  # noqa: SIM115
-            head = stream.peek(HEAD)[: 2 * HEAD]
-            _, encoding = encoding_of(head)
-            if encoding == "utf-8" and b"\0" in head.lstrip(b"\0"):
-                raise binary()
-            text = io.TextIOWrapper(stream, encoding, "replace")
-            is_beginning = True
-            while piece := text.readline(LOG_LINE):
-                if is_beginning:
-                    yield piece.strip("\0\n")
-                is_beginning = piece.endswith("\n") or not piece.strip("\0")
-        except NotText as error:
-            raise NotATextFile(name_of(source), error) from None
-        except (EOFError, zlib.error) as error:
-            raise OSError("Its compressed data is cut off or damaged") from error
 
 
 def read_some(file: BinaryIO) -> bytes:

@@ -3,7 +3,7 @@ the format of the program."""
 
 import json
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from functools import cache
 from typing import Any, NamedTuple
 
@@ -12,11 +12,13 @@ TIME = r"\d{4}[-/]\d\d[-/]\d\d[T ][\d:.,]+(?:Z|[+-]\d\d:?\d\d)?"
 JOURNAL_TIME = rf"{TIME}|\w+ {TIME} \w+|\S+ +\d+ \d\d:[\d:.]+|\[ *[\d.]+\]|\d+\.\d+"
 PREFIX = re.compile(
     r"(?:\[pod/(?P<pod>[^/ ]+)/\S+\] |(?P<container>[\w.@-]+) +\| )?"
-    rf"(?:(?P<logged>{JOURNAL_TIME}) (?P<host>[a-zA-Z][\w.-]*) [\w.@/()-]+\[\d+\]: ?"
+    rf"(?:(?P<logged>{JOURNAL_TIME}) (?P<host>[a-zA-Z][\w.-]*) "
+    r"(?:[\w.@/()-]+\[\d+\]|kernel|etcd): ?"
     r"|(?P<stamp>\d{4}-\d\d-\d\dT\S+) (?:std(?:out|err) (?P<part>[FP]) ?)?)?"
 )
 STRING = r'"(?:[^"\\]|\\.)*+"'
 FIELD = re.compile(r'"([\w-]+)": ?"((?:[^"\\]|\\.)*+)')
+BOOLEAN = re.compile(r'"([\w-]+)": ?(true|false)')
 # k0s puts each line of its etcd into one of its own. A pager may have cut it off.
 K0S = re.compile(
     rf'time="[^"]*" level=\w+ msg=(?={STRING} component=etcd\b|"\{{\\"level)("(?:[^"\\]|\\.)*+)'
@@ -58,7 +60,8 @@ class LogRecord(NamedTuple):
     words: str  # the message and its error
     level: str  # fatal, error, warn or info; empty if the line has none
     time: str  # as the log has it
-    form: str = ""  # a key of FORMATS
+    form: str  # a key of FORMATS
+    fields: Mapping[str, Any]  # of a structured line
 
 
 def whole_entries(lines: Iterable[str]) -> Iterator[tuple[str, int]]:
@@ -117,35 +120,37 @@ def heads() -> dict[str, re.Pattern[str]]:
 
 def parse_record(envelope: Envelope) -> LogRecord:
     words, level, time, form = envelope.text, envelope.level, "", ""
+    fields: dict[str, Any] = {}
     for name, pattern in () if words.startswith("{") else heads().items():
         if head := pattern.match(words):
-            words = message_in(words[head.end() :], name)
+            words, fields = message_in(words[head.end() :], name)
             level, time, form = head["level"], head["time"] or "", name
             break
     if not form and "msg" in (fields := fields_of(words)):
         words, time, form = message_of(fields), str(fields.get("ts", "")), "zap"
         level = str(fields.get("level", level)).replace("dpanic", "panic")
     level = level and LEVELS.get(level[0].upper(), "info")
-    return LogRecord(words, level, envelope.time or time, form)
+    return LogRecord(words, level, envelope.time or time, form, fields)
 
 
-def message_in(text: str, form: str) -> str:
-    """Return the message and its error, without the other fields that follow it."""
+def message_in(text: str, form: str) -> tuple[str, dict[str, Any]]:
+    """Return the message with its error, and the fields that follow it."""
     if form == "etcdpilot" and (first := PAIR.search(text)):
         pairs = {name: value.strip('"').replace('\\"', '"') for name, value in PAIR.findall(text)}
-        return message_of(pairs | {"msg": text[: first.start()].rstrip()})
+        return message_of(pairs | {"msg": text[: first.start()].rstrip()}), pairs
     words, tab, rest = text.partition("\t{")
-    return message_of(fields_of("{" + rest) | {"msg": words}) if tab else words
+    fields = fields_of("{" + rest) if tab else {}
+    return message_of(fields | {"msg": words}), fields
 
 
 def fields_of(line: str) -> dict[str, Any]:
-    """Return the JSON object in a line. If it is cut off, return the strings that it still has."""
+    """Return the JSON object in a line. If it is cut off, return the texts that it still has."""
     if "{" not in line:
         return {}
     try:
         return dict(json.loads(line[line.index("{") :].rstrip(",]")))
     except (ValueError, RecursionError):
-        return dict(FIELD.findall(line))
+        return dict(BOOLEAN.findall(line) + FIELD.findall(line))
 
 
 def message_of(fields: dict[str, Any], *others: str) -> str:

@@ -3,7 +3,7 @@ is generated from this table."""
 
 from etcdpilot.libs.values import dataclass
 
-KIB, MIB = 2**10, 2**20
+KIB, MIB, GIB = 2**10, 2**20, 2**30
 
 
 @dataclass(frozen=True, slots=True)
@@ -21,6 +21,8 @@ class InputKind:
 
     @property
     def largest_text(self) -> str:
+        if self.largest >= GIB:
+            return f"{self.largest // GIB} GiB"
         return f"{self.largest // MIB} MiB" if self.largest >= MIB else f"{self.largest // KIB} KiB"
 
     @property
@@ -57,5 +59,6 @@ CFSSL_JSON = InputKind("a JSON file for cfssl", MIB, "`pki gencert`, `pki sign`"
 CONFD_TOML = InputKind("a TOML file of confd", 256 * KIB, "`confd.toml`, `conf.d/`", 100)
 CONFD_TEMPLATE = InputKind("a template of confd", 4 * MIB, "`templates/`")
 LINTED_FILE = InputKind("a file to check", 10 * MIB, "`lint`", 100)
+LOG_FILE = InputKind("a log, after decompression", GIB, "`explain`")
 
 INPUT_KINDS = tuple(each for each in globals().values() if isinstance(each, InputKind))

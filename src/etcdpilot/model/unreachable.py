@@ -2,6 +2,10 @@
 
 from enum import Enum
 
+# etcd logs the server name of a TLS handshake that it refuses. These tell that it was ours.
+PROBE_NAME = "probe.etcdpilot.invalid"
+RELAY_NAME = "relay.etcdpilot.invalid"  # so were those of gRPC just before it
+
 
 class NoAnswer(Enum):
     """The causes that `doctor` and the planner tell apart."""

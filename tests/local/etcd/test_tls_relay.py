@@ -12,6 +12,9 @@ import pytest
 
 from etcdpilot import Client, SyncClient, Tls
 from etcdpilot.applying.own_certificate import require_no_lockout
+from etcdpilot.catalog.entry import MessageKind
+from etcdpilot.catalog.log_summary import LogSummary
+from etcdpilot.catalog.tally import RefusedCaller
 from etcdpilot.etcd.channels import open_channel
 from etcdpilot.etcd.cluster_connection import ClusterConnection, TlsCredentials
 from etcdpilot.etcd.connections import final_state
@@ -54,7 +57,10 @@ async def test_it_works_for_the_ca_the_server_and_the_client(tmp_path, kind, rel
                     await asyncio.gather(*(client.put(x, bytes(300_000)) for x in "abc"))
                     assert (await client.get("a")).value == bytes(300_000)
             Pair(kind, "etcd", ca).write(tmp_path, "server")
+        logged = LogSummary(cluster.members["a"].log.splitlines()).ordered()
     until(lambda: not relays())
+    refusals = [x for x in logged if x.refused and x.kind is not MessageKind.HARMLESS]
+    assert [x.example for x in refusals if x.caller is not RefusedCaller.OWN] == []
 
 
 async def test_a_watch_outlasts_a_restart_and_the_sync_client_works(tmp_path):

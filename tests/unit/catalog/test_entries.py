@@ -112,3 +112,10 @@ def test_every_message_in_the_sources_has_an_entry(release):
     assert [each.template for each in messages if not recognise(each.sample)] == []
     for_clients = [recognise(x.sample) for x in messages if x.file.parent.name == "rpctypes"]
     assert MessageKind.GENERIC not in {each.entry.kind for each in for_clients}
+
+
+def test_every_harmless_entry_says_when_it_is_harmless():
+    for entry in ENTRIES:
+        assert bool(entry.harmless_if) == (entry.kind is MessageKind.HARMLESS), entry.id
+        assert entry.harmless_if in str(entry.todo)
+        assert not entry.becomes or (entry.becomes in entries() and entry.after_minutes)

@@ -16,7 +16,14 @@ import etcdpilot
 from etcdpilot.files import user_files
 from etcdpilot.libs.saved_text import changed_lines, saved_like, text_of
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.inputs import CFSSL_JSON, CONFD_TOML, EXPORT_LINE, INPUT_KINDS, LINTED_FILE
+from etcdpilot.model.inputs import (
+    CFSSL_JSON,
+    CONFD_TOML,
+    EXPORT_LINE,
+    INPUT_KINDS,
+    LINTED_FILE,
+    LOG_FILE,
+)
 from lab.support.samples.saved_forms import TEXTS
 
 PACKAGE = Path(etcdpilot.__file__).parent
@@ -127,7 +134,10 @@ def test_what_is_no_text_is_refused_with_file_cause_and_cure(saved, cause, cure)
         assert cure in caught.value.remedy
 
 
-@pytest.mark.parametrize("kind", INPUT_KINDS, ids=lambda kind: kind.noun)
+READ_WHOLE = [kind for kind in INPUT_KINDS if kind is not LOG_FILE]  # see test_log_files.py
+
+
+@pytest.mark.parametrize("kind", READ_WHOLE, ids=lambda kind: kind.noun)
 def test_a_file_without_an_end_is_refused_with_the_limit(kind):
     with pytest.raises(SpecError, match=f"/dev/zero is too large to be .*\n.*{kind.largest_text}"):
         user_files.read_bytes("/dev/zero", replace(kind, trusted_as=""))

@@ -10,6 +10,7 @@ from datetime import datetime
 
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.etcd.dialer import opening_seconds
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.errors import SpecError
@@ -44,7 +45,7 @@ from etcdpilot.observing.certificates.verdicts import (
 )
 from etcdpilot.observing.members.member_status import ask
 from etcdpilot.observing.members.membership import membership
-from etcdpilot.observing.probes.handshake import HandshakeTarget, shake_hands
+from etcdpilot.observing.probes.handshake import HandshakeTarget, served_chain
 from etcdpilot.observing.probes.served_certificates import PORTS
 from etcdpilot.pki.certificate_parser import chain_or_nothing, key_matches, read_certificate
 from etcdpilot.pki.checks import CertificateContext
@@ -290,12 +291,16 @@ async def look_at_listeners(
         targets[member.name, Purpose.SERVER.value] = HandshakeTarget(
             f"https://{endpoint.address}", trusted, server_name=name
         )
-        targets[member.name, Purpose.PEER.value] = HandshakeTarget(
-            member.advertise_peer_urls[0], trusted
-        )
-    met = await asyncio.gather(*map(shake_hands, targets.values()))
-    return {
-        place: read_certificate(answer.chain[0])
-        for place, answer in zip(targets, met, strict=True)
-        if answer.chain
-    }
+        peer = HandshakeTarget(member.advertise_peer_urls[0], trusted)
+        if peer.encrypted:
+            targets[member.name, Purpose.PEER.value] = peer
+    chains = await asyncio.gather(*map(chain_in_time, targets.values()))
+    shown = zip(targets, chains, strict=True)
+    return {place: read_certificate(chain[0]) for place, chain in shown if chain}
+
+
+async def chain_in_time(target: HandshakeTarget) -> tuple[bytes, ...]:
+    try:
+        return await asyncio.wait_for(served_chain(target), 3.0 + opening_seconds())
+    except TimeoutError:
+        return ()

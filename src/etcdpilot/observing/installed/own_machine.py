@@ -12,7 +12,7 @@ from pathlib import Path
 
 from etcdpilot.etcd import dialer
 from etcdpilot.etcd.auto_tls import IN_DATA_DIRECTORY, uses_auto_tls
-from etcdpilot.etcd.cluster_connection import client_hello
+from etcdpilot.etcd.dialer import client_hello
 from etcdpilot.etcd.endpoints import DEFAULT_PORT, HTTP2_GREETING, Endpoint, is_endpoint
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.hosts.this_machine import LocalMachine

@@ -9,8 +9,8 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.etcd.cluster_connection import ClusterConnection, answer_to, client_hello
-from etcdpilot.etcd.dialer import is_opaque
+from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.etcd.dialer import answer_to, client_hello, is_opaque
 from etcdpilot.etcd.endpoints import HTTP2_GREETING, Endpoint
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.libs.identifiers import as_hex

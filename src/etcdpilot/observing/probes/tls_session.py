@@ -41,6 +41,7 @@ class TlsSession:
         self._reader, self._writer = reader, writer
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._early = b""  # received before the first request
+        server_name = dialer.name_to_send(context, server_name)
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_hostname=server_name)
 
     @property
