@@ -13,6 +13,7 @@ LARGE_ANSWER, MANY_KEYS = 4_000_000, 5000
 OLD_RESULT = re.compile(r' with result "([^"]*)" took too long \((\S+)\) to execute$')
 ANSWER = re.compile(r"range_response_count:(\d{1,12}) size:(\d{1,12})")
 DURATION = re.compile(r"(?:(\d{1,6})m)?(\d{1,9}(?:\.\d+)?)(m?s)")
+OWN_HOST = re.compile(r"localhost|127\.0\.|0\.0\.0\.0|\[::1?\]|/:")
 NEVER_HARMLESS = ("certificates", "dns", "other-clusters")
 
 
@@ -45,11 +46,7 @@ class LineContext:
             self._elected[source] = time
         elif name == "serves" and source in self._started:
             self._start(source, time, has_data=True)
-        elif match.entry.kind is MessageKind.HARMLESS and "error" in record.fields:
-            error = recognise(str(record.fields["error"]))
-            if error and error.entry.cure in NEVER_HARMLESS:
-                return [error]
-        return [match]
+        return [by_fields(match, record) or match]
 
     def _why_slow(self, record: LogRecord, source: str, time: LogTime) -> Match | None:
         error, answer, took = (str(record.fields.get(x, "")) for x in ("error", "response", "took"))
@@ -93,6 +90,20 @@ class LineContext:
         if former and directory and former != directory:
             return [meaning("other-data-dir", former, directory)]
         return [meaning("data-vanished")]
+
+
+def by_fields(match: Match, record: LogRecord) -> Match | None:
+    name, fields = match.entry.id, record.fields
+    if name == "buffer-full" and str(fields.get("remote-peer-active")).lower() == "false":
+        return meaning("peer-inactive")
+    if name == "refused-locally":
+        target = str(fields.get("target", ""))
+        if re.search(r":\d", target) and not OWN_HOST.search(target):
+            return meaning("localhost-advertised")
+    if match.entry.kind is MessageKind.HARMLESS and "error" in fields:
+        error = recognise(str(fields["error"]))
+        return error if error and error.entry.cure in NEVER_HARMLESS else None
+    return None
 
 
 def seconds_in(duration: str) -> float:

@@ -40,6 +40,10 @@ COMMON_CURES = (
 ABOUT_ETCD = re.compile(r"etcd|:23[789]\d|data ?store|transport: |command failed|session", re.I)
 OTHER_SERVICE = re.compile(r"\[talos\]|:(?:6443|9345|102\d\d|5432|8008)\b|to upstream")
 OTHER_PORT = re.compile(r"dial tcp \S{1,255}:(?:644[34]|9345|102\d\d):")
+# Other programs in the journal of a whole host.
+BYSTANDER = re.compile(
+    r" (?:sshd|sudo|CRON|crond|rkt|snapd|chronyd|rsyslogd|NetworkManager|systemd-\w+)\[\d+\]: "
+)
 VICTIM = re.compile(r"(?:Kill(?:ed)? process \d+ \(|oom-kill:\S{1,2000},task=)(\w+)")
 SYSTEMD = re.compile(r"(?:Start|Stopp)(?:ing|ed) (?!task)|\S+\.service: |-- |\[WARNING\] Depr")
 REFUSALS = 1000  # that are judged together
@@ -60,6 +64,7 @@ class LogSummary:
         """`is_message`: somebody asks about this very line, so it counts at any level. Lines before
         `since` are left out, if their time has a zone."""
         self.lines = 0
+        self.records = 0  # one can have several lines
         self.has_levels = False
         self.is_message = is_message
         self.sample: list[str] = []  # its beginning, which shows the program
@@ -73,6 +78,7 @@ class LogSummary:
         for line, length in whole_entries(lines):
             self._read(line)
             self.lines += length
+            self.records += bool(line.strip())
             if len(self.sample) < SAMPLE:
                 self.sample.append(line[:LONGEST])
         self._count_refusals()
@@ -115,7 +121,12 @@ class LogSummary:
         record = parse_record(envelope)
         self.has_levels |= bool(record.level) and record.form in OWN_FORMATS
         is_stack = not record.level and STACK.match(record.words)
-        if not self.is_message and (is_rest or is_stack):
+        is_bystander = (
+            envelope.source
+            and BYSTANDER.search(line, 0, 200)
+            and not (record.form or ABOUT_ETCD.search(record.words))
+        )
+        if not self.is_message and (is_rest or is_stack or is_bystander):
             return
         match = self._match(record)
         # Such as source code in a traceback, or etcd's list of its options.
@@ -131,7 +142,10 @@ class LogSummary:
         if of_unit := recognise_unit_line(record.words):
             return of_unit
         match = recognise(record.words, neighbours=not is_etcds)
-        if match is None and (record.level or self.is_message):  # others write etcd's formats too
+        is_clients = "target" in record.fields  # etcd's Go client, in any program
+        if is_clients or (
+            match is None and (record.level or self.is_message)
+        ):  # also others' lines
             match = recognise(record.words, neighbours=True)
         if match is None and self.is_message:
             match = recognise_part(record.words)

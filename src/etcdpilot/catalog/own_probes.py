@@ -73,26 +73,40 @@ def mark_failures_of_grpc(refusals: list[LoggedRefusal]) -> None:
     for each in refusals:
         if each.entry in OF_GRPC and each.line.refused != "peer":
             seconds = relays[each.address]
-            at = bisect_left(seconds, each.second - TOGETHER)
-            if at < len(seconds) and seconds[at] <= each.second + UNTIL_RELAY:
+            # On a busy machine, a look may end before it has its relay.
+            slack = PAUSE if each.entry == "unsupported-key" else 0
+            at = bisect_left(seconds, each.second - TOGETHER - slack)
+            if at < len(seconds) and seconds[at] <= each.second + UNTIL_RELAY + slack:
                 each.caller = RefusedCaller.OWN
 
 
 def mark_pairs(refusals: list[LoggedRefusal], signed: list[LoggedRefusal]) -> None:
-    """A check causes one refusal of each routine kind. Neither the gateway's line is signed, nor a
-    probe of a DNS name, so each line of another kind accounts for one of these."""
-    routine = [x for x in left_by_kind(refusals) if x[0].entry in ROUTINE_PROBES]
+    """A check causes one refusal of each routine kind. The gateway's line, plain HTTP and a probe
+    of a DNS name have no signature, so each line of another kind accounts for one of these."""
+    kinds = left_by_kind(refusals)
+    routine = [x for x in kinds if x[0].entry in ROUTINE_PROBES]
     if any(each.entry == ANONYMOUS and each.line.refused != "peer" for each in signed):
         routine = [x for x in routine if x[0].entry == GATEWAY]
     for alike in routine:
         others = [signed, *(each for each in routine if each is not alike)]
-        partners = [each.second for each in max(others, key=len)]
-        at = 0
-        for each in alike:
-            at = bisect_left(partners, each.second - TOGETHER, at)
-            if at < len(partners) and partners[at] <= each.second + TOGETHER:
-                each.caller = RefusedCaller.ANY_CHECK
-                at += 1
+        mark_one_for_each(alike, max(others, key=len))
+    for alike in kinds:
+        if alike[0].entry == "scheme-mismatch":
+            mark_one_for_each(alike, signed)
+
+
+def mark_one_for_each(alike: list[LoggedRefusal], partners: list[LoggedRefusal]) -> None:
+    """Partners count once in a second, so that two floods do not explain each other."""
+    seconds = sorted({int(each.second) for each in partners})
+    addresses = {each.address for each in partners}
+    at = 0
+    for each in alike:
+        if each.address and addresses.isdisjoint((each.address, "")):
+            continue
+        at = bisect_left(seconds, int(each.second) - TOGETHER, at)
+        if at < len(seconds) and seconds[at] <= each.second + TOGETHER:
+            each.caller = RefusedCaller.ANY_CHECK
+            at += 1
 
 
 def mark_rare(alike: list[LoggedRefusal], own_addresses: set[str]) -> None:

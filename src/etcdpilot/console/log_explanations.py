@@ -58,12 +58,12 @@ def is_worth_showing(tally: MessageTally, summary: LogSummary) -> bool:
         return True
     if tally.entry.cure == "unusual-starts":
         return True
-    if summary.lines == 1:
+    if summary.records == 1:
         return tally is summary.ordered()[0]
     if tally.entry.id == "elected":
         starts = max(len(tally.sources), summary.count_of("begins"))
         return tally.count > 2 * (starts + summary.count_of("stops"))  # each logs up to two
-    return tally.entry.cure != "events" and 2 * tally.count > summary.lines
+    return tally.entry.cure != "events" and 2 * tally.count > summary.records
 
 
 def advice_for(tally: MessageTally, program: LoggingProgram) -> Advice:

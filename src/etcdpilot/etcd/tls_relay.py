@@ -24,6 +24,8 @@ from etcdpilot.model.unreachable import RELAY_NAME
 
 LONGEST_DIRECTORY = 70  # the path of a socket has at most 104 bytes on macOS
 PIECE = 256 * 1024
+# A TLS alert. Newer releases of etcd do not log a handshake that is only closed.
+USER_CANCELED = bytes.fromhex("15 0303 0002 02 5a")
 CONNECT_SECONDS = 20.0  # gRPC gives up earlier
 
 
@@ -76,7 +78,8 @@ class TlsRelay:
 
 async def sign_failed_handshakes(endpoint: Endpoint) -> None:
     """Leave a line in the member's log, by which `doctor` knows whose gRPC has just failed."""
-    await dialer.answer_to(dialer.client_hello(replace(endpoint, name=RELAY_NAME)), endpoint, 1.0)
+    hello = dialer.client_hello(replace(endpoint, name=RELAY_NAME))
+    await dialer.answer_to(hello + USER_CANCELED, endpoint, 1.0)
 
 
 async def pass_on(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

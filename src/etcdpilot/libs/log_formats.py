@@ -39,10 +39,12 @@ FORMATS = {
     "bitnami": rf"(?:etcd)? ?(?P<time>[\d:.]+) ?{LEVEL} +==> ",
     "python without a time": r"(?P<time>)(?P<level>CRITICAL|ERROR|WARNING|INFO|DEBUG): ?",
     "talos": r"(?:EVENTS +)?(?P<level>)(?=\[\w+\]: .*\((?P<time>\w+ ago)\)$)",
+    "events": r"(?P<time>)(?:\S+ +)?(?P<level>Warning) +(?=[A-Z]\w+ )",
     "go": r"(?P<time>)(?=(?P<level>panic|fatal|Error)(?: error)?: )",
 }
 INSIDE_JSON = re.compile(r'\s*(?:"|[][{}],?\s*$|\d+,?\s*$)')
-ENTRY_LINES = 200
+ENTRY_LINES, WRAPPED_LINES = 200, 30
+ZAP = '{"level":'
 LEVELS = {"C": "fatal", "F": "fatal", "P": "fatal", "E": "error", "W": "warn"}
 PRIORITIES = dict(zip("01234", "FFFEW", strict=True))
 DETAILS = ("environment-variable", "alarm", "error", "err", "panic")
@@ -65,7 +67,43 @@ class LogRecord(NamedTuple):
 
 
 def whole_entries(lines: Iterable[str]) -> Iterator[tuple[str, int]]:
-    """Join JSON that is indented, as by jq. Yield each entry with its number of lines."""
+    """Join the lines that belong together. Yield each entry with its number of lines."""
+    begun: list[tuple[str, int]] = []
+    for entry in with_indented_json(lines):
+        text = entry[0]
+        if begun and (joined := continued("".join(x for x, _ in begun), entry)):
+            yield joined, sum(length for _, length in (*begun, entry))
+            begun = []
+            continue
+        is_open = begun and ZAP in begun[0][0] and not begun[0][0].rstrip().endswith("}")
+        if not is_open or ZAP in text or len(begun) > WRAPPED_LINES:
+            yield from begun
+            begun = []
+        begun.append(entry)
+    yield from begun
+
+
+def continued(begun: str, entry: tuple[str, int]) -> str:
+    """Join JSON that a terminal has wrapped, or a message with the block of fields below it."""
+    text, length = entry
+    if length > 1 and "{" not in begun:
+        fields = fields_of(text)
+        return (
+            f"{begun.rstrip()}: {fields['error']}"
+            if "error" in fields and "msg" not in fields
+            else ""
+        )
+    if ZAP in text or ZAP not in begun or not text.rstrip().endswith("}"):
+        return ""
+    try:
+        json.loads(begun[begun.index(ZAP) :] + text)
+    except (ValueError, RecursionError):
+        return ""
+    return begun + text
+
+
+def with_indented_json(lines: Iterable[str]) -> Iterator[tuple[str, int]]:
+    """Join JSON that is indented, as by jq."""
     begun: list[str] = []
     for coloured in lines:
         line = COLOUR.sub("", coloured)

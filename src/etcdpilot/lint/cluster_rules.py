@@ -55,12 +55,13 @@ def unusable_addresses(start: EtcdStart, releases: Releases) -> Iterator[LintFin
         setting = start.find(name)
         urls = start.urls(name)
         if setting and any(host(url) in EVERY_ADDRESS for url in urls):
-            better = ",".join(reachable(url, start) for url in urls)
+            better = ",".join(reachable(url, start, for_others=True) for url in urls)
             works = not any(host(url) in EVERY_ADDRESS for url in better.split(","))
+            service = f", or {start.service} for other containers" if start.service else ""
             yield setting.finding(
                 "LINT-004",
                 f"is {setting.value}, to which others cannot connect",
-                remedy=f"Write {better}." if works else "Write the address of this host.",
+                remedy=f"Write {better}." if works else f"Write the address of this host{service}.",
                 edits=(setting.with_value(better),) if works else (),
                 at_value=True,
             )
@@ -89,12 +90,14 @@ def _is_outside(name: str) -> bool:
     return is_address(name) and not is_local
 
 
-def reachable(url: str, start: EtcdStart) -> str:
+def reachable(url: str, start: EtcdStart, *, for_others: bool = False) -> str:
     """The URL with this member's own address in place of 0.0.0.0, if another option has it."""
     if host(url) not in EVERY_ADDRESS:
         return url
     own = [each for name, each in start.peers if name == start.value("name")]
     known = [*start.urls("initial-advertise-peer-urls"), *start.urls("advertise-client-urls"), *own]
+    if for_others:
+        known = [x for x in known if host(x) not in LOOPBACK and not host(x).startswith("127.")]
     address = next((host(each) for each in known if host(each) not in EVERY_ADDRESS), "")
     written = "[::]" if host(url) == "::" else host(url)
     return url.replace(written, bracketed(address), 1) if address else url

@@ -24,6 +24,16 @@ ETCD_IMAGE = re.compile(r"(?:.*/)?etcd(?:-(?:amd64|arm64|arm))?(?:[:@].*)?", re.
 
 
 @dataclass(frozen=True, slots=True)
+class WrittenMount:
+    source: str
+    target: str
+    volume: str = ""  # of a pod
+
+    def may_hold(self, path: str) -> bool:
+        return f"{path}/".startswith(f"{self.target}/") or "$" in self.target
+
+
+@dataclass(frozen=True, slots=True)
 class Container:
     """`commands`: its own, or those that its shell runs. Without a program of its own, the word of
     the image stands for etcd. `files`: the environment files that it reads."""
@@ -36,6 +46,35 @@ class Container:
     is_complete: bool = True  # False if it gets variables that are not written here
     is_list: bool = True  # each word is an item of a list
     service: str = ""  # of a Compose file
+    spec: Node | None = None  # of its pod
+    replicas: str = ""
+
+    @property
+    def volumes(self) -> Node | None:
+        return child(self.node, "volumeMounts") or child(self.node, "volumes")
+
+    @property
+    def mounts(self) -> tuple[WrittenMount, ...]:
+        return tuple(map(_mount, elements(self.volumes)))
+
+
+def _mount(volume: Node) -> WrittenMount:
+    """Read that of a pod, or Compose's long or short form."""
+    if target := child(volume, "mountPath") or child(volume, "target"):
+        source = child(volume, "subPath") or child(volume, "source")
+        return WrittenMount(
+            scalar(source), scalar(target).rstrip("/"), scalar(child(volume, "name"))
+        )
+    return short_mount(scalar(volume))
+
+
+def short_mount(text: str) -> WrittenMount:
+    """Read `SOURCE:TARGET:MODE`, or the `source=…,target=…` of `--mount`."""
+    if target := re.search(r"(?:^|,)(?:target|destination|dst)=([^,]*)", text):
+        source = re.search(r"(?:^|,)(?:source|src)=([^,]*)", text)
+        return WrittenMount(source[1] if source else "", target[1].rstrip("/"))
+    outside, _, inside = re.sub(r":[a-zZ,]+$", "", text).rpartition(":")
+    return WrittenMount(outside, inside.rstrip("/"))
 
 
 def containers(fragment: Fragment, tree: Node | None) -> Iterator[Container]:
@@ -44,17 +83,18 @@ def containers(fragment: Fragment, tree: Node | None) -> Iterator[Container]:
             found = _container(fragment, service, ("entrypoint", "command"), "environment")
             yield replace(found, service=name)
         return
-    for node in _pod_containers(tree):
-        yield _container(fragment, node, ("command", "args"), "env")
+    for pod, node in _pod_containers(tree):
+        container = _container(fragment, node, ("command", "args"), "env")
+        yield replace(container, spec=pod, replicas=scalar(child(tree, "spec", "replicas")))
 
 
-def _pod_containers(node: Node | None) -> Iterator[Node]:
+def _pod_containers(node: Node | None) -> Iterator[tuple[Node | None, Node]]:
     """At any depth: in a pod, a StatefulSet, a CronJob or a list of objects."""
     for each in elements(node):
         yield from _pod_containers(each)
     for key, _, value in items(node):
         if key in ("containers", "initContainers"):
-            yield from elements(value)
+            yield from ((node, each) for each in elements(value))
         else:
             yield from _pod_containers(value)
 
@@ -64,9 +104,9 @@ def _container(fragment: Fragment, node: Node, keys: tuple[str, str], variables:
     nodes = [each for part in parts for each in elements(part) or [part]]
     words = [word for part in parts for word in _words(fragment, part)]
     image = child(node, "image")
-    settings = tuple(_variables(fragment, child(node, variables)))
+    settings = tuple(container_variables(fragment, child(node, variables)))
     is_list = not any(isinstance(part, ScalarNode) for part in parts)
-    is_complete = child(node, "envFrom") is None and child(node, "extends") is None
+    is_complete = child(node, "extends") is None
     commands: tuple[ScriptCommand, ...] = (ScriptCommand(tuple(words)),) if words else ()
     if script := script_of(words):
         source = next(
@@ -137,7 +177,7 @@ def _words(fragment: Fragment, node: Node) -> Iterator[Word]:
         yield Word(text, place.start, place.end, "$" in text)
 
 
-def _variables(fragment: Fragment, node: Node | None) -> Iterator[Setting]:
+def container_variables(fragment: Fragment, node: Node | None) -> Iterator[Setting]:
     """A map or a list of NAME=value in Compose; a list of names and values in Kubernetes."""
     for name, key, value in items(node):
         place = place_of(fragment, key).until(place_of(fragment, value))
@@ -172,16 +212,17 @@ class ContainerRun:
     image: str
     is_complete: bool
     files: tuple[str, ...]  # of --env-file
+    mounts: tuple[WrittenMount, ...]
 
 
 def container_run(fragment: Fragment, words: Sequence[Word]) -> ContainerRun | None:
-    if len(words) < 3 or words[0].text.rpartition("/")[2] not in RUNTIMES:
-        return None
-    if words[1].text not in ("run", "create", "exec"):
+    is_engine = len(words) >= 3 and words[0].text.rpartition("/")[2] in RUNTIMES
+    if not is_engine or words[1].text not in ("run", "create", "exec"):
         return None
     at, variables, is_complete = 2, [], words[1].text != "exec"
     program: tuple[Word, ...] = ()
     files: tuple[str, ...] = ()
+    mounts: tuple[WrittenMount, ...] = ()
     while at + 1 < len(words) and words[at].text.startswith("-"):
         option, equals, attached = words[at].text.partition("=")
         last = at if equals or SWITCH.fullmatch(option) else at + 1
@@ -191,14 +232,22 @@ def container_run(fragment: Fragment, words: Sequence[Word]) -> ContainerRun | N
         if option in ("-e", "--env") and "=" in value.text:
             whole = fragment.place(words[at - 1].end, value.end)
             variables.append(replace(assignment(fragment, value), whole=whole))
+        elif option in ("-e", "--env") and value.text.startswith("ETCD_"):
+            is_complete = False  # it has the value of the caller
         elif option == "--entrypoint":
             program = (value,)
         elif option == "--env-file":
             files += (value.text,)
+        elif option in ("-v", "--volume", "--mount"):
+            mounts += (short_mount(value.text),)
+        elif option == "--volumes-from":
+            mounts += (WrittenMount("", "$"),)
         at = last + 1
     if at >= len(words):
         return None
     image, inner = words[at], (*program, *words[at + 1 :])
     if words[1].text != "exec" and runs_its_own_etcd(image.text, inner, variables):
         inner, is_complete = (replace(image, text="etcd"), *inner), False
-    return ContainerRun(inner, tuple(variables), image.text, is_complete and not files, files)
+    return ContainerRun(
+        inner, tuple(variables), image.text, is_complete and not files, files, mounts
+    )

@@ -131,7 +131,7 @@ def fragments(document: Document, kind: FragmentKind | None = None) -> tuple[Fra
     else:
         if is_procfile(name):
             text = PROCESS_NAME.sub(lambda label: blank(label[0]), text)
-        kind = kind or _kind(text, name)
+        kind = kind or kind_of_text(text, name)
         if kind is FragmentKind.SHELL:
             found = list(_script(views, text, 0, len(text), is_example=False))
         else:
@@ -142,7 +142,7 @@ def fragments(document: Document, kind: FragmentKind | None = None) -> tuple[Fra
 def _block(views: Views, start: int, end: int) -> Iterator[Fragment]:
     """A block of Markdown. Often commands come first, and then the file that they open."""
     document, text = views.document, views.text
-    kind = _kind(text[start:end], "")
+    kind = kind_of_text(text[start:end], "")
     if kind in IN_YAML:
         yield Fragment(document, kind, start, end, "", text, is_example=True)
         return
@@ -190,13 +190,13 @@ def _script(
     yield Fragment(document, FragmentKind.SHELL, start, end, name, text, is_example)
     for heredoc in _heredocs(text, start, end):
         place = (heredoc.start, heredoc.end)
-        kind = _kind(views.text[heredoc.start : heredoc.end], heredoc.path)
+        kind = kind_of_text(views.text[heredoc.start : heredoc.end], heredoc.path)
         if kind and kind is not FragmentKind.SHELL:
             written = views.text if heredoc.is_literal else views.written
             yield Fragment(document, kind, *place, heredoc.path, written, is_example)
 
 
-def _kind(text: str, name: str) -> FragmentKind | None:
+def kind_of_text(text: str, name: str) -> FragmentKind | None:
     """What a text is. None for JSON and YAML about something else."""
     if text.startswith("#!") or is_procfile(name):
         return FragmentKind.SHELL
@@ -221,9 +221,9 @@ def _kind(text: str, name: str) -> FragmentKind | None:
 
 
 def _kind_of_map(text: str, keys: list[str]) -> FragmentKind | None:
-    if "apiVersion" in keys and re.search(r'\bcontainers"?:', text):
+    if "apiVersion" in keys and re.search(r'\bcontainers"?:|\bkind"?: "?ConfigMap', text):
         return FragmentKind.POD
-    if "services" in keys:
+    if "services" in keys or keys == ["include"]:
         return FragmentKind.COMPOSE
     known = [key for key in keys if option(key) or key.endswith("transport-security")]
     if set(known) - {"name", "version"} and 2 * len(known) >= len(keys) and "members" not in keys:

@@ -28,6 +28,7 @@ _OWN = (
 OF_MEMBERS = re.compile(
     rf"(?<![\w${{(-])(?:--?(?:{_OWN})|ETCD_(?i:{_OWN.replace('-', '_')}))(?![\w-])"
 )
+AS_KEY = re.compile(rf"""(?<![\w${{(./-])(?:{_OWN})(?=["']?(?:[:=]|$))""", re.MULTILINE)
 MARGIN = re.compile(r"""^[ \t]*+(?=["'\w])""", re.MULTILINE)
 REFERENCE = re.compile(r"\$\{(\w+)\}|^\$(\w+)$")
 

@@ -1,10 +1,12 @@
 """Applies the rules about files that start etcd. `doctor` uses these too."""
 
+from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
 from etcdpilot.lint import cluster_rules, option_rules, source_rules, value_rules
 from etcdpilot.lint.encoding_rules import saving_findings
+from etcdpilot.lint.fragments import IN_YAML
 from etcdpilot.lint.releases import Releases
 from etcdpilot.lint.settings import EtcdStart
 from etcdpilot.lint.starts import Texts
@@ -67,14 +69,35 @@ FATAL_TEXTS = (Correction.LONG_DASH, Correction.BACKSLASH, Correction.COMMENT_IN
 def service_findings(texts: Texts, releases: Releases) -> Iterator[LintFinding]:
     for each in (*saving_findings(texts), *unit_findings(texts), *variable_findings(texts)):
         yield replace(each, is_fatal=each.correction in FATAL_TEXTS)
-    for start in texts.starts:
-        yield from start_findings(start, releases_for(start, releases))
+    of_starts = [
+        x for each in texts.starts for x in start_findings(each, releases_for(each, releases))
+    ]
+    yield from with_shared_lines(of_starts, texts)
     for broken in texts.broken:
         if not broken.is_certain:
             continue
         yield LintFinding(
             "LINT-002", broken.place, "syntax", f"is wrong: {broken.what}", is_fatal=True
         )
+
+
+def with_shared_lines(findings: list[LintFinding], texts: Texts) -> Iterator[LintFinding]:
+    """Several containers can read one line, through a YAML anchor or a file. Advise no value for it
+    that is right only for one of them."""
+    starts = [each for each in texts.starts if each.fragment.kind in IN_YAML]
+    readers = Counter(each.value_place for start in starts for each in start.settings)
+    wanted = Counter(edit for each in findings for edit in each.edits)
+    for finding in findings:
+        edit = next(iter(finding.edits), None)
+        count = readers[edit.place] if edit and finding.rule == "LINT-004" else 0
+        if edit and wanted[edit] < count:
+            remedy = (
+                f"{count} members share line {edit.place.line}, and each needs its own value. "
+                "Set this option in each container."
+            )
+            yield replace(finding, remedy=remedy, edits=(), correction=None)
+        else:
+            yield finding
 
 
 def releases_for(start: EtcdStart, releases: Releases) -> Releases:

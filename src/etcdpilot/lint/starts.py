@@ -8,9 +8,17 @@ from itertools import dropwhile
 
 from yaml import Node
 
-from etcdpilot.lint.containers import Container, container_run, containers, script_of
+from etcdpilot.lint.config_maps import ConfigMaps
+from etcdpilot.lint.containers import Container, ContainerRun, container_run, containers, script_of
 from etcdpilot.lint.fragments import Fragment, FragmentKind, fragments
-from etcdpilot.lint.manifests import BrokenYamlError, config_settings, parse, with_separator
+from etcdpilot.lint.manifests import (
+    BrokenYamlError,
+    child,
+    config_settings,
+    elements,
+    parse,
+    with_separator,
+)
 from etcdpilot.lint.settings import OF_MEMBERS, EtcdStart, Setting, SettingSource, flags_in
 from etcdpilot.lint.shell import Scanner, ScriptCommand, Word, commands_in
 from etcdpilot.lint.texts import Document, Statement
@@ -62,6 +70,9 @@ class Texts:
     broken: list[BrokenYamlError] = field(default_factory=list)
     containers: list[tuple[EtcdStart, Container]] = field(default_factory=list)
     named_files: list[tuple[EtcdStart, str]] = field(default_factory=list)  # with its variables
+    runs: list[tuple[EtcdStart, ContainerRun]] = field(default_factory=list)
+    other_containers: list[tuple[Fragment, Container]] = field(default_factory=list)
+    config_maps: ConfigMaps = field(default_factory=lambda: ConfigMaps(()))
 
     @property
     def kinds(self) -> dict[str, FragmentKind]:
@@ -86,6 +97,8 @@ def read(documents: Sequence[Document], kinds: Mapping[str, FragmentKind] | None
         for document in documents
         for each in fragments(document, (kinds or {}).get(document.name))
     )
+    found.config_maps = ConfigMaps(found.fragments)
+    found.fragments += tuple(found.config_maps.files())
     files = EnvironmentFiles(found.fragments)
     for fragment in found.fragments:
         match fragment.kind:
@@ -174,8 +187,7 @@ def read_service(unit: Unit, files: EnvironmentFiles, found: Texts) -> None:
         if words:
             command = ShellCommand(fragment, ScriptCommand(words), words, environment)
             if start := note_command(command, found, is_complete=is_complete, is_service=True):
-                needed = (x for x in paths if not x.startswith("-") or "${ETCD_" in entry.value)
-                found.named_files += [(start, path.lstrip("-")) for path in needed]
+                found.named_files += [(start, path) for path in paths]
     if len(found.starts) == before:
         note_variables(fragment, own, found)
     elif any(map(holds_flags, own)):
@@ -231,7 +243,7 @@ def note_command(
             False,
         )
     found.commands.append(command)
-    is_bare = len(command.words) == 1 and fragment.kind is FragmentKind.SHELL
+    is_bare = len(command.words) == 1 and fragment.kind is FragmentKind.SHELL and not run
     if not starts_member(command.words) or (is_bare and (fragment.is_example or not settings)):
         return None
     settings += [assignment(fragment, word) for word in command.command.assignments]
@@ -240,6 +252,7 @@ def note_command(
     )
     found.starts.append(with_release(start, image))
     if run:
+        found.runs.append((start, run))
         found.named_files += [(start, path) for path in run.files]
     return found.starts[-1]
 
@@ -265,6 +278,10 @@ def read_containers(fragment: Fragment, files: EnvironmentFiles, found: Texts) -
     is_pod = fragment.kind is FragmentKind.POD
     for container in every:
         from_files, has_all = files.variables(container.files, fragment)
+        for source in elements(child(container.node, "envFrom")):
+            from_map = found.config_maps.variables(source)
+            from_files += from_map or ()
+            has_all &= from_map is not None
         inherited = (*from_files, *container.variables)
         is_complete = has_all and container.is_complete and len(container.commands) == 1
         before = len(found.starts)
@@ -281,7 +298,8 @@ def read_containers(fragment: Fragment, files: EnvironmentFiles, found: Texts) -
                 found.containers.append((start, container))
                 found.named_files += [(start, path) for path in container.files]
         if len(found.starts) == before:
-            note_variables(fragment, container.variables, found)
+            found.other_containers.append((fragment, container))
+            note_variables(fragment, inherited if is_pod else container.variables, found)
 
 
 def as_list_item(setting: Setting) -> Setting:

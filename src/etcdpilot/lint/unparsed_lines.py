@@ -6,14 +6,19 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from etcdpilot.lint.fragments import Fragment, FragmentKind
-from etcdpilot.lint.settings import OF_MEMBERS, known
+from etcdpilot.lint.manifests import BrokenYamlError
+from etcdpilot.lint.settings import AS_KEY, OF_MEMBERS
 from etcdpilot.lint.starts import Texts
 from etcdpilot.lint.texts import Document, LintFinding, Place
+from etcdpilot.lint.unread_sources import TOOLS, UnreadSource, UnreadSources
 
-TOOLS = ("etcdctl", "etcdutl", "etcdpilot")
 SEARCHING = ("grep", "sed", "awk", "pgrep")
 ABOUT_ETCD = re.compile("etcd|ETCD|(?:client|peer)-urls|initial-cluster")
-OPTION_ANYWHERE = re.compile(rf"{OF_MEMBERS.pattern}|listen-(?:client|peer)-urls(?=:)")
+OPTION_ANYWHERE = re.compile(rf"{OF_MEMBERS.pattern}|{AS_KEY.pattern}", re.MULTILINE)
+# The settings of kubeadm, k3s, Talos, an operator, a chart or a role of Ansible.
+FOR_AN_INSTALLER = re.compile(
+    r"^[ \t]*+(etcd(?:-arg|_\w+)?:|kind: Etcd\w*|(?:repository|image): \S*etcd\b)", re.MULTILINE
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,43 +28,68 @@ class Unchecked:
     file: str
     line: int
     why: str
+    is_note: bool = False  # no option is hidden by it, so the exit code stays
 
 
 def unchecked(
-    texts: Texts, findings: Iterable[LintFinding], named: Sequence[str]
+    texts: Texts, findings: Iterable[LintFinding], named: Sequence[str], absent: Sequence[str] = ()
 ) -> list[Unchecked]:
-    """Name one place in each file, and unread files. Unknown kinds count only if `named`."""
+    """Name all that no rule has seen. Files of unknown kinds count only if `named`."""
+    order = {document.name: number for number, document in enumerate(texts.documents)}
+    guides = {each.document for each in texts.fragments if each.is_example}  # they leave things out
+    gaps = []
+    for each in (*unparsed(texts, findings, named), *UnreadSources(texts, absent)):
+        document = each.place.document
+        is_note = not each.hides_options or document in guides
+        gaps.append(Unchecked(document.name, each.place.line, each.why, is_note))
+    return sorted(dict.fromkeys(gaps), key=lambda x: (x.is_note, order[x.file], x.line))
+
+
+def unparsed(
+    texts: Texts, findings: Iterable[LintFinding], named: Sequence[str]
+) -> Iterator[UnreadSource]:
     understood = understood_lines(texts)
     for each in findings:
         understood[each.place.document].add(each.place.line)
-    found = []
     parts = defaultdict(list)
     for fragment in texts.fragments:
         parts[fragment.document].append(fragment)
-    broken = {each.place.document: each for each in texts.broken if each.place.document.is_template}
     for document in texts.documents:
         if not ABOUT_ETCD.search(f"{document.name.rpartition('/')[2]} {document.text}"):
             continue
-        if document in broken and not document.name.endswith(".md"):
-            why = "this template is not YAML until it is filled in; check what it produces"
-            found.append(Unchecked(document.name, broken[document].place.line, why))
-            continue
-        lines = understood[document]
-        missed = next((place for part in parts[document] for place in flags_of(part, lines)), None)
+        broken = [each for each in texts.broken if each.place.document == document]
+        yield from map(unparsed_yaml, broken)
+        whole = [
+            part
+            for part in parts[document]
+            if not any(part.start <= each.place.start <= part.end for each in broken)
+        ]
+        missed = [place for part in whole for place in flags_of(part, understood[document])]
         is_unknown = not parts[document] and not document.name.endswith((".md", ".markdown"))
         if is_unknown and document.name in named:
             places = (Place(document, *x.span()) for x in OPTION_ANYWHERE.finditer(document.text))
-            missed = next((place for place in places if not place.is_in_comment), None)
-        if missed is not None:
-            why = f"{missed.text} is an option of etcd, but it is not clear how it gets to etcd"
-            found.append(Unchecked(document.name, missed.line, why))
-    given = {each.name.rpartition("/")[2] for each in texts.documents}
-    given |= {each.path.rpartition("/")[2] for each in texts.fragments}
-    for start, path in texts.named_files:
-        if not start.fragment.is_example and known(path) and path.rpartition("/")[2] not in given:
-            why = f"its environment file {path} was not read; pass that too"
-            found.append(Unchecked(start.place.document.name, start.place.line, why))
-    return found
+            missed = [place for place in places if not place.is_in_comment]
+            if not missed and (section := FOR_AN_INSTALLER.search(document.text)):
+                why = "another program makes etcd's options from these settings; check what it produces"
+                yield UnreadSource(Place(document, *section.span(1)), why)
+        if missed:
+            yield unfollowed_options(missed)
+
+
+def unparsed_yaml(broken: BrokenYamlError) -> UnreadSource:
+    why = "this is not valid YAML, so none of its options was read"
+    if broken.place.document.is_template:
+        why = "this template is not YAML until it is filled in; check what it produces"
+    return UnreadSource(broken.place, why)
+
+
+def unfollowed_options(places: list[Place]) -> UnreadSource:
+    first, *others = sorted({each.line for each in places})
+    place = next(each for each in places if each.line == first)
+    why = f"{place.text} is an option of etcd, but it is not clear how it gets to etcd"
+    if others:
+        why += f"; the same in line{'s' * (len(others) > 1)} {', '.join(map(str, others))}"
+    return UnreadSource(place, why)
 
 
 def understood_lines(texts: Texts) -> defaultdict[Document, set[int]]:
@@ -91,13 +121,13 @@ def _understood(texts: Texts) -> Iterator[Place]:
 
 
 def flags_of(fragment: Fragment, understood: set[int]) -> Iterator[Place]:
-    """Options outside of comments that no rule has seen. Examples also show what programs print."""
-    if fragment.is_example:
-        return
-    for flag in OF_MEMBERS.finditer(fragment.text, fragment.start, fragment.end):
+    """Options outside of comments that no rule has seen."""
+    used = set(re.findall(r"\$\{?(ETCD_\w+)", fragment.own_text))
+    for flag in OPTION_ANYWHERE.finditer(fragment.text, fragment.start, fragment.end):
         place = fragment.place(*flag.span())
-        if fragment.kind is FragmentKind.SHELL and flag[0].startswith("ETCD_"):
-            continue  # one of the script itself, or in a file that it writes
+        is_of_script = fragment.kind is FragmentKind.SHELL and flag[0].startswith("ETCD_")
+        if is_of_script and flag[0] in used:
+            continue
         if place.line not in understood and not place.is_in_comment:
             yield place
 

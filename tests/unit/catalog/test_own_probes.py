@@ -57,3 +57,8 @@ def test_a_client_at_another_address_still_counts_when_it_backs_off():
     lines = [refusal("client", ago, caller="10.0.0.9") for ago in (*[400] * 12, 260, 140, 20)]
     (event,) = events_in("etcd-0", [*lines, refusal("client", 1, PROBE_NAME)], NOW)
     assert (event.count, event.is_over) == (15, False)
+
+
+def test_two_floods_are_not_taken_for_a_watch():
+    lines = [refusal(port, ago / 10) for ago in range(200, 0, -1) for port in ("peer", "client")]
+    assert [each.refused for each in events_in("etcd-0", lines, NOW)] == ["peer", "client"]

@@ -8,6 +8,12 @@ from tests.unit.cli.explain_runs import SERVES, explain, ids, zap
 
 OLD = "2026-03-01 10:00:00.000000 I | etcdserver: "
 ELECTED = zap("info", "1a elected leader 2b at term 4", 10)
+SYNCED = zap(
+    "warn",
+    "retrying",
+    target="10.0.0.7:2379",
+    error="dial tcp 127.0.0.1:2379: connect: connection refused",
+)
 
 
 def start(has_data, second=0, **more):
@@ -68,6 +74,28 @@ LOGS = {
         "memory-shortage",
         "[ 7.1] java invoked oom-killer: order=0",
         "[ 7.2] Out of memory: Killed process 12 (java)",
+    ),
+    "a peer is down": (
+        "peer-inactive",
+        zap("warn", "dropped Raft message as its buffer is full", **{"remote-peer-active": False}),
+    ),
+    "wrapped by a terminal": ("localhost-advertised", SYNCED[:70], SYNCED[70:140], SYNCED[140:]),
+    "fields below the message": (
+        "wal-in-use",
+        "failed to lock file",
+        "{",
+        '"error": "file already locked"',
+        "}",
+    ),
+    "an event": (
+        "probe-kills",
+        "  Warning  Unhealthy  4s  kubelet  Startup probe failed: code 503",
+    ),
+    "an unknown event": ("unknown", "  Warning  Odd  4s  kubelet  the moon is full"),
+    "a bystander": (
+        "slow-disk",
+        "Mar 01 10:00:00 a sshd[3]: open /x: no such file or directory",
+        "Mar 01 10:00:00 a etcd[4]: slow fdatasync",
     ),
     "another port": (
         "apiserver-unreachable",

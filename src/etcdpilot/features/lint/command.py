@@ -6,7 +6,6 @@ import signal
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import asdict
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -46,9 +45,9 @@ def lint(call: Invocation, files: tuple[str, ...], release: str | None, fix: boo
     FILES are systemd units, environment files, etcd's configuration files, manifests of pods,
     Compose files, JSON files for cfssl, shell scripts, templates of these, or Markdown with such
     parts. `-` reads standard input. Exits with 1 if something was found, and otherwise with 2 if
-    something could not be checked.
+    etcd gets options from something that was not read.
     """
-    from etcdpilot.features.lint.input_files import read_documents
+    from etcdpilot.features.lint.input_files import absent_files, read_documents, unread_overrides
     from etcdpilot.lint.correction_check import UnsafeCorrection
     from etcdpilot.lint.linter import correct_texts, findings_in
     from etcdpilot.lint.starts import read
@@ -60,8 +59,9 @@ def lint(call: Invocation, files: tuple[str, ...], release: str | None, fix: boo
     with at_most(PATIENCE * (1 + sum(len(each.text) for each in documents) / 200_000)):
         texts = read(documents)
         found = findings_in(texts, releases)
-        gaps = unchecked(texts, found, files)
+        gaps = unchecked(texts, found, files, absent_files(documents))
         unrelated = [name for name in without_etcd(texts, found, gaps) if name in files]
+        gaps[:0] = (each for each in unread_overrides(documents) if each.file not in unrelated)
         try:
             corrected, unsafe = correct_texts(texts, found, releases), None
         except UnsafeCorrection as error:
@@ -71,24 +71,32 @@ def lint(call: Invocation, files: tuple[str, ...], release: str | None, fix: boo
             with suppress(UnsafeCorrection):
                 guessed = correct_texts(texts, found, releases, with_guesses=True)
     changed, suggested = differing(documents, corrected), differing(corrected, guessed)
+    is_incomplete = any(not each.is_note for each in gaps)
     if call.wants_json:
         from etcdpilot.console.documents import dump
 
         document = as_document(found, changed)
         document["suggested"] = {new.name: new.text for _, new in suggested}
-        document["unchecked"] = list(map(asdict, gaps))
+        document["unchecked"] = [gap_document(x) for x in gaps if not x.is_note]
+        document["notes"] = [gap_document(x) for x in gaps if x.is_note]
         document["without_etcd"] = unrelated
         click.echo(dump(document))
     else:
         for name in unrelated:
             click.echo(f"{clean(name)}: no option or command of etcd was found in it.")
-        lines = [as_text(found, changed, suggested, fix=fix)] if found or not gaps else []
-        click.echo("\n".join((*map(gap_text, gaps), *lines)))
+        for gap in gaps:
+            click.echo(gap_text(gap))
+        if found:
+            click.echo(as_text(found, changed, suggested, fix=fix))
+        elif len(unrelated) == len(documents):
+            click.echo("Nothing was checked.")
+        elif not is_incomplete:
+            click.echo("Nothing found in what was checked." if gaps else "Nothing found.")
     if fix and unsafe:
         raise unsafe
     if fix and changed:
         write(changed, yes=call.yes)
-    if found or gaps:
+    if found or is_incomplete:
         sys.exit(1 if found else SpecError.exit_code)
 
 
@@ -154,8 +162,6 @@ def as_text(
     *,
     fix: bool,
 ) -> str:
-    if not found:
-        return "Nothing found."
     lines: list[str] = []
     last = ""
     for each in found:
@@ -180,7 +186,11 @@ def as_text(
 
 
 def gap_text(gap: Unchecked) -> str:
-    return clean(f"{gap.file}:{gap.line}: not checked: {gap.why}.")
+    return clean(f"{gap.file}:{gap.line}: {'note' if gap.is_note else 'not checked'}: {gap.why}.")
+
+
+def gap_document(gap: Unchecked) -> dict[str, Any]:
+    return {"file": gap.file, "line": gap.line, "why": gap.why}
 
 
 def coloured(line: str) -> str:

@@ -10,6 +10,7 @@ from etcdpilot.libs.saved_text import saved_like
 from etcdpilot.libs.systemd_files import ServiceUnit
 from etcdpilot.lint.starts import read
 from etcdpilot.lint.texts import Document
+from etcdpilot.lint.unparsed_lines import Unchecked
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import LINTED_FILE
 
@@ -50,6 +51,41 @@ def _environment_files(unit: Document) -> Iterator[Path]:
     for name in ServiceUnit([unit.text], Path(unit.name).name).environment_files:
         is_installed = str(Path(unit.name).absolute()).startswith(INSTALLED)
         yield Path(name) if is_installed else Path(unit.name).parent / Path(name).name
+
+
+def absent_files(documents: Sequence[Document]) -> list[str]:
+    """Name the environment files of installed units that provably do not exist."""
+    absent = []
+    for unit in documents:
+        if str(Path(unit.name).absolute()).startswith(INSTALLED):
+            for path in _environment_files(unit):
+                try:
+                    path.stat()
+                except FileNotFoundError:
+                    absent.append(str(path))
+                except (OSError, ValueError):
+                    continue
+    return absent
+
+
+def unread_overrides(documents: Sequence[Document]) -> Iterator[Unchecked]:
+    """Name the files that systemd or Compose reads without being told to."""
+    given = {os.path.realpath(each.name) for each in documents}
+    for document in documents:
+        path = Path(document.name)
+        patterns = []
+        if path.suffix == ".service":
+            folders = [path.parent]
+            if str(path.absolute()).startswith(INSTALLED):
+                folders += (Path(each, "system") for each in INSTALLED)
+            patterns = [(each / f"{path.name}.d", "*.conf") for each in folders]
+        elif path.stem in ("compose", "docker-compose"):
+            patterns = [(path.parent, f"{path.stem}.override.y*ml")]
+        for other in (x for folder, pattern in patterns for x in sorted(folder.glob(pattern))):
+            if os.path.realpath(other) not in given:
+                given.add(os.path.realpath(other))
+                why = f"{other} changes it, and was not read; pass that too"
+                yield Unchecked(document.name, 1, why)
 
 
 def require_unchanged(document: Document) -> None:

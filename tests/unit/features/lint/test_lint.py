@@ -577,7 +577,7 @@ def test_files_that_etcdpilot_writes_have_no_findings(
         assert len(written) >= 2
         assert check(written, EVERY_LINE) == []
         assert check(written, (release,)) == []
-        assert unchecked(read(written), [], []) == []
+        assert [x for x in unchecked(read(written), [], []) if not x.is_note] == []
 
 
 def test_the_script_that_runs_before_a_member_starts_has_no_findings():
@@ -620,7 +620,7 @@ def test_a_file_that_is_slow_to_parse_is_checked_quickly(part: str, tmp_path: Pa
     """Otherwise `lint` would reach its time limit and give up."""
     file = tmp_path / "etcd.sh"
     file.write_text("#!/bin/sh\netcd --name=a " + part * (8_000 // len(part)))
-    assert run(str(file)).exit_code in (0, 1)
+    assert '"findings"' in run(str(file), "-o", "json").output
 
 
 def test_checking_ends_even_if_a_file_is_too_slow(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):

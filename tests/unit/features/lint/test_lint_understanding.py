@@ -31,7 +31,9 @@ def test_the_mistake_is_found_and_its_correction_is_only_suggested(sample, tmp_p
     assert (said["unchecked"], said["corrected"]) == ([], {})
     assert said["suggested"] == {path: spelled_right(text)}
     done = run(saved(tmp_path, name, spelled_right(text)))
-    assert (done.exit_code, done.output) == (0, "Nothing found.\n")
+    *notes, verdict = done.output.splitlines()
+    assert done.exit_code == 0 and all(": note: " in each for each in notes)
+    assert verdict == ("Nothing found in what was checked." if notes else "Nothing found.")
 
 
 @pytest.mark.parametrize("form", TEXTS)
