@@ -61,7 +61,7 @@ def member_symptoms(member: SeenMember, diagnosis: Diagnosis, attempts: Attempts
         name,
         member.seat,
         member.standing,
-        works=member.standing.works and member.seat is not Seat.OUT,
+        works=bool(member.standing.works) and member.seat is not Seat.OUT,
         is_unmounted=bool(failed and failed.seen.unmounted),
         blocks_rejoin=bool(failed and blocks_rejoin(failed)),
         is_spoiled=bool(failed and failed.is_spoiled),
