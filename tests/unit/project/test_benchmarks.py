@@ -50,7 +50,7 @@ def test_no_benchmark_can_turn_forking_on_while_it_runs():
     }
     commands = {
         "lab.generators.faults.command",
-        "lab.generators.broken.command",
+        "lab.generators.broken.jobs",
         "lab.generators.sequences.command",
     }
     assert callers == {"tests.conftest", "lab.generators.stores.command", *commands}

@@ -50,7 +50,7 @@ WARNINGS = {
     "CLU-016": (Fact.ALONE,),
     "CLU-018": OUT_OF_REACH,
     "CLU-029": OUT_OF_REACH,
-    "CLU-072": (*CRASHED, *CLOSED),
+    "CLU-072": (*CRASHED, *CLOSED, Fact.PEER_GONE),
     "HOST-004": (Fact.BY_HAND,),
 }
 # The lab measures neither its own load nor the age of a release. As errors, these are false.
@@ -73,6 +73,7 @@ PHRASES = {
     r"(database|WAL)\b.{0,60} is (damaged|cut off)": (Fact.DAMAGED,),
     r"permission denied|denied to its user": (Fact.DENIED,),
     r"port is in use": (Fact.PORT_TAKEN,),
+    r"log shows that the name \S+ does not resolve": (Fact.PEER_GONE,),
     r"on no volume": (Fact.UNKEPT,),
     # No case has these.
     r"another CA|has expired|out of memory|memory limit|is not mounted|mounted read-only": (),

@@ -35,6 +35,7 @@ class Fact(StrEnum):
     # Measured
     SILENT = "does not serve"
     NO_QUORUM = "no quorum"
+    PEER_GONE = "the container of a peer has stopped"  # then Docker drops its name
     ELECTION = "election"
     # By the design
     PLAIN = "no TLS"

@@ -34,11 +34,18 @@ class Truth:
                 self.facts[before.member].add(Fact.KILLED_BEFORE)
         if self.disturbance:
             self.facts[self.disturbance.member].update(facts_of_disturbance(self.disturbance))
+        self.add_facts_of_cluster(had_election=look["had_election"])
+
+    def add_facts_of_cluster(self, *, had_election: bool) -> None:
+        case = self.case
+        has_ended = self.holds((Fact.STOPPED, Fact.NO_START, Fact.KILLED, Fact.KILLED_BEFORE))
         silent = [each for each in self.facts.values() if Fact.SILENT in each]
         for facts in self.facts.values():
             if 2 * len(silent) > case.design.size:
                 facts.add(Fact.NO_QUORUM)
-            if look["had_election"]:
+            if case.in_containers and has_ended:
+                facts.add(Fact.PEER_GONE)
+            if had_election:
                 facts.add(Fact.ELECTION)
 
     def members_in(self, text: str) -> set[str]:
