@@ -240,6 +240,8 @@ def without_proof(evidence: ClusterEvidence) -> Iterator[Finding]:
     if not (is_proven or any(nobody_answers(evidence)) or any(no_quorum(evidence))):
         reasons = (f"{each.name} {why_no_read(each, evidence)}" for each in evidence.members)
         elsewhere = "Run this again with the client URL of a voter, where that can be reached."
+        if any(each.has_too_many_connections for each in evidence.members):
+            elsewhere = "Follow the finding HOST-002."
         yield Finding.error(
             "CLU-039",
             CLUSTER,

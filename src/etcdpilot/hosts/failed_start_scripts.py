@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 
 from etcdpilot.hosts.moved_files import MOVED_FILE
 from etcdpilot.hosts.same_process import SAME_PROCESS
+from etcdpilot.hosts.script_output import UNLESS_KILLED
 from etcdpilot.model.reports.starts import BadFile, FileState, ListedFile, StartQuestion
 from etcdpilot.model.spec.containers import ENGINE_LOG, OWN_ENGINE
 from etcdpilot.model.spec.managers import MANIFESTS
@@ -29,6 +30,7 @@ GLANCE = (
     OWN_ENGINE
     + MOVED_FILE
     + SAME_PROCESS
+    + UNLESS_KILLED
     + r"""
 say() { printf '%s\0' "$@"; }
 data=$1 wal=$2 user=$3 unit=$4 file=$5 pods=$6 engine=$7 container=$8

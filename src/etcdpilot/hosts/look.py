@@ -17,7 +17,7 @@ from etcdpilot.hosts.moved_files import MOVED_FILE
 from etcdpilot.hosts.processes import has_deleted_data, started
 from etcdpilot.hosts.programs import VERSION_OF
 from etcdpilot.hosts.same_process import SAME_PROCESS
-from etcdpilot.hosts.script_output import Answers, pairs_in
+from etcdpilot.hosts.script_output import UNLESS_KILLED, Answers, pairs_in
 from etcdpilot.model.addresses import is_address
 from etcdpilot.model.spec.files import FileObservation
 from etcdpilot.model.state.locks import printable
@@ -71,6 +71,7 @@ wal=${9:-$data/member/wal}
 shift 9
 """
     + NEEDS
+    + UNLESS_KILLED
     + r"""
 read -r uptime _ </proc/uptime
 say clock "$(date +%s.%N)" uptime "$uptime" machine "$(uname -m)" system "$(uname -s)" cores "$(nproc)"

@@ -17,6 +17,7 @@ from concurrent.futures import Future
 from typing import Any, TypeVar
 
 from etcdpilot.hosts.login import SSH_PORT, SshLogin
+from etcdpilot.hosts.script_output import UNLESS_KILLED
 from etcdpilot.hosts.ssh import LOOK_SECONDS, SshHost
 from etcdpilot.hosts.this_machine import ANCESTORS, LARGEST, PROCESS_NAMES, UNITS, VARIABLES
 from etcdpilot.model.errors import HostFailed
@@ -32,7 +33,7 @@ MOST_ROUNDS = 100
 LINK, PROCESS, CONTAINED = " ->", "/process", "/contained"
 ENCODED = " base64"  # other users can see the mark, and write it into their arguments
 BROKEN = "broken"  # in place of a path: files would pass for empty ones
-SEND = rf"""
+SEND = rf"""{UNLESS_KILLED}
 mark=$1 pattern=$2
 shift 2
 begin() {{ printf '%s%s\0' "$mark" "$1"; }}

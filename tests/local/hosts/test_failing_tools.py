@@ -60,6 +60,12 @@ async def test_a_tool_that_fails_proves_nothing(tmp_path, holder, monkeypatch, t
     assert isinstance(seen.data, Unknown) or seen.data.value.has_wal
 
 
+async def test_one_killed_call_makes_the_whole_look_unknown(tmp_path, holder, monkeypatch):
+    script = f'case "$*" in *ca.pem) kill -KILL $$ ;; esac; exec {shutil.which("grep")} "$@"'
+    replace_tool("grep", script, tmp_path, monkeypatch)
+    assert not (await examine(LocalMachine().run, question(tmp_path))).is_examined
+
+
 async def test_a_process_that_exits_during_the_look_has_no_deleted_database(
     tmp_path, holder, monkeypatch
 ):

@@ -1,17 +1,22 @@
 """What the log and the data directory of a member say about why it does not start."""
 
+from __future__ import annotations
+
 from collections.abc import Mapping
 from dataclasses import field
 from enum import Enum, auto
+from typing import TYPE_CHECKING
 
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.reports.peers import OpenConnections
 from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog
 from etcdpilot.model.state.installed import LogSource
+
+if TYPE_CHECKING:  # `status` imports this too, and has to be quick
+    from etcdpilot.model.reports.peers import OpenConnections
 
 
 class StartFault(Enum):

@@ -51,10 +51,14 @@ Inspected = Mapping[str, Any]
 
 # A question would start a Docker that waits for its socket, and with it the containers.
 INSPECT = r"""
-ask() {
-    printf '%s\0%s\0' "$1" "$(timeout 10 "$1" ps -aq | xargs -r timeout 10 "$1" container inspect)" \
-        "$1" "$(timeout 10 "$1" volume ls -q | xargs -r timeout 10 "$1" volume inspect)"
+inspected() { # twice, because one that is removed after the listing makes `inspect` fail
+    for _ in 1 2; do
+        shown='' && ids=$(timeout 10 "$1" $3) && { [ -z "$ids" ] || shown=$(timeout 10 "$1" "$2" inspect $ids); }
+        case $? in 0 | 124 | 127) break ;; esac
+    done
+    printf '%s\0%s\0' "$1" "$shown"
 }
+ask() { inspected "$1" container 'ps -aq'; inspected "$1" volume 'volume ls -q'; }
 [ ! -e /run/docker.pid ] && systemctl -q is-active docker.socket || ask docker
 [ "$(id -u)" != 0 ] || ask podman
 grep -lsE '^ExecStart=\S*(docker|podman) +(run|start)' /run/systemd/generator/*.service /etc/systemd/system/*.service |

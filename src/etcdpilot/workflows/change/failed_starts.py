@@ -84,7 +84,7 @@ def with_starts(evidence: ClusterEvidence, starts: tuple[StartEvidence, ...]) ->
     evidence, members = replace(evidence, starts=starts), []
     for member in evidence.members:
         seen = examination_of(member, evidence)
-        if seen and seen.connections and not member.answers:
+        if seen and seen.connections and not (member.answers or lets_clients_queue(seen)):
             member = replace(member, connections=seen.connections)
         members.append(member)
     return replace(evidence, members=tuple(members))
@@ -94,6 +94,11 @@ def members_with_shell(evidence: ClusterEvidence) -> list[InstalledMember]:
     if evidence.pods is not None:  # no script runs there, and Kubernetes has the logs
         return []
     return [each for each in evidence.installed if not each.is_hidden]
+
+
+def lets_clients_queue(seen: StartEvidence) -> bool:
+    """Then many connections are the consequence of its silence, and not the cause."""
+    return bool(seen.resume) or (isinstance(seen.log, Known) and seen.log.value.awaits_quorum)
 
 
 def question_about(etcd: InstalledMember) -> StartQuestion:

@@ -19,6 +19,7 @@ from etcdpilot.libs.salvage.new_member import raft_files, write_database
 from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, Refused
+from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.disk_fillers import PRUNE
 from etcdpilot.model.reports.disk_room import Filling, RoomDemand
 from etcdpilot.model.state.installed import LogSource
@@ -144,6 +145,10 @@ class Rebuild:
         """Copy the data that only a process on a host still has. Its stop would free it."""
         for member in (each for each in self.members.values() if each.place.log != LogSource()):
             seen = await examine(member.run_script, member.place, with_data=False)
+            if isinstance(seen.log, Unknown) and not seen.is_examined:
+                what = f"It could not be checked whether {member.place.name} runs on deleted files."
+                remedy = "Its stop would free them. Run this again."
+                raise HostFailed(member.place.name, what, why=f"{seen.log.why}.", remedy=remedy)
             if seen.open_database:
                 pid = int(seen.open_database.split("/")[2])  # /proc/PID/fd/NUMBER
                 kept = await member.keep_open_files(pid)
