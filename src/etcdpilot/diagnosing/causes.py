@@ -77,9 +77,7 @@ def without_accusing_others(found: list[Finding], evidence: ClusterEvidence) -> 
     names = tuple(dict.fromkeys(each.name for each in evidence.installed))
     urls = {url for x in evidence.installed for url in x.urls_or_default("advertise-client-urls")}
     named = [each for each in evidence.members if each.name in names or each.url in urls]
-    is_doubtful = (
-        named and not evidence.pods and not any(each.signs.proves_quorum for each in named)
-    )
+    is_doubtful = named and not any(each.signs.proves_quorum for each in named)
     others = {each.name for each in evidence.members if is_doubtful and each not in named}
     for finding in found:
         member = finding.where.partition(" ")[0]

@@ -199,7 +199,7 @@ def on_its_host(member: MemberEvidence, evidence: ClusterEvidence) -> Advice:
         start = restart_advice(member.name, evidence)
     elif signs.peer_port is Port.RESPONDS:
         start = Remedy("It runs, because its peer port answers. Look at its log.")
-    elif not (evidence.pods or examination_of(member, evidence)):
+    elif not (installed_as(member.name, evidence) or examination_of(member, evidence)):
         start = Remedy(
             "Look at its service and its log, or name its host with --host. If it is stopped, start it."
         )

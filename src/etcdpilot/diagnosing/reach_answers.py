@@ -6,7 +6,7 @@ Each voter gets an answer, and the cluster gets the weakest of them.
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from etcdpilot.diagnosing.cluster_state import standing
+from etcdpilot.diagnosing.cluster_state import examination_of, standing
 from etcdpilot.diagnosing.option_edits import installed_as
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.etcd.peer_urls import urls_in
@@ -147,6 +147,8 @@ def restart_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
 def next_start_of(member: MemberEvidence, evidence: ClusterEvidence) -> HealthAnswer:
     if not standing(member, evidence).works:
         return HealthAnswer.not_checked("the member does not work now")
+    if (seen := examination_of(member, evidence)) and not seen.is_examined:
+        return HealthAnswer.in_doubt("the look at its open files has failed")
     if evidence.managed:
         return next_own_start(member.name, evidence)
     installed = installed_as(member.name, evidence)

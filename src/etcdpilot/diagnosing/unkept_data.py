@@ -31,7 +31,8 @@ def with_unkept_data(found: list[Finding], evidence: ClusterEvidence) -> list[Fi
         x for each in found if each.rule == UNUSED_DATA for x in re.split("[ ,]", each.where)
     }
     detached = {x.asked.name for x in failed_members(evidence) if x.must_keep_running}
-    urgent, waiting = [], []
+    urgent: list[Finding] = []
+    waiting: list[Finding] = []
     for member in evidence.installed:
         others = {each.name for each in evidence.installed} - {member.name}
         if member.name in detached:

@@ -89,7 +89,7 @@ def of_option(
     is_cause |= name == "quota-backend-bytes" and bool(raised(member.evidence))
     is_cause |= bool(why_not_meant(name, member.value(name)))
     mistake = replace(mistake, is_cause=is_cause)
-    has_data = member.installed.data in member.seen.data_folders
+    has_data = member.installed.data in member.seen.data_folders or member.seen.has_failed
     moves_data = has_data and name in ("data-dir", "wal-dir") and meant.value != member.value(name)
     if (name in DESTRUCTIVE and finding.rule != BAD_VALUE) or moves_data:
         return replace(

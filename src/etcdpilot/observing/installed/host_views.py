@@ -8,7 +8,7 @@ from itertools import product
 
 from etcdpilot.hosts.failed_start_scripts import TLS_FILES
 from etcdpilot.hosts.same_process import SAME_PROCESS
-from etcdpilot.hosts.script_output import complete_answers
+from etcdpilot.hosts.script_output import UNLESS_KILLED, complete_answers
 from etcdpilot.model.addresses import is_address
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.etcd.peer_urls import urls_in
@@ -66,7 +66,7 @@ async def with_host_view(member: InstalledMember) -> InstalledMember:
     )
     try:
         printed = await member.machine.run(
-            "looking at its etcd", SAME_PROCESS + COMPARE_START + SCRIPT, *arguments
+            "looking at its etcd", UNLESS_KILLED + SAME_PROCESS + COMPARE_START + SCRIPT, *arguments
         )
         said = complete_answers(printed)
     except (HostFailed, ValueError):
