@@ -488,3 +488,22 @@ def test_a_killed_rebuild_outlasts_a_start_script_that_empties_the_data(site, mo
     site.pilot("repair --yes --rebuild")
 
     site.wait_for_keys("etcd")
+
+
+@only_long
+def test_a_failing_health_check_and_a_changed_compose_file_are_errors(site):
+    check = "    healthcheck:\n      test: [CMD, curl, localhost]\n      interval: 2s\n"
+    site.compose(CLOSED + check, "etcd")
+    until(lambda: "(unhealthy)" in site.run("docker ps").stdout, 60)
+    first = site.first_finding()
+    assert first["rule"] == "CONS-016" and "curl" in first["why"]
+    site.pilot("status", code=1)
+    edit_files(first, site.host)
+    site.run(" && ".join(lines_of(first)))
+    until(lambda: "(healthy)" in site.run("docker ps").stdout, 60)
+    questions = json.loads(site.pilot("doctor -o json").stdout)["health"]["questions"]
+    assert questions["clients"]["answer"] == questions["restart"]["answer"] == "yes"
+
+    site.run("sed -i 's/4194304/8GB/; s,:/etcd$,:/other,' docker-compose.yml")
+    questions = json.loads(site.pilot("doctor -o json", code=1).stdout)["health"]["questions"]
+    assert questions["restart"]["rules"] == ["CLU-081", "DATA-023"]

@@ -61,7 +61,7 @@ def test_a_data_directory_outside_all_volumes_is_critical(cluster: Kubeadm) -> N
     wait_for_option(cluster, restored)
     until(lambda: node.run("etcdpilot kv put /new 1", check=False).returncode == 0, PATIENCE)
 
-    print(node.run("etcdpilot doctor", check=False, timeout=PATIENCE).stdout)
+    assert output_on(node, "doctor")["health"]["questions"]["data"]["answer"] == "no"
     first, *_ = problems_on(node)
     assert (first["rule"], first["severity"]) == ("DATA-023", "critical"), first
     repair = node.run("etcdpilot repair --yes --accept-guess", check=False, timeout=PATIENCE)

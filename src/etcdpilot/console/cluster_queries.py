@@ -66,7 +66,7 @@ async def look_at_health(chosen: AnyCluster, external: ExternalCluster) -> Healt
     if isinstance(chosen, ExternalCluster):
         config = chosen.config()
         health = await health_of_external_cluster(config)
-        if config.pods or not any(each.machine.is_remote for each in config.installed):
+        if not any(each.machine.login for each in config.installed):
             return health
         from etcdpilot.workflows.doctor import firewalls
 

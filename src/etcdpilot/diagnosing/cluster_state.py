@@ -27,6 +27,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
 
 CLUSTER = "cluster"  # where a finding is that concerns no single member
 STARTING_SECONDS = 2.0  # until a new process with a small database listens and is connected
+WOULD_FAIL, LOSES_DATA = "CLU-081", "DATA-023"  # at the next start of a member that works
 # Their remedy is another release of etcd, or another option.
 ABOUT_RELEASES = frozenset({"VER-001", "VER-002", "VER-005"})
 ABOUT_OPTIONS = frozenset(

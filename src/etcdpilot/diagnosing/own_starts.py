@@ -3,9 +3,8 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from etcdpilot.diagnosing.cluster_state import statuses_of
+from etcdpilot.diagnosing.cluster_state import WOULD_FAIL, statuses_of
 from etcdpilot.diagnosing.options import options_of
-from etcdpilot.diagnosing.reach_answers import WOULD_FAIL
 from etcdpilot.lint.member_files import MemberFiles
 from etcdpilot.lint.start_rules import service_findings
 from etcdpilot.model.advice import Command, Remedy

@@ -7,13 +7,14 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from etcdpilot.diagnosing.cluster_state import CLUSTER, quorum_of, statuses_of
+from etcdpilot.diagnosing.cluster_state import CLUSTER, LOSES_DATA, quorum_of, statuses_of
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.facts import FindingFacts
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.reports.health_answers import HealthAnswer, against
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.member_state import majority
 from etcdpilot.model.units import time_text
 
@@ -203,9 +204,24 @@ def data_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> Healt
         return HealthAnswer.in_doubt("it has no keys, and data on its host may be its own")
     if not quorum_of(evidence).holds:
         return HealthAnswer.not_checked("no quorum has answered")
+    for member in evidence.installed:
+        if member.seen.next_start and member.seen.next_start.other_data:
+            return answer_for_other_data(member, evidence, findings)
     if evidence.past is None:
         return HealthAnswer.not_checked("neither its backups nor its hosts were read")
     return answer_without_loss(evidence.past, evidence)
+
+
+def answer_for_other_data(
+    member: InstalledMember, evidence: ClusterEvidence, findings: Sequence[Finding]
+) -> HealthAnswer:
+    """The search has read a directory that this member does not use. A static pod outside its
+    volumes has started empty, and only other voters could have given it the keys."""
+    outside = [x for x in findings if (x.rule, x.where) == (LOSES_DATA, member.name)]
+    is_alone = quorum_of(evidence).voters == 1
+    if outside and member.is_static_pod and is_alone and member.seen.data_folders:
+        return HealthAnswer.no("it has started empty beside older data", outside)
+    return HealthAnswer.not_checked(f"{member.name} does not use {member.data} of its host")
 
 
 def answer_without_loss(past: PastData, evidence: ClusterEvidence) -> HealthAnswer:

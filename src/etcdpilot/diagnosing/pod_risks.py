@@ -4,8 +4,7 @@ import json
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
-from etcdpilot.diagnosing.cluster_state import CLUSTER
-from etcdpilot.diagnosing.reach_answers import WOULD_FAIL
+from etcdpilot.diagnosing.cluster_state import CLUSTER, WOULD_FAIL
 from etcdpilot.model.advice import Act, Command, Remedy
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.knowledge import Known

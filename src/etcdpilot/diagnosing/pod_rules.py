@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.health_answers import HealthAnswer
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.judged_advice import AdvisedCluster
@@ -19,9 +20,11 @@ def with_pod_findings(findings: list[Finding], evidence: ClusterEvidence) -> lis
         return findings
     from etcdpilot.diagnosing.pod_claims import with_claims
     from etcdpilot.diagnosing.pod_faults import with_pod_faults
+    from etcdpilot.diagnosing.pod_readiness import with_unready_pods
     from etcdpilot.diagnosing.pod_risks import pod_risks
 
     explained = with_pod_faults(findings, evidence, evidence.pods)
+    explained = with_unready_pods(explained, evidence, evidence.pods)
     return with_claims([*explained, *pod_risks(evidence, evidence.pods)], evidence)
 
 
@@ -41,3 +44,28 @@ def with_pod_volumes(cluster: AdvisedCluster, evidence: ClusterEvidence) -> Advi
     from etcdpilot.diagnosing.pod_claims import with_volumes_at_risk
 
     return with_volumes_at_risk(cluster, evidence)
+
+
+def with_pod_readiness(
+    of_hosts: HealthAnswer, member: str, evidence: ClusterEvidence
+) -> HealthAnswer:
+    """Replace the answer about the clients' way: a Service leads only to pods that are ready."""
+    if evidence.pods is None:
+        return of_hosts
+    pod = evidence.pods.of(member)
+    if pod is None:
+        return HealthAnswer.not_checked("the pod was not read")
+    if pod.unready or not pod.condition.has_process:
+        return HealthAnswer.in_doubt("the pod is not ready yet")
+    return HealthAnswer.yes("the pods are ready")
+
+
+def with_pod_claim(of_hosts: HealthAnswer, member: str, evidence: ClusterEvidence) -> HealthAnswer:
+    """Replace the answer about a restart for a member of a chart."""
+    if evidence.pods is None:
+        return of_hosts
+    if evidence.pods.rollout:
+        return HealthAnswer.not_checked("a rollout is unfinished")
+    if evidence.pods.of(member) is None or member not in evidence.pods.claimed:
+        return HealthAnswer.not_checked("no claim with the data directory could be read")
+    return HealthAnswer.yes("the data is on claims that are not being deleted")

@@ -4,11 +4,10 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from etcdpilot.diagnosing.cluster_state import membership_of
+from etcdpilot.diagnosing.cluster_state import LOSES_DATA, membership_of
 from etcdpilot.diagnosing.membership import is_left_behind, unlisted_members
 from etcdpilot.diagnosing.options import with_files
 from etcdpilot.diagnosing.pod_rules import with_pod_volumes
-from etcdpilot.diagnosing.reach_answers import LOSES_DATA
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.diagnosing.versions import versions_of
 from etcdpilot.libs.identifiers import as_hex

@@ -6,8 +6,9 @@ Each voter gets an answer, and the cluster gets the weakest of them.
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from etcdpilot.diagnosing.cluster_state import examination_of, standing
+from etcdpilot.diagnosing.cluster_state import LOSES_DATA, WOULD_FAIL, examination_of, standing
 from etcdpilot.diagnosing.option_edits import installed_as
+from etcdpilot.diagnosing.pod_rules import with_pod_claim, with_pod_readiness
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.findings import Finding, HealthQuestion
@@ -19,7 +20,6 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.state.installed import InstalledMember
 
-WOULD_FAIL, LOSES_DATA = "CLU-081", "DATA-023"
 OF_ADDRESSES = ("CLU-024", "CONS-003", "CONS-004", "CONS-006")
 IN_THE_WAY = {
     "CLU-011": "a firewall blocks a client port",
@@ -60,13 +60,10 @@ def clients_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
 def way_to(member: MemberEvidence, evidence: ClusterEvidence) -> HealthAnswer:
     if not (member.answers or member.denied) or member.is_indirect:
         return way_to_silent(member, evidence)
-    if evidence.pods is not None:
-        pod = evidence.pods.of(member.name)
-        if pod is None:
-            return HealthAnswer.not_checked("the pod was not read")
-        if pod.unready or not pod.condition.has_process:
-            return HealthAnswer.in_doubt("the pod is not ready yet")
-        return HealthAnswer.yes("the pods are ready")
+    return with_pod_readiness(way_to_host(member, evidence), member.name, evidence)
+
+
+def way_to_host(member: MemberEvidence, evidence: ClusterEvidence) -> HealthAnswer:
     installed = installed_as(member.name, evidence)
     engine = installed.engine if installed else None
     if engine and engine.check and not engine.check.has_passed:
@@ -155,13 +152,7 @@ def next_start_of(member: MemberEvidence, evidence: ClusterEvidence) -> HealthAn
     if installed is None:
         unknown = HealthAnswer.in_doubt if evidence.unread_hosts else HealthAnswer.not_checked
         return unknown("the host was not read")
-    if evidence.pods is None:
-        return next_installed_start(installed)
-    if evidence.pods.rollout:
-        return HealthAnswer.not_checked("a rollout is unfinished")
-    if evidence.pods.of(member.name) is None or member.name not in evidence.pods.claimed:
-        return HealthAnswer.not_checked("no claim with the data directory could be read")
-    return HealthAnswer.yes("the data is on claims that are not being deleted")
+    return with_pod_claim(next_installed_start(installed), member.name, evidence)
 
 
 def next_own_start(name: str, evidence: ClusterEvidence) -> HealthAnswer:

@@ -111,10 +111,10 @@ def with_faults_of_working_members(
         from etcdpilot.diagnosing.client_access import with_closed_ports
 
         found = with_closed_ports(found, evidence)
-    if evidence.pods or any(each.fails_its_check for each in evidence.installed):
-        from etcdpilot.diagnosing.health_checks import with_failing_checks
+    if any(each.fails_its_check for each in evidence.installed):
+        from etcdpilot.diagnosing.health_checks import failing_checks
 
-        found = with_failing_checks(found, evidence)
+        found = [*found, *failing_checks(evidence)]
     if any(each.seen.next_start or each.obstacle for each in evidence.installed):
         from etcdpilot.diagnosing.views.findings import with_restart_risks
 

@@ -31,6 +31,7 @@ ABOUT_PODS = {
     "applying/client_secrets.py",
     "diagnosing/pod_claims.py",
     "diagnosing/pod_faults.py",
+    "diagnosing/pod_readiness.py",
     "diagnosing/pod_rollouts.py",
     "diagnosing/pod_risks.py",
     "diagnosing/pod_rules.py",
@@ -38,7 +39,14 @@ ABOUT_PODS = {
     "planning/commands/chart_migration.py",
 }
 # The core hands over to those modules with these names, whatever the platform is.
-ENTRY_POINTS = {"RetireOldPod", "with_pod_findings", "with_pod_gaps", "with_pod_volumes"}
+ENTRY_POINTS = {
+    "RetireOldPod",
+    "with_pod_findings",
+    "with_pod_gaps",
+    "with_pod_volumes",
+    "with_pod_readiness",
+    "with_pod_claim",
+}
 # Tests for pods are counted outside these packages, and outside modules that are named after pods.
 NOT_COUNTED = (*CORE, "platforms/", "drivers/", "kube/", "libs/")
 TESTS_FOR_PODS = 84  # may only fall

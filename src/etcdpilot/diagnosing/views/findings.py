@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from etcdpilot.diagnosing.cluster_state import CLUSTER, standing
+from etcdpilot.diagnosing.cluster_state import CLUSTER, WOULD_FAIL, standing
 from etcdpilot.diagnosing.option_edits import (
     change_options,
     file_edits,
@@ -12,7 +12,6 @@ from etcdpilot.diagnosing.option_edits import (
     with_same_data,
 )
 from etcdpilot.diagnosing.options import is_on
-from etcdpilot.diagnosing.reach_answers import WOULD_FAIL
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.diagnosing.views import comparisons, surroundings, whole_files
 from etcdpilot.diagnosing.views.member import MemberViews, Mistake, acquainted

@@ -5,8 +5,8 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
+from etcdpilot.diagnosing.cluster_state import LOSES_DATA, WOULD_FAIL
 from etcdpilot.diagnosing.option_edits import change_options, file_edits
-from etcdpilot.diagnosing.reach_answers import LOSES_DATA, WOULD_FAIL
 from etcdpilot.diagnosing.views.member import LISTENING, MemberViews, Mistake
 from etcdpilot.model.addresses import is_address, is_own_machine
 from etcdpilot.model.advice import Act, Command, Remedy, instruct

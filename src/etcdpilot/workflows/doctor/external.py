@@ -164,7 +164,8 @@ async def diagnose_external_cluster(
 async def look_at_client_ports(
     config: ClientConfig, evidence: ClusterEvidence
 ) -> tuple[PortAccess, ...]:
-    if config.pods or not config.installed:
+    has_shell = any(x.machine.login or not x.machine.is_remote for x in config.installed)
+    if not has_shell:
         return ()
     from etcdpilot.workflows.doctor.firewalls import try_listed_ports
 

@@ -193,7 +193,7 @@ async def hosts_show_signs(config: ClientConfig) -> bool:
 async def keeps_clients_away(config: ClientConfig) -> bool:
     if any(each.fails_its_check for each in config.installed):
         return True
-    if config.pods or not any(each.machine.is_remote for each in config.installed):
+    if not any(each.machine.login for each in config.installed):
         return False
     from etcdpilot.workflows.doctor.firewalls import try_configured_ports
 
