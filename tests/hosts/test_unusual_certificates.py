@@ -21,6 +21,7 @@ def assert_works(site: Site, *where: str) -> None:
     site.run("backup", "save", "--store", str(site.folder / "backups"), *where)
     findings = site.json_output("doctor", *where)["findings"]
     assert not [each for each in findings if each["severity"] in ("error", "critical")]
+    assert "rejected connection" not in str(findings)  # those of our own gRPC
     site.run("status", *where)
 
 
