@@ -14,15 +14,21 @@ for each in "$data"/member/snap/0000000000000001-*.snap "$data/member/{REBUILD_F
 done
 for each in "$data"/member/{JOIN_MARK}*; do [ ! -e "$each" ] || say rejoined; done
 [ ! -e "$data/member/{ACCEPTED_MARK}" ] || say accepted
-real=$data
-[ ! -L "$data" ] || real=$(cd -P -- "$data" && pwd -P)
-for folder in "$data"/* "$data"/.[!.]* "$data"/*/* "$parent"/* "$parent"/.[!.]* "$real"?* \
-    "$parent"/*"$name"*/* "$parent"/*ba[ck]*/* "$parent"/*old*/* "$parent"[._-]*/"$name"; do
-    for database in "$folder/member/snap/db" "$folder/snap/db" "$folder/db"; do
-        [ -f "$database" ] || continue
-        for used; do [ ! "$database" -ef "$used/member/snap/db" ] || continue 2; done
-        say beside
-        break 2
+near_data=$parent near_member=$parent
+[ ! -L "$data" ] || near_data=$(cd -P -- "$data/.." && pwd -P)
+[ ! -L "$data/member" ] || near_member=$(cd -P -- "$data/member/.." && pwd -P)
+last=-
+for near in "$parent" "$near_data" "$near_member"; do
+    [ "$near" != "$last" ] || continue
+    last=$near
+    for folder in "$data"/* "$data"/.[!.]* "$data"/*/* "$near"/* "$near"/.[!.]* \
+        "$near"/*"$name"*/* "$near"/*ba[ck]*/* "$near"/*old*/* "$parent"[._-]*/"$name"; do
+        for database in "$folder/member/snap/db" "$folder/snap/db" "$folder/db"; do
+            [ -f "$database" ] || continue
+            for used; do [ ! "$database" -ef "$used/member/snap/db" ] || continue 2; done
+            say beside
+            break 3
+        done
     done
 done
 say searched
