@@ -118,3 +118,12 @@ def test_data_beside_a_cluster_without_keys_is_shown(tmp_path):
 def test_the_printed_steps_heal_containers_for_good(tmp_path):
     for record in records_of(tmp_path, "--containers", "--seed", "17,18,19,24", "--repair"):
         assert record["repair"]["outcome"] == "healed", record["case"]
+
+
+@only_long
+def test_doctor_says_nothing_false_about_a_member_that_dies_at_a_probe(tmp_path):
+    case = "--disturb --seed 78096 --mistake none --layout flags --size 1 --probe processes/dies"
+    (record,) = records_of(tmp_path, *case.split())
+    undisturbed, disturbed = record["looks"]
+    assert undisturbed["document"]["health"]["verdict"] == "healthy"
+    assert disturbed["disturbance"]["effect"] == "dies" and disturbed["had_election"]

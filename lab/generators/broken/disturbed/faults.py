@@ -79,6 +79,10 @@ def has_peers(design: Any) -> bool:
     return design.size > 1
 
 
+def can_write_to_image(design: Any) -> bool:
+    return design.is_bitnami or not design.user
+
+
 ONE, ALL = ("one",), ("all",)
 WITH_UNIT = "option/wrong-unit/quota-backend-bytes"
 SOUND = Fault("none", "", "", ())
@@ -109,7 +113,15 @@ IN_CONTAINERS = (
     Fault("clients/health-check", "check/missing-program", CLIENTS, (Fact.UNHEALTHY,)),
     Fault("empty/renamed", "volume/renamed", DATA, (Fact.EMPTY,), ALL),
     Fault("empty/data-dir", "volume/other-directory", DATA, (Fact.EMPTY, Fact.OPTION), ALL),
-    Fault("restart/no-volume", "volume/unkept", RESTART, (Fact.UNKEPT,), ALL, moment=FIRST),
+    Fault(
+        "restart/no-volume",
+        "volume/unkept",
+        RESTART,
+        (Fact.UNKEPT,),
+        ALL,
+        can_write_to_image,
+        FIRST,
+    ),
     next_start("option", "variable/with-unit", Fact.OPTION, fits=lambda x: x.layout == "compose"),
 )
 
