@@ -22,7 +22,10 @@ def doctor_without(file: Path, state: str | None) -> Remedy:
         with suppress(EtcdpilotError, OSError):
             if members := machines_in(MACHINES, StateFolder(root)):
                 commands.append(doctor_for(members, root))
-    unknown = [Command(x, selects=False) for x in ("doctor --host HOST…", "doctor --pods NAME")]
+    unknown = [
+        Command("doctor --host HOST…", selects=False),
+        Command("doctor --pods NAME", selects=False),
+    ]
     return Remedy("To examine the cluster before you correct the file:", *(commands or unknown))
 
 

@@ -129,7 +129,8 @@ async def has_lost_writes(status: Status, config: ClientConfig, state: StateFold
     if not (status.inquiry and status.observed and (config.installed or marks_of(state))):
         return False
     with suppress(EtcdpilotError, OSError):
-        if config.installed and state.read(OLDER_DATA):  # `doctor` also searches other volumes
+        noted = state.read(OLDER_DATA)
+        if noted and config.installed:  # `doctor` also searches other volumes
             return True
     from etcdpilot.diagnosing.past_data import with_lost_writes
     from etcdpilot.workflows.doctor.past_data import past_of_external
