@@ -26,7 +26,7 @@ class Check:
         self.cures = set()  # that the table has offered
         self.followers = {}  # by state: where any move, or a kill during it, leads
 
-    def run(self, size, most_faults):
+    def run(self, size, most_faults, progress=lambda faults, states: None):
         """At most one of the faults is a rare one. Raises Violation."""
         seen, seen_after_rare = set(), set()
         front, front_after_rare = {Cluster((Member(),) * size)}, set()
@@ -34,6 +34,7 @@ class Check:
             new = self.visit(front, seen)
             seen_after_rare |= new
             new_after_rare = self.visit(front_after_rare, seen_after_rare)
+            progress(count, len(self.steps))
             if count == most_faults or not (new or new_after_rare):
                 break
             front = struck(new, common_faults)

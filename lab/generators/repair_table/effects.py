@@ -48,14 +48,7 @@ def phases(cluster, move, given_up=()):
 def steps_of(cure, cluster, places):
     if cure in CLEARED:
         yield lambda now: cleared(now, CLEARED[cure])
-    steps = {
-        Cure.START: (started,),
-        Cure.SET_ASIDE: (disabled, emptied),
-        Cure.REMOVE: (removed,),
-        Cure.REJOIN: REJOINING,
-        Cure.REPLACE_HOST: (removed, on_new_host),
-        Cure.PROMOTE: (promoted,),
-    }.get(cure, ())
+    steps = STEPS.get(cure, ())
     for at in places:
         is_reached = cluster.members[at].host == ("lost" if cure is Cure.REPLACE_HOST else "up")
         require(is_reached, "a member on a silent host is given up or changed")
@@ -158,11 +151,19 @@ def promoted(cluster, at):
     return cluster.changed(at, seat="voter") if cluster.members[at].serves else cluster
 
 
-REJOINING = (removed, disabled, emptied, added, started, promoted)
-
-
 def on_new_host(cluster, at):
     return cluster.changed(at, host="up", unit="disabled", data="none")
+
+
+REJOINING = (removed, disabled, emptied, added, started, promoted)
+STEPS = {
+    Cure.START: (started,),
+    Cure.SET_ASIDE: (disabled, emptied),
+    Cure.REMOVE: (removed,),
+    Cure.REJOIN: REJOINING,
+    Cure.REPLACE_HOST: (removed, on_new_host),
+    Cure.PROMOTE: (promoted,),
+}
 
 
 def rebuilding(cluster, given_up):
@@ -179,13 +180,19 @@ def rebuilding(cluster, given_up):
     for at in reached:
         cluster = disabled(cluster, at)
     yield cluster
-    cluster = cluster.clearing("full", "corrupt", "expired").mapped(superseded)
+    yield from founding(cluster.clearing("full", "corrupt", "expired").mapped(superseded))
+
+
+@cache
+def founding(cluster):
+    reached = [at for at, each in enumerate(cluster.members) if each.host == "up"]
+    states = []
     for at in reached:
         cluster = cluster.changed(at, data="current")
-        yield cluster
+        states.append(cluster)
     for at in reached:
         cluster = cluster.started(at)
-    yield cluster.clearing("rebuilding")
+    return (*states, cluster.clearing("rebuilding"))
 
 
 @cache

@@ -19,6 +19,7 @@ REWORDING = {
     "workflows/repair/wording.py",
     "workflows/members/membership.py:add",
     "workflows/context/stored_copies.py",
+    "planning/checks/general_checks.py:with_safe_advice",
     "planning/commands/external.py:for_external_cluster",
     "features/operator/conditions.py:in_line_with",
     "features/operator/round.py:advises_rebuild",
