@@ -9,7 +9,7 @@ from etcdpilot.diagnosing.peers import APART
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
-from etcdpilot.model.reports.port_access import PortAccess, Reach
+from etcdpilot.model.reports.port_access import PortAccess, PortReach
 from etcdpilot.model.sentences import listed
 
 DEAD_ADDRESS = "CONS-015"
@@ -23,19 +23,19 @@ def with_closed_ports(found: list[Finding], evidence: ClusterEvidence) -> list[F
     dead_ends = (
         dead_address(each, evidence)
         for each in evidence.client_ports
-        if each.reach is Reach.DEAD_END and each.member in answering - explained
+        if each.reach is PortReach.DEAD_END and each.member in answering - explained
     )
     return [*found, *blocked_client_ports(evidence.client_ports), *dead_ends]
 
 
 def blocked_peer_ports(ports: Iterable[PortAccess]) -> Iterator[Finding]:
-    for port in (each for each in ports if each.reach is Reach.BLOCKED):
+    for port in (each for each in ports if each.reach is PortReach.BLOCKED):
         finding = blocked(port, "peer", "Members must reach each other.")
         yield replace(finding, isolates=(port.member,))
 
 
 def blocked_client_ports(ports: Iterable[PortAccess]) -> Iterator[Finding]:
-    for port in (each for each in ports if each.reach is Reach.BLOCKED):
+    for port in (each for each in ports if each.reach is PortReach.BLOCKED):
         yield for_clients(blocked(port, "client", "No client on another host is connected."), port)
 
 

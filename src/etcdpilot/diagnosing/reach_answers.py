@@ -15,7 +15,7 @@ from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.health_answers import HealthAnswer, Reply, against
-from etcdpilot.model.reports.port_access import PortAccess, Reach
+from etcdpilot.model.reports.port_access import PortAccess, PortReach
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.state.installed import InstalledMember
@@ -88,17 +88,17 @@ def way_to_silent(member: MemberEvidence, evidence: ClusterEvidence) -> HealthAn
 
 def way_through(port: PortAccess) -> HealthAnswer:
     match port.reach:
-        case Reach.OPEN:
+        case PortReach.OPEN:
             return HealthAnswer.yes("another machine reaches the advertised URLs")
-        case Reach.IN_USE:
+        case PortReach.IN_USE:
             return HealthAnswer.yes("clients on other hosts are connected")
-        case Reach.USED_LOCALLY:
+        case PortReach.USED_LOCALLY:
             return HealthAnswer.yes("clients on the same host are connected")
-        case Reach.UNTRIED:
+        case PortReach.UNTRIED:
             return HealthAnswer.not_checked("no other host could try the advertised URL")
-        case Reach.UNDECIDED:
+        case PortReach.UNDECIDED:
             return HealthAnswer.in_doubt("the probe of the client port was disturbed")
-        case Reach.BLOCKED | Reach.DEAD_END:
+        case PortReach.BLOCKED | PortReach.DEAD_END:
             return HealthAnswer.in_doubt(f"the client port is closed to {listed(port.refused)}")
 
 

@@ -12,7 +12,7 @@ from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.reports.client_paths import ClientAdmission
 from etcdpilot.model.reports.evidence import NOT_ASKED, EditedStart
 from etcdpilot.model.reports.pods import Unreadiness
-from etcdpilot.model.reports.port_access import PortAccess, Reach
+from etcdpilot.model.reports.port_access import PortAccess, PortReach
 from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.spec.managers import MANIFEST
 from etcdpilot.model.state.installed import HostView, NextStart
@@ -44,12 +44,12 @@ def with_second(root, changes=None, layout="variables", start=CHANGED):
 @pytest.mark.parametrize(
     ("reach", "is_proven", "expected"),
     [
-        (Reach.OPEN, True, ("yes",)),
-        (Reach.UNTRIED, True, ("not-checked",)),
-        (Reach.UNDECIDED, True, ("doubt",)),
-        (Reach.BLOCKED, True, ("no", "CLU-011")),
-        (Reach.BLOCKED, False, ("doubt",)),
-        (Reach.DEAD_END, True, ("no", "CONS-015")),
+        (PortReach.OPEN, True, ("yes",)),
+        (PortReach.UNTRIED, True, ("not-checked",)),
+        (PortReach.UNDECIDED, True, ("doubt",)),
+        (PortReach.BLOCKED, True, ("no", "CLU-011")),
+        (PortReach.BLOCKED, False, ("doubt",)),
+        (PortReach.DEAD_END, True, ("no", "CONS-015")),
     ],
 )
 def test_only_a_port_that_is_proven_closed_is_an_error(reach, is_proven, expected):

@@ -7,7 +7,7 @@ import pytest
 
 from etcdpilot.hosts.measurements import KNOCK
 from etcdpilot.model.addresses import MemberUrl
-from etcdpilot.model.reports.port_access import Reach
+from etcdpilot.model.reports.port_access import PortReach
 from etcdpilot.observing.probes.port_access import AdvertisedPort, best_access
 from etcdpilot.workflows.doctor.firewalls import outer_urls
 from tests.unit.diagnosing.sound_members import member
@@ -37,10 +37,10 @@ def reach(own, second="closed", **more):
 @pytest.mark.parametrize(
     ("second", "expected"),
     [
-        ("open", Reach.OPEN),
-        ("closed", Reach.BLOCKED),
-        ("", Reach.UNDECIDED),
-        ("unable", Reach.UNTRIED),
+        ("open", PortReach.OPEN),
+        ("closed", PortReach.BLOCKED),
+        ("", PortReach.UNDECIDED),
+        ("unable", PortReach.UNTRIED),
     ],
 )
 def test_a_port_is_blocked_only_if_every_other_host_has_tried_in_vain(second, expected):
@@ -49,17 +49,20 @@ def test_a_port_is_blocked_only_if_every_other_host_has_tried_in_vain(second, ex
 
 @pytest.mark.parametrize("listeners", [("", "ino:1"), ("ino:1", "ino:2"), ("ino:1", ""), ("", "")])
 def test_a_member_that_restarts_during_the_probe_has_no_firewall(listeners):
-    assert reach(host("open", listeners)) is Reach.UNDECIDED
+    assert reach(host("open", listeners)) is PortReach.UNDECIDED
 
 
 def test_a_port_that_its_own_host_does_not_reach_is_not_called_blocked():
-    assert reach(host("closed")) is Reach.DEAD_END
+    assert reach(host("closed")) is PortReach.DEAD_END
 
 
 def test_only_real_clients_excuse_a_closed_port():
-    assert reach(host("open", accepted=REMOTE)) is Reach.IN_USE
-    assert reach(host("open", accepted=OWN, calling=CALLER.format("patroni"))) is Reach.BLOCKED
-    for program, expected in (("sshd", Reach.BLOCKED), ("kube-apiserver", Reach.USED_LOCALLY)):
+    assert reach(host("open", accepted=REMOTE)) is PortReach.IN_USE
+    assert reach(host("open", accepted=OWN, calling=CALLER.format("patroni"))) is PortReach.BLOCKED
+    for program, expected in (
+        ("sshd", PortReach.BLOCKED),
+        ("kube-apiserver", PortReach.USED_LOCALLY),
+    ):
         assert reach(host("open", calling=CALLER.format(program)), serves_its_host=True) is expected
 
 

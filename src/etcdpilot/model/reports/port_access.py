@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.reports.host_checks import Firewall
 
 
-class Reach(Enum):
+class PortReach(Enum):
     OPEN = auto()  # another machine has connected
     IN_USE = auto()  # clients on other hosts are connected
     USED_LOCALLY = auto()  # its clients are on its own host, and are connected
@@ -23,18 +23,18 @@ class Reach(Enum):
 
     @property
     def is_passable(self) -> bool:
-        return self in (Reach.OPEN, Reach.IN_USE, Reach.USED_LOCALLY)
+        return self in (PortReach.OPEN, PortReach.IN_USE, PortReach.USED_LOCALLY)
 
     @property
     def is_closed(self) -> bool:
-        return self in (Reach.BLOCKED, Reach.DEAD_END)
+        return self in (PortReach.BLOCKED, PortReach.DEAD_END)
 
 
 @dataclass(frozen=True, slots=True)
 class PortAccess:
     member: str
     url: MemberUrl
-    reach: Reach
+    reach: PortReach
     refused: tuple[str, ...] = ()  # the machines that could not connect
     is_proven: bool = True  # False: none of the other members could try
     rule: str = ""  # of its host's packet filter

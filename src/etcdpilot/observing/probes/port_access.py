@@ -22,7 +22,7 @@ from etcdpilot.hosts.script_output import answers
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl, is_own_machine
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.reports.port_access import PortAccess, Reach
+from etcdpilot.model.reports.port_access import PortAccess, PortReach
 from etcdpilot.model.sentences import clean
 from etcdpilot.model.state.installed import THIS_MACHINE
 
@@ -73,7 +73,7 @@ async def best_access(ports: Sequence[AdvertisedPort]) -> PortAccess:
         try:
             tried.append(await access_to(port))
         except (HostFailed, TimeoutError):
-            tried.append(PortAccess(port.member, port.url, Reach.UNDECIDED))
+            tried.append(PortAccess(port.member, port.url, PortReach.UNDECIDED))
         if tried[-1].reach.is_passable:
             return tried[-1]
     return min(tried, key=lambda each: each.reach.is_closed)
@@ -84,29 +84,29 @@ async def access_to(port: AdvertisedPort) -> PortAccess:
     access = partial(PortAccess, port.member, port.url)
     sources = sources_for(port)
     if await connects_quickly(port.url, sources):
-        return access(Reach.OPEN)
+        return access(PortReach.OPEN)
     before = parse_sockets(await ask_host(port, SOCKETS))
     if port.is_for_clients and before.has_remote_clients:
-        return access(Reach.IN_USE)
+        return access(PortReach.IN_USE)
     if before.has_local_clients and (port.serves_its_host or not port.has_peers):
-        return access(Reach.USED_LOCALLY)
+        return access(PortReach.USED_LOCALLY)
     if not (port.others or await should_be_open_to_us(port, before)):
-        return access(Reach.UNTRIED)
+        return access(PortReach.UNTRIED)
 
     knocks = await knock_in_turn(port.url, sources, KNOCK_SECONDS)
     if any(knocks.values()):
-        return access(Reach.OPEN)
+        return access(PortReach.OPEN)
     if len(knocks) < len(sources):
-        return access(Reach.UNDECIDED)
+        return access(PortReach.UNDECIDED)
     if any(knocks[name] is None for name in port.others or sources):
-        return access(Reach.UNTRIED)
+        return access(PortReach.UNTRIED)
     is_open_inside = await knock_from(port.run, port.url, KNOCK_SECONDS)
     printed = await ask_host(port, SOCKETS + FIREWALL)
     after = parse_sockets(printed)
     if is_open_inside is None or not before.listeners or after.listeners != before.listeners:
-        return access(Reach.UNDECIDED)
+        return access(PortReach.UNDECIDED)
     closed = access(
-        Reach.BLOCKED if is_open_inside else Reach.DEAD_END,
+        PortReach.BLOCKED if is_open_inside else PortReach.DEAD_END,
         tuple(sorted(name for name in knocks if knocks[name] is False)),
         is_proven=bool(port.others) or not port.has_peers,
     )
