@@ -6,7 +6,7 @@ from contextlib import suppress
 from yaml import Node, ScalarNode
 
 from etcdpilot.lint.containers import container_variables
-from etcdpilot.lint.fragments import Fragment, FragmentKind, kind_of_text
+from etcdpilot.lint.fragments import IN_YAML, Fragment, FragmentKind, kind_of_text
 from etcdpilot.lint.manifests import (
     BrokenYamlError,
     child,
@@ -23,7 +23,7 @@ class ConfigMaps:
     def __init__(self, fragments: Sequence[Fragment]) -> None:
         self._data: list[tuple[str, Fragment, Node | None]] = []
         for fragment in fragments:
-            if fragment.kind is FragmentKind.POD and "ConfigMap" in fragment.own_text:
+            if fragment.kind in IN_YAML and "ConfigMap" in fragment.own_text:
                 with suppress(BrokenYamlError):  # it is reported with the containers
                     self._add(fragment, parse(fragment))
         self._by_name = {name: (fragment, data) for name, fragment, data in self._data}

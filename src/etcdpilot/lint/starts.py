@@ -278,11 +278,10 @@ def read_containers(fragment: Fragment, files: EnvironmentFiles, found: Texts) -
     is_pod = fragment.kind is FragmentKind.POD
     for container in every:
         from_files, has_all = files.variables(container.files, fragment)
-        for source in elements(child(container.node, "envFrom")):
-            from_map = found.config_maps.variables(source)
-            from_files += from_map or ()
-            has_all &= from_map is not None
-        inherited = (*from_files, *container.variables)
+        maps = [found.config_maps.variables(x) for x in elements(child(container.node, "envFrom"))]
+        own = (*(each for variables in maps for each in variables or ()), *container.variables)
+        has_all &= None not in maps
+        inherited = (*from_files, *own)
         is_complete = has_all and container.is_complete and len(container.commands) == 1
         before = len(found.starts)
         for command in shell_commands(fragment, container.commands):
@@ -299,7 +298,7 @@ def read_containers(fragment: Fragment, files: EnvironmentFiles, found: Texts) -
                 found.named_files += [(start, path) for path in container.files]
         if len(found.starts) == before:
             found.other_containers.append((fragment, container))
-            note_variables(fragment, inherited if is_pod else container.variables, found)
+            note_variables(fragment, own, found)
 
 
 def as_list_item(setting: Setting) -> Setting:

@@ -86,12 +86,12 @@ def lint(call: Invocation, files: tuple[str, ...], release: str | None, fix: boo
             click.echo(f"{clean(name)}: no option or command of etcd was found in it.")
         for gap in gaps:
             click.echo(gap_text(gap))
-        if found:
-            click.echo(as_text(found, changed, suggested, fix=fix))
-        elif len(unrelated) == len(documents):
+        if len(unrelated) == len(documents):
             click.echo("Nothing was checked.")
+        elif found or not gaps:
+            click.echo(as_text(found, changed, suggested, fix=fix))
         elif not is_incomplete:
-            click.echo("Nothing found in what was checked." if gaps else "Nothing found.")
+            click.echo("Nothing found in what was checked.")
     if fix and unsafe:
         raise unsafe
     if fix and changed:
@@ -162,6 +162,8 @@ def as_text(
     *,
     fix: bool,
 ) -> str:
+    if not found:
+        return "Nothing found."
     lines: list[str] = []
     last = ""
     for each in found:
