@@ -38,8 +38,10 @@ def doctor_for(members: tuple[MemberSpec, ...], root: Path) -> Command:
     doctor = doctor.option("--endpoints", ",".join(urls))
     if not urls[0].startswith("https:"):
         return doctor
-    files = (root / each.name for each in (CLIENT_CA, OPERATOR_CERTIFICATE, OPERATOR_KEY))
-    return doctor.plus("--cacert {} --cert {} --key {}", *files)
+    ca, certificate, key = (
+        root / each.name for each in (CLIENT_CA, OPERATOR_CERTIFICATE, OPERATOR_KEY)
+    )
+    return doctor.plus("--cacert {} --cert {} --key {}", ca, certificate, key)
 
 
 def ssh_address(member: MemberSpec) -> str:
