@@ -63,9 +63,12 @@ class MemberPicture(NamedTuple):
         return self.host is HostState.UP and self.data in (Data.SOUND, Data.UNKNOWN)
 
     @property
+    def is_idle(self) -> bool:
+        return self.service in (ServiceState.DOWN, ServiceState.HUNG)
+
+    @property
     def can_start(self) -> bool:
-        is_idle = self.service in (ServiceState.DOWN, ServiceState.HUNG)
-        return is_idle and self.may_have_data and self.seat is Seat.VOTER
+        return self.is_idle and self.may_have_data and self.seat is Seat.VOTER
 
     @property
     def must_rejoin(self) -> bool:

@@ -16,7 +16,7 @@ DIAGNOSING = ("diagnosing", "observing", "workflows/doctor")
 # These files and functions turn advice into other advice.
 REWORDING = {
     "workflows/repair/advice.py",
-    "workflows/repair/wording.py",
+    "workflows/repair/advice_in_run.py",
     "workflows/members/membership.py:add",
     "workflows/context/stored_copies.py",
     "planning/checks/general_checks.py:with_safe_advice",

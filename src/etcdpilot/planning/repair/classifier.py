@@ -130,7 +130,7 @@ def is_resumable(member: MemberSymptoms, cluster: ClusterSymptoms) -> bool:
     """Tell whether it has no vote, and may only need a start. With records, its join resumes."""
     if member.seat is Seat.VOTER or member.was_removed or cluster.traits.has_records:
         return False
-    return classify_member(member, cluster).service in (ServiceState.DOWN, ServiceState.HUNG)
+    return classify_member(member, cluster).is_idle
 
 
 def histories_to_choose_from(cluster: ClusterSymptoms) -> tuple[tuple[str, ...], ...]:

@@ -33,9 +33,9 @@ from etcdpilot.workflows.backup.restore_plans import clusters_of
 from etcdpilot.workflows.context.cluster_file import read_file
 from etcdpilot.workflows.context.machines import document_of
 from etcdpilot.workflows.members.adopt import Adoption, describe, logins_of
+from etcdpilot.workflows.repair.advice_in_run import only_prose
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.symptoms import faults_in
-from etcdpilot.workflows.repair.wording import only_prose
 
 ONLY_DESCRIBED = "only-described"  # an empty file beside the cluster file
 OTHER_RELEASE = "DATA-019"

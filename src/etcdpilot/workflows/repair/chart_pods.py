@@ -30,13 +30,13 @@ from etcdpilot.observing.pods.rollouts import awaiting_update, is_rolling
 from etcdpilot.planning.repair.symptoms import MemberSymptoms, PlatformTraits
 from etcdpilot.state.directory import LockedState
 from etcdpilot.workflows.context.over_pods import FoundPods
+from etcdpilot.workflows.repair.advice_in_run import leads_back
 from etcdpilot.workflows.repair.going_back import must_go_back
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
 from etcdpilot.workflows.repair.pod_rejoin import ChartRejoin, EmptyDirRejoin
 from etcdpilot.workflows.repair.pods import ChartRepair
 from etcdpilot.workflows.repair.symptoms import INTERRUPTED, NO_LOGIN, cluster_symptoms
 from etcdpilot.workflows.repair.volume_members import VolumeMembers
-from etcdpilot.workflows.repair.wording import leads_back
 
 ROLLOUT = Finding.warning("POD-004", "cluster", "The rollout of its pods has not finished.")
 

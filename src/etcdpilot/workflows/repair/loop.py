@@ -55,6 +55,11 @@ from etcdpilot.workflows.repair.adoption import (
     discard_if_unused,
     earlier_adoption,
 )
+from etcdpilot.workflows.repair.advice_in_run import (
+    advises_with_cluster,
+    after_lost_lock,
+    while_repairing,
+)
 from etcdpilot.workflows.repair.external import foreign_step
 from etcdpilot.workflows.repair.foreign_members import is_ours
 from etcdpilot.workflows.repair.going_back import must_go_back, use_restore
@@ -71,11 +76,6 @@ from etcdpilot.workflows.repair.own_step import own_platform, own_step, without_
 from etcdpilot.workflows.repair.report import MadeMove
 from etcdpilot.workflows.repair.space import can_be_measured, with_space_forecast
 from etcdpilot.workflows.repair.symptoms import task_for
-from etcdpilot.workflows.repair.wording import (
-    advises_with_cluster,
-    after_lost_lock,
-    while_repairing,
-)
 
 MOST_ROUNDS = 40
 SETTLING_SECONDS = 8.0  # for members that have just started

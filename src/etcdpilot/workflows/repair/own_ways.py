@@ -41,9 +41,9 @@ from etcdpilot.planning.commands.space import disarm_steps
 from etcdpilot.planning.converge.encryption import needs_tls_migration
 from etcdpilot.planning.converge.members import voting
 from etcdpilot.planning.converge.membership import is_added_by_others
+from etcdpilot.workflows.repair.advice_in_run import unless_circular
 from etcdpilot.workflows.repair.space import ways_to_free_space
 from etcdpilot.workflows.repair.symptoms import DISK_FAULT, FULL, cause_of, denials_in, faults_in
-from etcdpilot.workflows.repair.wording import unless_circular
 
 LOSSES = {
     "recover quorum": "Writes that no remaining member has are lost.",
