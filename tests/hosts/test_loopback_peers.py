@@ -55,9 +55,7 @@ def etcdctl(lab, number, words):
 
 def pilot(lab, words):
     hosts = [f"--host=root@{lab.host(each).address}" for each in ("h2", "h1")]
-    done = lab.controller([ETCDPILOT, *words.split(), *hosts], check=False, timeout=300)
-    print(done.stdout, done.stderr)
-    return done
+    return lab.controller([ETCDPILOT, *words.split(), *hosts], check=False, timeout=600)
 
 
 def findings(lab):

@@ -60,8 +60,11 @@ async def with_peers_in_reach(plan: Plan, context: ClusterContext, later: Sequen
         return plan
     ends = list(ends_of(plan, context))
     peers = [each for each in ends if each.listens and each.name not in names]
-    for member in (each._replace(listens=False) for each in ends if each.name in names):
-        if refusal := await reach_refusal(member, peers):
+    for member in (each for each in ends if each.name in names):
+        urls = member.urls
+        if member.installed and member.name in later:  # it may come back at the URLs of its files
+            urls = tuple(dict.fromkeys((*urls, *urls_in(*member.installed.peer_urls))))
+        if refusal := await reach_refusal(member._replace(urls=urls, listens=False), peers):
             return replace(plan, refusals=(refusal,))
     return plan
 
