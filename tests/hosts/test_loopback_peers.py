@@ -53,8 +53,8 @@ def etcdctl(lab, number, words):
     return lab.host(PLACES[number]).run(command, check=False).stdout
 
 
-def pilot(lab, words):
-    hosts = [f"--host=root@{lab.host(each).address}" for each in ("h2", "h1")]
+def pilot(lab, words, option="--host"):
+    hosts = [f"{option}=root@{lab.host(each).address}" for each in ("h2", "h1")]
     return lab.controller([ETCDPILOT, *words.split(), *hosts], check=False, timeout=600)
 
 
@@ -72,15 +72,19 @@ def test_the_quorum_is_corrected_first_and_the_rejoin_waits_for_a_connection():
         assert first == [("CLU-028", "node1"), ("CLU-028", "node2")]
 
         pilot(lab, "repair --yes")
-        members = etcdctl(lab, 1, "member list")
-        assert "localhost" not in members and len(members.splitlines()) == 3
-        edit_files(findings(lab)[0], lab.host("h2"))
-        lab.host("h2").run("cd /srv && docker compose up -d", timeout=300)
+        assert "localhost" not in etcdctl(lab, 1, "member list")
+        assert "member remove node3" in findings(lab)[0]["remedy"]
+        pilot(lab, "member remove node3 --yes", option="--via")
+        for name, count in (("h1", 2), ("h2", 1)):
+            for finding in findings(lab)[:count]:
+                edit_files(finding, lab.host(name))
+            lab.host(name).run("cd /srv && docker compose up -d", timeout=300)
+            until(lambda: "kept" in etcdctl(lab, 1, "get key"), 120)
 
         lab.isolate("h2", keep=["ctl"])
-        assert "do not reach each other" in pilot(lab, "repair --yes").stderr
-        assert etcdctl(lab, 1, "member list") == members
+        assert "do not reach each other" in pilot(lab, "repair --yes --accept-guess").stderr
+        assert len(etcdctl(lab, 1, "member list").splitlines()) == 2
 
         lab.heal()
-        assert pilot(lab, "repair --yes").returncode == 0
+        assert pilot(lab, "repair --yes --accept-guess").returncode == 0
         assert "kept" in etcdctl(lab, 3, "get key")

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.model.addresses import MemberUrl
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.plans.plans import Plan, Refusal
@@ -20,8 +20,10 @@ from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.steps.correction_steps import EmptyMembers
 from etcdpilot.model.steps.step_facts import DataEffect, affected
+from etcdpilot.observing.members.member_status import ask_only
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 
+ADVERTISED = "initial-advertise-peer-urls"
 SECONDS = 3.0
 # $1 address, $2 port, $3 seconds. A failure counts only if it repeats.
 CONNECT = r"""
@@ -66,7 +68,44 @@ async def with_peers_in_reach(plan: Plan, context: ClusterContext, later: Sequen
             urls = tuple(dict.fromkeys((*urls, *urls_in(*member.installed.peer_urls))))
         if refusal := await reach_refusal(member._replace(urls=urls, listens=False), peers):
             return replace(plan, refusals=(refusal,))
+        for peer in peers:
+            refusal = await reply_refusal(member, peer)
+            if refusal and await is_leader(peer.name, context):
+                return replace(plan, refusals=(refusal,))
     return plan
+
+
+async def is_leader(name: str, context: ClusterContext) -> bool:
+    statuses = (await ask_only(context.connection, (name,))).answers
+    return any(each.is_leader for each in statuses.values())
+
+
+async def reply_refusal(member: PeerEnd, leader: PeerEnd) -> Refusal | None:
+    """Refuse if `member update` has outdated the option of the leader.
+
+    A member with an empty WAL has no member list yet. It replies to the URL that the leader sends
+    with its requests, and that is the leader's option.
+    """
+    announced = urls_in(*leader.installed.urls(ADVERTISED)) if leader.installed else ()
+    if not leader.urls or set(announced) & set(leader.urls):
+        return None
+    barrier = await barrier_between(member, leader._replace(urls=announced))
+    if barrier is None:
+        return None
+    restart = f"Set `{ADVERTISED}={leader.urls[0]}` for {leader.name}, and restart it."
+    return Refusal(
+        f"{member.name} cannot rejoin: it could not reply to the leader {leader.name}.",
+        f"{leader.name} announces {announced[0]}, but {barrier.value}.",
+        Remedy(
+            "If another member has the right option, let that one lead:",
+            Command("member move-leader NAME"),
+            "Otherwise:",
+            instruct(restart, Act.RESTART, on=[leader.name]),
+        ),
+        "REF-017",
+        members=(member.name,),
+        facts={"peer_urls": [str(announced[0])]},
+    )
 
 
 def ends_of(plan: Plan, context: ClusterContext) -> Iterator[PeerEnd]:

@@ -21,7 +21,7 @@ from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.planning.checks.proof import planned_steps
 from etcdpilot.workflows.change import room
-from etcdpilot.workflows.change.peer_reach import PeerEnd, reach_refusal
+from etcdpilot.workflows.change.peer_reach import PeerEnd, reach_refusal, reply_refusal
 from etcdpilot.workflows.repair.next_step import rejoining_after
 from etcdpilot.workflows.repair.space import sizes_after
 from tests.unit.tables import cases
@@ -91,3 +91,10 @@ def end(name, address, says, *, listens):
 async def test_a_member_rejoins_only_if_it_meets_its_peers(address, outward, inward, is_refused):
     member, peer = end("a", "own", outward, listens=False), end("b", address, inward, listens=True)
     assert bool(await reach_refusal(member, [peer])) == is_refused
+
+
+@pytest.mark.parametrize("announced", ["peer", "localhost"])
+async def test_an_empty_member_must_reach_the_url_in_the_options_of_the_leader(announced):
+    member, leader = end("a", "own", b"", listens=False), end("b", "peer", b"", listens=True)
+    leader.installed.urls.return_value = (f"http://{announced}:2380",)
+    assert bool(await reply_refusal(member, leader)) == (announced == "localhost")
