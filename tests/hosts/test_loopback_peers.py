@@ -53,8 +53,8 @@ def etcdctl(lab, number, words):
     return lab.host(PLACES[number]).run(command, check=False).stdout
 
 
-def pilot(lab, words, option="--host"):
-    hosts = [f"{option}=root@{lab.host(each).address}" for each in ("h2", "h1")]
+def pilot(lab, words):
+    hosts = [f"--host=root@{lab.host(each).address}" for each in ("h2", "h1")]
     return lab.controller([ETCDPILOT, *words.split(), *hosts], check=False, timeout=600)
 
 
@@ -74,7 +74,7 @@ def test_the_quorum_is_corrected_first_and_the_rejoin_waits_for_a_connection():
         pilot(lab, "repair --yes")
         assert "localhost" not in etcdctl(lab, 1, "member list")
         assert "member remove node3" in findings(lab)[0]["remedy"]
-        pilot(lab, "member remove node3 --yes", option="--via")
+        pilot(lab, "member remove node3 --yes")
         for name, count in (("h1", 2), ("h2", 1)):
             for finding in findings(lab)[:count]:
                 edit_files(finding, lab.host(name))
