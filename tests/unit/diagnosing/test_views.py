@@ -504,3 +504,13 @@ def test_a_loopback_peer_url_is_reported_at_the_member_that_has_it(tmp_path, loc
     evidence = cluster_evidence(dead(2), installed=installed, starts=starts, entries=Known(entries))
     first, *_ = diagnose(evidence)
     assert first.where == ("m1" if len(local) == 1 else "m2")
+
+
+@pytest.mark.parametrize("is_corrected", [False, True])
+def test_no_later_diff_takes_a_corrected_peer_url_back(tmp_path: Path, is_corrected) -> None:
+    wrong = {"initial-cluster": sound(2)["initial-cluster"].replace("10.0.0.12", "localhost")}
+    if not is_corrected:
+        wrong["initial-advertise-peer-urls"] = "https://localhost:2380"
+    lines = () if is_corrected else (ENDS,)
+    first, *_ = with_second(tmp_path, member(tmp_path, 2, wrong), *lines)
+    assert after_edits(tmp_path / "h2", first.remedy.edits).options == sound(2)

@@ -221,6 +221,7 @@ def remedy_for(member: MemberViews, mistakes: Sequence[Mistake]) -> Remedy:
 
     installed = member.installed
     changes = {name: value for each in mistakes for name, value in each.changes.items()}
+    changes = member.with_own_entry(changes)
     if member.others and is_on(member.options, "force-new-cluster"):
         changes["force-new-cluster"] = None  # with it, the restart would leave the others
     linted = compatible(each.linted for each in mistakes if each.linted)

@@ -89,6 +89,9 @@ def of_option(
     is_cause |= name == "quota-backend-bytes" and bool(raised(member.evidence))
     is_cause |= bool(why_not_meant(name, member.value(name)))
     mistake = replace(mistake, is_cause=is_cause)
+    if name == "initial-advertise-peer-urls" and is_outdated_list(finding, member):
+        first_peers = {"initial-cluster": member.first_peers_at(member.value(name))}
+        return replace(mistake, changes=first_peers, linted=replace(finding, edits=()))
     has_data = member.installed.data in member.seen.data_folders or member.seen.has_failed
     moves_data = has_data and name in ("data-dir", "wal-dir") and meant.value != member.value(name)
     if (name in DESTRUCTIVE and finding.rule != BAD_VALUE) or moves_data:
@@ -123,6 +126,12 @@ def with_outer_address(member: MemberViews) -> str:
     if not (address and any(each.host in EVERY_ADDRESS for each in urls)):
         return ""
     return ",".join(str(replace(x, host=address) if x.host in EVERY_ADDRESS else x) for x in urls)
+
+
+def is_outdated_list(finding: LintFinding, member: MemberViews) -> bool:
+    """Tell whether the member list confirms its peer URL against its `initial-cluster`."""
+    is_confirmed = member.entry is not None and member.entry.is_at(member.installed.peer_urls)
+    return finding.rule == MISFIT and is_confirmed and member.is_listed_elsewhere
 
 
 def right_values(name: str, member: MemberViews) -> Iterator[tuple[str, str]]:

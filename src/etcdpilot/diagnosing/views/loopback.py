@@ -110,4 +110,4 @@ def removals_first(member: MemberViews, outside: Sequence[MemberViews]) -> Remed
 
 
 def restart_of(member: MemberViews, changes: dict[str, str]) -> Remedy:
-    return restart_with(changes, member.evidence, member.installed.name)
+    return restart_with(member.with_own_entry(changes), member.evidence, member.installed.name)

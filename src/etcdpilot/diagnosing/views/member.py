@@ -188,6 +188,20 @@ class MemberViews:
         first = {url for name, url in self.first_peers if name == self.installed.name}
         return bool(self.entry and first and first.isdisjoint(urls_in(*self.entry.peer_urls)))
 
+    def first_peers_at(self, urls: str) -> str:
+        """Return its `initial-cluster` with these peer URLs as its own."""
+        name = self.installed.name
+        others = (x for x in self.installed.urls("initial-cluster") if not x.startswith(f"{name}="))
+        return ",".join(sorted((*others, *(f"{name}={url}" for url in urls.split(",")))))
+
+    def with_own_entry(self, changes: Mapping[str, str | None]) -> dict[str, str | None]:
+        """Move its entry of `initial-cluster` with its peer URL, because the two must agree."""
+        option = "initial-advertise-peer-urls"
+        own = {url for name, url in self.first_peers if name == self.installed.name == self.name}
+        if (urls := changes.get(option)) and own and own == set(self.urls(option)):
+            return {"initial-cluster": self.first_peers_at(urls), **changes}
+        return dict(changes)
+
     def expects(self, other: MemberViews) -> bool:
         name = other.installed.name
         return name != self.installed.name and name in dict(self.first_peers)
