@@ -1,5 +1,6 @@
 """Judges what the members have logged in the last hour."""
 
+import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
@@ -90,10 +91,23 @@ def deserves_finding(event: LogEvent, evidence: ClusterEvidence) -> bool:
         has_passed = event.is_over and quorum_of(evidence).is_complete
         is_member = any(host in peer_hosts(evidence) for host in event.hosts)
         return has_passed and is_member and is_after_starts(event, evidence)
+    if misses_stopped_container(event, evidence):
+        return False
     if is_of_peers(event, evidence):
         is_current = not event.is_over and event.last.timestamp() > max(starts, default=0)
         return is_current and not quorum_of(evidence).is_complete
     return True
+
+
+def misses_stopped_container(event: LogEvent, evidence: ClusterEvidence) -> bool:
+    """An engine resolves the name of a container only while that runs, so DNS is not at fault."""
+    lookup = re.search(r"lookup ([\w.-]+)", event.example)
+    if lookup is None:
+        return False
+    failed = (each for each in failed_members(evidence) if not each.works)
+    down = {each.asked.where for each in failed if each.seen.runs is False or each.faults}
+    engines = (each.engine for each in evidence.installed if each.where in down)
+    return any(each and lookup[1] in each.aliases for each in engines)
 
 
 def peer_hosts(evidence: ClusterEvidence) -> set[str]:

@@ -1,11 +1,13 @@
 """A finding says no more than was observed."""
 
+import json
 from dataclasses import replace
 from datetime import timedelta
 from itertools import permutations
 
 import pytest
 
+from etcdpilot.diagnosing.log_events import deserves_finding
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.edits import member_edits
@@ -13,11 +15,13 @@ from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.peers import OpenConnections
+from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s
 from etcdpilot.model.state.member_state import Port, Signs
 from etcdpilot.workflows.change.failed_starts import has_met_restart, with_starts
 from tests.unit.diagnosing import sound_members
 from tests.unit.diagnosing.failed_probes import LATE, invented_causes
+from tests.unit.diagnosing.recent_logs import log
 from tests.unit.diagnosing.sound_members import start_of
 from tests.unit.doctor_evidence import (
     NO_LEADER,
@@ -160,3 +164,15 @@ def test_a_host_name_in_a_listener_gets_its_file_and_a_correction(tmp_path):
     start = start_of(host, fatal("expected IP in URL for binding (https://node2:2380)"))
     first, *_ = diagnose(all_down(start, installed=(host,)))
     assert "/etc/default/etcd" in str(first.remedy) and member_edits(first.remedy)
+
+
+@pytest.mark.parametrize("runs", [False, True])
+def test_the_name_of_a_stopped_container_is_no_fault_of_dns(tmp_path, runs):
+    host = replace(
+        sound_members.member(tmp_path, 2), manager=Engine("m2", aliases=frozenset({"m2"}))
+    )
+    error = "dial tcp: lookup m2 on 127.0.0.11:53: no such host"
+    fields = {"level": "warn", "ts": NOW.isoformat(), "msg": "prober detected unhealthy status"}
+    (event,) = log(1, *[json.dumps(fields | {"error": error})] * 10).events
+    evidence = one_down(start_of(host, SERVES, runs=runs), installed=(host,))
+    assert deserves_finding(event, evidence) == runs
