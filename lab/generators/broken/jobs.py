@@ -174,6 +174,7 @@ def work(parent: Connection, asked: Namespace, hosts: str) -> None:
             if hosts != CONTAINERS:
                 stage.clear(lab, case)
                 needs_new_hosts = "repair" in record or record["state"] == "not built"
+                needs_new_hosts |= not stage.can_be_cleared(case)
             parent.send(record)
 
 

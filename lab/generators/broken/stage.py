@@ -103,6 +103,11 @@ def prepare(host: Host, member: Member) -> None:
         host.run(PREPARE_DIRECTORY[design.directory])
 
 
+def can_be_cleared(case: Case) -> bool:
+    """Tell whether `clear` leaves nothing of it. Docker remembers kills for lack of memory."""
+    return all(each.row.name != "limit/container" for each in case.mistakes)
+
+
 def route(lab: Lab, design: Design) -> AbstractContextManager[object]:
     return {"direct": nullcontext, "nat": behind_nat, "only-ssh": only_ssh}[design.route](lab)
 

@@ -1,16 +1,18 @@
 """The judge of `lab/bin/broken --disturb` refuses each false statement, wherever it stands."""
 
+import re
 from dataclasses import asdict
 from random import Random
 
 import pytest
 
 from lab.generators.broken.cases import Wishes
-from lab.generators.broken.disturbed import judge
+from lab.generators.broken.disturbed import claims, judge
 from lab.generators.broken.disturbed.cases import draw
 from lab.generators.broken.disturbed.disturbances import Disturbance, draw_failure
 from lab.generators.broken.disturbed.faults import IN_CONTAINERS, ON_HOSTS
 from lab.generators.broken.disturbed.summary import has_passed
+from lab.support.paths import ROOT
 
 ALL = ("infra1", "infra2", "infra3")
 NO_LOG = Disturbance("log", "fails", "infra1", "journalctl", 1)
@@ -159,3 +161,8 @@ def test_each_fault_can_be_drawn():
 def test_only_calls_that_happen_are_disturbed():
     drawn = [draw_failure(Random(x), {"infra1": ["ss", "df", "ss"]}, [], "") for x in range(40)]
     assert {(each.program, each.call) for each in drawn} == {("ss", 1), ("ss", 2), ("df", 1)}
+
+
+def test_the_judge_knows_only_codes_that_exist():
+    documented = re.findall(r"(?m)^### (\S+):", (ROOT / "docs/reference/codes.md").read_text())
+    assert {*claims.CODES, *claims.WARNINGS, *claims.UNJUDGED_WARNINGS} <= set(documented)
