@@ -92,7 +92,6 @@ async def reply_refusal(member: PeerEnd, leader: PeerEnd) -> Refusal | None:
     barrier = await barrier_between(member, leader._replace(urls=announced))
     if barrier is None:
         return None
-    restart = f"Set `{ADVERTISED}={leader.urls[0]}` for {leader.name}, and restart it."
     return Refusal(
         f"{member.name} cannot rejoin: it could not reply to the leader {leader.name}.",
         f"{leader.name} announces {announced[0]}, but {barrier.value}.",
@@ -100,7 +99,11 @@ async def reply_refusal(member: PeerEnd, leader: PeerEnd) -> Refusal | None:
             "If another member has the right option, let that one lead:",
             Command("member move-leader NAME"),
             "Otherwise:",
-            instruct(restart, Act.RESTART, on=[leader.name]),
+            instruct(
+                f"Set `{ADVERTISED}={leader.urls[0]}` for {leader.name}, and restart it.",
+                Act.RESTART,
+                on=[leader.name],
+            ),
         ),
         "REF-017",
         members=(member.name,),
