@@ -19,7 +19,6 @@ from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.state.member_state import Port, Signs, Standing, standings
 from etcdpilot.model.state.membership import Membership, MemberState, Quorum
 from etcdpilot.model.state.upgrade_first import UpgradeFirst, workable
-from etcdpilot.model.steps.step_facts import Trait
 
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.plans.plans import Refusal
@@ -277,6 +276,8 @@ def shared_places(
 
 def undoing_drift(member: str, evidence: ClusterEvidence, lead: str = "") -> Remedy | None:
     """Advise `apply` if it would restart this member with other options than it has."""
+    from etcdpilot.model.steps.step_facts import Trait  # `status` has to be quick
+
     steps = (each.step for each in evidence.desired.plan.steps) if evidence.desired else ()
     if any(member in step.hosts and Trait.PAUSES_MEMBER in step.traits for step in steps):
         return DRIFT.steps(f"{lead}Restart the member with the options of the cluster file")
