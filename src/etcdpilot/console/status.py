@@ -1,5 +1,9 @@
 """Shows the results of `status` and `health`."""
 
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
 from etcdpilot.console.advice import shown
 from etcdpilot.console.text import clean, columns, mark, marked, wrapped
 from etcdpilot.diagnosing.cluster_state import CLUSTER
@@ -17,12 +21,14 @@ from etcdpilot.model.next_step import (
 )
 from etcdpilot.model.reports.backups import Backups
 from etcdpilot.model.reports.certificate_rows import is_of_expiry
-from etcdpilot.model.reports.health import Health
 from etcdpilot.model.reports.status import MemberRow, Status
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.managers import Manager
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.units import briefly, size
+
+if TYPE_CHECKING:
+    from etcdpilot.model.reports.health import Health
 
 MOST_FINDINGS = 4  # besides the first
 MORE = "\n  To see all findings, use `doctor` in place of `status`."

@@ -5,15 +5,16 @@ here deletes data. Steps that only a platform with a certain ability gets, such 
 binaries or starting timers, are not here: they use the `Host`.
 """
 
+from __future__ import annotations
+
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from etcdpilot.drivers.log_readers import HostLog, LogReader
-from etcdpilot.hosts.failed_start_scripts import RunScript
-from etcdpilot.hosts.stand_in import StandIn
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command
 from etcdpilot.model.knowledge import Absent, Known, Unknown
@@ -22,6 +23,10 @@ from etcdpilot.model.spec.files import FileSpec, FileToWrite
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.restore_record import RestoreSource
+
+if TYPE_CHECKING:
+    from etcdpilot.hosts.failed_start_scripts import RunScript
+    from etcdpilot.hosts.stand_in import StandIn
 
 
 class Driver(ABC):

@@ -1,17 +1,18 @@
 """A member that is a process of this machine, started by a script."""
 
+from __future__ import annotations
+
 from collections.abc import AsyncIterator, Iterable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from etcdpilot.drivers.on_host import HostDriver
 from etcdpilot.hosts import v2_store
-from etcdpilot.hosts.failed_start_scripts import RunScript
 from etcdpilot.hosts.interface import COPY_SECONDS
 from etcdpilot.hosts.probe_listener import listening_here
-from etcdpilot.hosts.stand_in import StandIn, running_here
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Act, Command
@@ -25,6 +26,10 @@ from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.releases.local_binaries import version_of
 from etcdpilot.rendering.local_script import programs_in, script_path
+
+if TYPE_CHECKING:
+    from etcdpilot.hosts.failed_start_scripts import RunScript
+    from etcdpilot.hosts.stand_in import StandIn
 
 
 class LocalDriver(HostDriver):
@@ -78,6 +83,8 @@ class LocalDriver(HostDriver):
 
     @asynccontextmanager
     async def standing_in(self, stand_in: StandIn) -> AsyncIterator[None]:
+        from etcdpilot.hosts.stand_in import running_here
+
         await self.stop()
         try:
             async with running_here(self.name, stand_in):

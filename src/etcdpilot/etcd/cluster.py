@@ -7,7 +7,6 @@ from collections.abc import Iterable
 from etcdpilot.etcd import etcd_pb2 as pb
 from etcdpilot.etcd import methods, responses
 from etcdpilot.etcd.calls import Part
-from etcdpilot.etcd.learners import require_learners, withdraw_voter
 from etcdpilot.model.etcd.answers import MemberAdded, MemberList
 
 
@@ -36,6 +35,8 @@ class Cluster(Part):
     ) -> MemberAdded:
         """With `learner`, raises Unsupported if a member runs etcd before 3.4, which would add a
         voter instead."""
+        from etcdpilot.etcd.learners import require_learners, withdraw_voter
+
         request = pb.MemberAddRequest(peer_urls=peer_urls, is_learner=learner)
         if learner:
             await require_learners(self._calls, timeout)

@@ -11,7 +11,6 @@ from collections.abc import Iterable
 from enum import Enum
 
 from etcdpilot.etcd import errors
-from etcdpilot.etcd.permissions import explain_refusal
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.unreachable import NoAnswer
 
@@ -132,6 +131,8 @@ def require_not_done(call: str, failures: Iterable[errors.Failure], last: errors
 
 
 def _rejected(call: str, last: errors.Failure, request: object) -> errors.Rejected:
+    from etcdpilot.etcd.permissions import explain_refusal
+
     what = f"etcd refused {call}: {last.text or last.code}"
     if "has been compacted" in last.text:
         return errors.Compacted(call, what, last, remedy=_advice(last))

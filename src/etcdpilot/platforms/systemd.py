@@ -14,7 +14,6 @@ from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.platforms.interface import BackupTimer
 from etcdpilot.platforms.on_hosts import HostPlatform
-from etcdpilot.platforms.other_etcds import of_other_etcds, others_in_the_way, renamed_service
 from etcdpilot.platforms.ownership import belongs_to, has_adopted_data
 from etcdpilot.rendering.env_file import HEADER, env_file
 from etcdpilot.rendering.marker import controller_path
@@ -153,6 +152,8 @@ class SystemdServices(SystemdHosts):
         return (former.host, former.paths.config) not in in_use
 
     def occupation(self, inputs: PlanningInput) -> tuple[Refusal, frozenset[str]] | None:
+        from etcdpilot.platforms.other_etcds import of_other_etcds, others_in_the_way
+
         found = list(others_in_the_way(inputs))
         if not found:
             return None
@@ -188,6 +189,8 @@ class SystemdServices(SystemdHosts):
     def stop_refusals(
         self, inputs: PlanningInput, member: MemberSpec, host: HostObservation
     ) -> Iterator[Refusal]:
+        from etcdpilot.platforms.other_etcds import renamed_service
+
         return renamed_service(self.wanted, member, host, inputs.recorded)
 
     def log_command(self, member: MemberSpec) -> Command:

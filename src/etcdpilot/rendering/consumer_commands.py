@@ -9,7 +9,6 @@ from urllib.parse import urlsplit
 from etcdpilot.model.spec.consumers import ConsumerSpec, Program
 from etcdpilot.rendering.consumer_flags import flag_value
 from etcdpilot.rendering.consumer_settings import coredns_zone, read_settings
-from etcdpilot.rendering.patroni_commands import CONNECTS, patroni_check, patronictl
 
 # In a check, $SINCE is the time on the host, in seconds since 1970, right before the program was
 # reloaded.
@@ -160,6 +159,8 @@ def reload_command(consumer: ConsumerSpec, *, settings_changed: bool) -> str:
 
 def check_command(consumer: ConsumerSpec, settings: str) -> str:
     """`settings`: the text of its settings file."""
+    from etcdpilot.rendering.patroni_commands import patroni_check
+
     if consumer.check:
         return consumer.check
     if consumer.program is Program.PATRONI:
@@ -177,6 +178,8 @@ def check_command(consumer: ConsumerSpec, settings: str) -> str:
 
 def check_after_update(consumer: ConsumerSpec, settings: str, *, restarted: bool) -> str:
     """A Patroni that was only reloaded keeps its connections, which say nothing about new files."""
+    from etcdpilot.rendering.patroni_commands import CONNECTS, patroni_check, patronictl
+
     check = check_command(consumer, settings)
     if restarted and not consumer.check:
         return patroni_check(consumer, settings, restarted=True)

@@ -5,6 +5,8 @@ while the command runs. The kernel removes the lock when the process ends, so ot
 a change is in progress or was interrupted.
 """
 
+from __future__ import annotations
+
 import json
 import os
 import re
@@ -15,14 +17,13 @@ from contextlib import contextmanager, suppress
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from etcdpilot.files.file_locks import open_handle, try_lock, wait_for_lock
 from etcdpilot.libs.durable_files import sync
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import EtcdpilotError, Refused
-from etcdpilot.model.plans.events import Done, Event, Failed, PlanBecameStale, Started, Waiting
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.plans.runs import (
     PlanOutline,
@@ -34,6 +35,9 @@ from etcdpilot.model.plans.runs import (
 )
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.lock import user
+
+if TYPE_CHECKING:
+    from etcdpilot.model.plans.events import Event
 
 FOLDER = "runs"
 KEPT = 200
@@ -75,6 +79,8 @@ class RunRecord:
         self._write("run", command=self.command, by=user())
 
     def note(self, event: Event) -> None:
+        from etcdpilot.model.plans.events import Done, Failed, PlanBecameStale, Started, Waiting
+
         match event:
             case Started(number):
                 self._write("started", number=number)

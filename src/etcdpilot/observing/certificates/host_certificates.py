@@ -27,7 +27,6 @@ from etcdpilot.model.spec.files import (
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.used_certificates import UsedCertificate
-from etcdpilot.observing.certificates.given_certificates import digests_of, read
 from etcdpilot.observing.certificates.used_certificates import collect_used
 from etcdpilot.observing.certificates.verdicts import Collected, CollectedCertificate
 from etcdpilot.pki.certificate_parser import chain_or_nothing, read_certificates
@@ -265,6 +264,8 @@ def given_key_matches(
 ) -> bool | None:
     """Certificate and key were checked together when they were given, so both files on the host
     must equal those. None if the files on this machine have changed since."""
+    from etcdpilot.observing.certificates.given_certificates import digests_of, read
+
     given = inputs.wanted.tls.issuer.provided_files
     if key is None:
         return False

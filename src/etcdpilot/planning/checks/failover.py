@@ -12,7 +12,6 @@ from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover, UpdateConsumer
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step
-from etcdpilot.rendering.failover_note import is_noted_as_paused
 
 INTERRUPTING = Trait.PAUSES_MEMBER | Trait.MAY_COST_QUORUM | Trait.INTERRUPTS_CLIENTS
 
@@ -58,5 +57,7 @@ def restarts_in(steps: tuple[Step, ...], inputs: PlanningInput) -> dict[int, str
 
 def is_paused_by_us(program: str, inputs: PlanningInput) -> bool:
     """The hosts know it even if the state directory was lost."""
+    from etcdpilot.rendering.failover_note import is_noted_as_paused
+
     hosts = (each for each in inputs.wanted.consumers if each.name == program)
     return program in inputs.recorded.paused or is_noted_as_paused(hosts, inputs.observed.consumers)

@@ -16,7 +16,6 @@ from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks.adopted import is_untouched
 from etcdpilot.planning.checks.data import began_otherwise
-from etcdpilot.planning.checks.outdated import THIS_COPY
 from etcdpilot.platforms.ownership import is_a_strangers
 from etcdpilot.platforms.registry import platform_of
 
@@ -179,6 +178,8 @@ def is_of_another_state(name: str, inputs: PlanningInput) -> bool:
 
 
 def of_another_state(inputs: PlanningInput, names: tuple[str, ...]) -> Refusal:
+    from etcdpilot.planning.checks.outdated import THIS_COPY
+
     wanted = inputs.wanted
     hosts = "The host of" if len(names) == 1 else "The hosts of"
     from_backup = Remedy(

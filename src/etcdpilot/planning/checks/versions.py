@@ -38,7 +38,6 @@ from etcdpilot.model.steps.steps import InstallBinaries, SaveSnapshot, Step
 from etcdpilot.planning.checks.adopted import is_as_found
 from etcdpilot.planning.checks.last_runs import missing_release_refusals, releases
 from etcdpilot.planning.checks.v2_api import v2_refusals
-from etcdpilot.platforms.processors import processor_refusal
 
 # For a line: the release that all members need before they leave it for the next, and why.
 LEAVE_FROM = {
@@ -156,6 +155,8 @@ def version_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 
 def processor_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
     """etcd before 3.5 does not start on some processors without a variable."""
+    from etcdpilot.platforms.processors import processor_refusal
+
     wanted = inputs.wanted
     if wanted.version is None or not wanted.abilities.installs_binaries:
         return

@@ -126,8 +126,11 @@ def question_about(etcd: InstalledMember) -> StartQuestion:
 
 def is_started_indirectly(etcd: InstalledMember) -> bool:
     """Tell whether a script or supervisord runs a binary whose path is that of the host."""
-    has_own_root = etcd.engine or etcd.log.pods or etcd.is_data_guessed
-    return bool(etcd.wrapper or etcd.manager.is_outside_systemd) and not has_own_root
+    has_own_root = etcd.engine or etcd.is_data_guessed
+    return (
+        bool((etcd.wrapper and etcd.log.unit) or etcd.manager.is_outside_systemd)
+        and not has_own_root
+    )
 
 
 async def with_managed_starts(
