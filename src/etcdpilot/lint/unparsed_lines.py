@@ -40,7 +40,7 @@ def unchecked(
     gaps = []
     for each in (*unparsed(texts, findings, named), *UnreadSources(texts, absent)):
         document = each.place.document
-        is_note = not each.hides_options or document in guides
+        is_note = not each.is_needed or document in guides
         gaps.append(Unchecked(document.name, each.place.line, each.why, is_note))
     return sorted(dict.fromkeys(gaps), key=lambda x: (x.is_note, order[x.file], x.line))
 

@@ -16,7 +16,7 @@ from etcdpilot.lint.manifests import (
     place_of,
     scalar,
 )
-from etcdpilot.lint.masked_text import FILLED_IN, TEMPLATE_PART, without_template_suffix
+from etcdpilot.lint.masked_text import TEMPLATE_PART, without_template_suffix
 from etcdpilot.lint.pod_rules import data_path
 from etcdpilot.lint.settings import EtcdStart, Setting, known
 from etcdpilot.lint.starts import ShellCommand, Texts, starts_member
@@ -33,11 +33,11 @@ WORD_VARIABLE = re.compile(r"\$[{(]?(\w+)")
 
 @dataclass(frozen=True, slots=True)
 class UnreadSource:
-    """`hides_options`: etcd may get options from there. Otherwise only a value is unknown."""
+    """`is_needed`: etcd may get options from there. Otherwise only a value is unknown."""
 
     place: Place
     why: str
-    hides_options: bool = True
+    is_needed: bool = True
 
 
 def file_name(path: str) -> str:
@@ -104,7 +104,7 @@ class UnreadSources:
             condition = " if it exists" if entry.startswith("-") else ""
             path = re.sub(r"\$_+", "…", path)
             why = f"its environment file {path} was not read; pass that too{condition}"
-            yield UnreadSource(place, why, not (condition and reader.document.is_ours))
+            yield UnreadSource(place, why, is_needed=not condition)
 
     def configuration_file(self, start: EtcdStart) -> Iterator[UnreadSource]:
         setting = start.find("config-file")
@@ -131,10 +131,8 @@ class UnreadSources:
             name = WORD_VARIABLE.match(word.text)
             if name and (name[1] in self.holders or name[1] in empty):
                 continue
-            is_set = bool(name and any(x.name == name[1] for x in command.environment))
-            is_unset = command.fragment.kind is FragmentKind.UNIT and not is_set
             why = f"it is not known which flags {written(place)} stands for"
-            yield UnreadSource(place, why, not is_unset and FILLED_IN not in word.text)
+            yield UnreadSource(place, why, is_needed=False)
 
     def script(self, command: ShellCommand) -> Iterator[UnreadSource]:
         """Name the scripts that a start of etcd reads, and those with etcd in their name."""
@@ -178,7 +176,8 @@ class UnreadSources:
                 )
                 why = f"the variables of the {'Secret' if secret else 'ConfigMap'} {written(place)} were not read"
                 can_be_read = not secret and not child(source, "prefix")
-                yield UnreadSource(place, why + ("; pass its manifest too" if can_be_read else ""))
+                why += "; pass its manifest too" if can_be_read else ""
+                yield UnreadSource(place, why, is_needed=can_be_read)
         if base := child(container.node, "extends"):
             service, file = scalar(child(base, "service") or base), scalar(child(base, "file"))
             why = (
@@ -188,14 +187,14 @@ class UnreadSources:
             yield UnreadSource(place_of(fragment, base), why)
         if build := child(container.node, "build"):
             why = "its Dockerfile was not read, and may set options"
-            yield UnreadSource(place_of(fragment, build), why)
+            yield UnreadSource(place_of(fragment, build), why, is_needed=False)
 
     def of_image(
         self, start: EtcdStart, image: str, mounts: Sequence[WrittenMount]
     ) -> Iterator[UnreadSource]:
         if old := OLD_RELEASE.search(image):
             why = f"its image has etcd {old[1]}, and the rules are those of 3.4 and later"
-            yield UnreadSource(start.place, why, hides_options=False)
+            yield UnreadSource(start.place, why, is_needed=False)
         for mount in mounts if "bitnami" in image and not start.find("config-file") else ():
             files = [x for x in bitnami.CONFIG_FILES if known(mount.target) and mount.may_hold(x)]
             if files and not any(self.has(each, mounts) for each in files):
@@ -240,7 +239,7 @@ class UnreadSources:
         parts = list(TEMPLATE_PART.finditer(fragment.document.text, fragment.start, fragment.end))
         if parts:
             why = "this template was not filled in; also check what it produces"
-            yield UnreadSource(fragment.place(*parts[0].span()), why, hides_options=False)
+            yield UnreadSource(fragment.place(*parts[0].span()), why, is_needed=False)
         for part in parts:
             if INCLUDE.match(part[0]):
                 place = fragment.place(*part.span())
@@ -269,7 +268,7 @@ def unkept_data(start: EtcdStart, container: Container) -> Iterator[UnreadSource
     elif container.mounts and not path.startswith("/") and not start.is_complete:
         why = "its data directory is not known, so it was not checked that a volume holds it"
     if why and not start.fragment.document.has_branches:
-        yield UnreadSource(place_of(start.fragment, container.node), why, hides_options=False)
+        yield UnreadSource(place_of(start.fragment, container.node), why, is_needed=False)
 
 
 def unknown_values(starts: Sequence[EtcdStart]) -> Iterator[UnreadSource]:
@@ -284,8 +283,8 @@ def unknown_values(starts: Sequence[EtcdStart]) -> Iterator[UnreadSource]:
     for settings in unknown.values():
         names = ", ".join(dict.fromkeys(each.name for each in settings))
         why = f"these options get their values elsewhere, so only their names were checked: {names}"
-        yield UnreadSource(settings[0].place, why, hides_options=False)
+        yield UnreadSource(settings[0].place, why, is_needed=False)
     for settings in certificates.values():
         paths = ", ".join(dict.fromkeys(each.value or "" for each in settings))
         why = f"certificates and keys were not read: {paths}"
-        yield UnreadSource(settings[0].place, why, hides_options=False)
+        yield UnreadSource(settings[0].place, why, is_needed=False)
