@@ -63,7 +63,9 @@ def risks_on_host(member: InstalledMember) -> Iterator[Finding]:
         yield restart_error(LOSES_DATA, member.name, what, "A reboot deletes the data.", remedy)
     if start.missing:
         what = f"Its next start would fail for lack of {listed(start.missing)}."
-        remedy = Remedy(f"Leave it running. Put that back, or correct the path in {member.where}.")
+        naming = (x.path for x in member.files if any(path in x.text for path in start.missing))
+        place = listed(tuple(naming) or (member.where,))
+        remedy = Remedy(f"Leave it running. Put that back, or correct the path in {place}.")
         yield restart_error(WOULD_FAIL, member.name, what, "It still runs without that.", remedy)
 
 
