@@ -9,6 +9,7 @@ import shutil
 from collections.abc import Sequence
 from contextlib import suppress
 
+from etcdpilot.libs.durable_files import make_directory
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.state.directory import StateFolder, state_home
@@ -30,7 +31,7 @@ class UnshownCopies:
     def note(self, copies: Sequence[GivenUpCopy]) -> None:
         """Write them if that is possible. A full or read-only home must not stop the repair."""
         with suppress(OSError, EtcdpilotError):
-            self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+            make_directory(self.folder)
             StateFolder(self.folder).note(UNSHOWN_COPIES, tuple(copies))
 
     def forget(self) -> None:
