@@ -1,6 +1,7 @@
 """Reports members that work, while the health check of their container fails."""
 
 import json
+import re
 from collections.abc import Iterator
 from dataclasses import replace
 
@@ -15,6 +16,7 @@ from etcdpilot.model.spec.containers import Engine, EngineCheck
 from etcdpilot.model.state.installed import InstalledMember
 
 FAILING_CHECK = "CONS-016"
+LOGIN = re.compile(r"(?i)user|pass|token|authorization|-\w*u\b|@")
 
 
 def members_to_pass(evidence: ClusterEvidence) -> set[str]:
@@ -44,7 +46,9 @@ def unhealthy_container(
     if evidence.auth_enabled:
         task += " Authentication is on, so it also needs the variable ETCDCTL_USER."
     files = member.files
-    if engine.service:
+    if engine.service and LOGIN.search(ServiceKey(files, "healthcheck").text):
+        task += " Keep its login."  # a diff would show and drop it
+    elif engine.service:
         test = r"\1test: " + json.dumps(["CMD", *words]).replace("\\", r"\\")
         files = ServiceKey(files, "healthcheck").substituted(r"^( +)test:.*(\n\1[ -].*)*", test)
     edits = file_edits(member, files, is_guess=True)

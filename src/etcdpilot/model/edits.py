@@ -21,7 +21,8 @@ VARIABLE = re.compile(
 )
 SECRET_NAME = re.compile("SECRET|TOKEN|PASS|KEY|CREDENTIAL")
 SECRET = re.compile(
-    r"""(?i)(password["']?[=: ]+|ETCDCTL_USER=[^:…]*:|etcdctl .*?--user[= ][^: ]*:)("[^"]*"|'[^']*'|\S+)"""
+    r"""(?i)(password["']?[=:, ]+|ETCDCTL_USER["']?(?:=|: +)[^:…]*:|"""
+    r"""(?:etcdctl|curl)\b.*?(?:--user|-u)[="', ]+[^: ]*:)("[^"]*"|'[^']*'|\S+)"""
 )
 
 
