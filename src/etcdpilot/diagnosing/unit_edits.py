@@ -11,6 +11,7 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.edits import FileEdit
 from etcdpilot.model.reports.starts import Crash, StartEvidence
 
+LISTS = ("EnvironmentFile", "ReadWritePaths")  # a further line adds to them; an empty one resets
 DROP_IN = "/etc/systemd/system/{}.d/zz-{}.conf"  # systemd reads them in the order of their names
 
 
@@ -66,6 +67,10 @@ def set_directive(
     else:
         path = DROP_IN.format(seen.unit.properties.get("Id") or seen.asked.log.unit, name.lower())
         text = dict(seen.unit.files).get(path, "")
+        if old and name in LISTS:
+            lines = reversed(directives(seen, [name]))
+            values = (value if str(x) == str(old) else x.line["value"] for x in lines)
+            new = "".join(f"{name}={each}\n" for each in ("", *filter(None, values)))
         after = f"{text}\n[{old.section if old else 'Service'}]\n{new}".lstrip()
     before = dict(seen.unit.files).get(path)
     return Remedy(FileEdit(target_of(seen.asked), path, before, after, is_guess))
