@@ -70,4 +70,7 @@ def for_clients(finding: Finding, port: PortAccess) -> Finding:
     if port.is_proven:
         return replace(finding, denies=HealthQuestion.CLIENTS)
     look = "That may be meant. To try it from the other members, name their hosts with --host too. If clients fail:"
+    if port.admitted:
+        look = f"That may be meant: its host admits {listed(port.admitted)}. If a client fails, add its address there."
+        return replace(finding.reworded(look), severity=Severity.WARNING)
     return replace(finding.reworded(Remedy(look, finding.remedy)), severity=Severity.WARNING)

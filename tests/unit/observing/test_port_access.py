@@ -8,7 +8,7 @@ import pytest
 from etcdpilot.hosts.measurements import KNOCK
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.reports.port_access import PortReach
-from etcdpilot.observing.probes.port_access import AdvertisedPort, best_access
+from etcdpilot.observing.probes.port_access import AdvertisedPort, best_access, parse_sockets
 from etcdpilot.workflows.doctor.firewalls import outer_urls
 from tests.unit.diagnosing.sound_members import member
 
@@ -69,3 +69,16 @@ def test_only_real_clients_excuse_a_closed_port():
 def test_no_machine_is_asked_to_call_itself(tmp_path):
     urls = ["http://127.0.0.1:2379", "http://localhost:2379", "http://0.0.0.0:2379"]
     assert outer_urls(member(tmp_path, 1), urls) == [URL]
+
+
+@pytest.mark.parametrize(
+    ("rules", "admitted"),
+    [
+        ("-s 10.0.0.5/32 --dport 2379 -j ACCEPT\n--dport 2379 -j DROP", ("10.0.0.5",)),
+        ("ip saddr 10.1.0.0/16 tcp dport 2379 accept", ("10.1.0.0/16",)),
+        ("--dport 2379 -j DROP\n-s 10.0.0.5/32 --dport 2379 -j ACCEPT", ()),
+        ("-s 127.0.0.0/8 --dport 2379 -j ACCEPT", ()),
+    ],
+)
+def test_the_clients_that_a_firewall_admits_are_read(rules, admitted):
+    assert parse_sockets(f"rules\0{rules}\0".encode()).admitted == admitted

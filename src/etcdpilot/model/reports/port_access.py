@@ -36,6 +36,7 @@ class PortAccess:
     url: MemberUrl
     reach: PortReach
     refused: tuple[str, ...] = ()  # the machines that could not connect
-    is_proven: bool = True  # False: none of the other members could try
+    is_proven: bool = True  # False: none of the other members could try, or others are `admitted`
+    admitted: tuple[str, ...] = ()  # by its host's packet filter
     rule: str = ""  # of its host's packet filter
     firewall: Firewall | None = None

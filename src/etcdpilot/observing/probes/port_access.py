@@ -12,6 +12,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from itertools import takewhile
 
 from etcdpilot.etcd import dialer
 from etcdpilot.etcd.probe_deadlines import scaled
@@ -37,6 +38,7 @@ listening=$($ss -le "( sport = :$1 )") &&
 say rules "$({ iptables-save; nft list ruleset; } 2>/dev/null | grep -E "dports? .*\b$1\b")"
 """
 OUR_CALLERS = re.compile(r'"(etcd[^"]*|sshd[^"]*|docker-proxy)"')
+ACCEPTED_SOURCE = re.compile(r"(?i)(?<!! )(?:-s|saddr|--match-set) (\{.*?\}|[^\s!]+) .*\baccept\b")
 HEAD_START_SECONDS, QUICK_SECONDS, KNOCK_SECONDS, SCRIPT_SECONDS = 0.1, 0.3, 2.0, 8.0
 
 # Takes a URL and seconds. Tells whether it has connected; None if it cannot try.
@@ -64,6 +66,7 @@ class PortSockets:
     has_remote_clients: bool = False
     has_local_clients: bool = False
     rule: str = ""  # that closes the port, if no other opens it for somebody
+    admitted: tuple[str, ...] = ()  # the sources that rules accept before one closes the port
 
 
 async def best_access(ports: Sequence[AdvertisedPort]) -> PortAccess:
@@ -110,6 +113,9 @@ async def access_to(port: AdvertisedPort) -> PortAccess:
         tuple(sorted(name for name in knocks if knocks[name] is False)),
         is_proven=bool(port.others) or not port.has_peers,
     )
+    admitted = tuple(each for each in after.admitted if each not in (port.url.host, *knocks))
+    if admitted and is_open_inside:
+        closed = replace(closed, is_proven=False, admitted=admitted)
     return replace(closed, rule=after.rule, firewall=measured(printed).firewall)
 
 
@@ -198,11 +204,14 @@ def parse_sockets(printed: bytes) -> PortSockets:
     local = (" ".join(words[4:]) for words in calling if is_within_host(words))
     rules = said.first("rules").splitlines()
     closing = [each for each in rules if re.search("(?i)drop|reject", each)]
+    opening = "\n".join(takewhile(lambda each: each not in closing, rules))
+    sources = (each.removesuffix("/32") for each in ACCEPTED_SOURCE.findall(opening))
     return PortSockets(
         frozenset(re.findall(r"\bino:(\d+)", said.first("listening"))),
         not all(map(is_within_host, accepted)),
         any(program and not OUR_CALLERS.search(program) for program in local),
         clean(closing[0].strip()) if closing and closing == rules else "",
+        tuple(dict.fromkeys(clean(x) for x in sources if not is_own_machine(x.partition("/")[0]))),
     )
 
 
