@@ -4,14 +4,14 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from etcdpilot.diagnosing.cluster_state import LOSES_DATA, membership_of
+from etcdpilot.diagnosing.cluster_state import LOSES_DATA, WOULD_FAIL, membership_of
 from etcdpilot.diagnosing.membership import is_left_behind, unlisted_members
 from etcdpilot.diagnosing.options import with_files
 from etcdpilot.diagnosing.pod_rules import with_pod_volumes
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.diagnosing.versions import versions_of
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -31,15 +31,26 @@ def with_judged_steps(findings: Sequence[Finding], evidence: ClusterEvidence) ->
     names = {*cluster.aliases, *cluster.aliases.values()}
     names.update(each.name for each in evidence.members)
     names.update(each.name for each in evidence.installed)
-    at_risk = (each.where for each in findings if each.rule == LOSES_DATA)
-    first = dict.fromkeys(at_risk, f"First follow the finding {LOSES_DATA}.")
-    guarded = replace(cluster, fragile={**first, **cluster.fragile})
+    guarded = replace(cluster, fragile={**waiting_for(LOSES_DATA, findings), **cluster.fragile})
+    unstartable = waiting_for(WOULD_FAIL, findings)
     judged = []
     for finding in findings:
-        about = [each for each in re.split(", | and ", finding.where) if each in names]
+        about = [each for each in subjects(finding) if each in names]
         known = cluster if finding.severity.is_bad and finding.rule in CURE_THE_RISK else guarded
+        if finding.rule != WOULD_FAIL:
+            known = replace(known, unstartable=unstartable)
         judged.append(finding.reworded(judged_advice(finding.remedy, known, about)))
     return judged
+
+
+def subjects(finding: Finding) -> list[str]:
+    return re.split(", | and ", finding.where)
+
+
+def waiting_for(rule: str, findings: Sequence[Finding]) -> dict[str, Advice]:
+    """Return what to do first for each member with that finding. `repair` may not have shown it."""
+    names = (name for each in findings if each.rule == rule for name in subjects(each))
+    return dict.fromkeys(names, f"First follow the finding {rule} of: " + Command("doctor"))
 
 
 def advised_cluster(evidence: ClusterEvidence) -> AdvisedCluster:

@@ -18,7 +18,7 @@ from etcdpilot.model.reports.health_answers import HealthAnswer, Reply, against
 from etcdpilot.model.reports.port_access import PortAccess, PortReach
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.containers import Engine
-from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.model.state.installed import InstalledMember, NextStart
 
 OF_ADDRESSES = ("CLU-024", "CONS-003", "CONS-004", "CONS-006")
 IN_THE_WAY = {
@@ -188,8 +188,17 @@ def next_installed_start(member: InstalledMember) -> HealthAnswer:
         return HealthAnswer.not_checked("no file shows all options of the next start")
     if start is None:
         return HealthAnswer.not_checked("the process could not be read")
+    return compared_start(member, start)
+
+
+def compared_start(member: InstalledMember, start: NextStart) -> HealthAnswer:
+    engine = member.engine
     if not start.uses_its_data:
         return HealthAnswer.not_checked(f"etcd was not seen to use {member.data}")
+    if engine and engine.unkept:
+        return HealthAnswer.no("the data is on no lasting volume", ())
+    if start.has_other_binary:
+        return HealthAnswer.not_checked(f"{member.program} was replaced, and no start has tried it")
     if engine and engine.service:
         if not engine.is_reproduced:
             return HealthAnswer.not_checked("Compose does not confirm that `up` changes nothing")

@@ -92,6 +92,7 @@ class CorrectionFacts:
     unmounted: str = ""
     switches_data: bool = False  # to another directory
     is_static_pod: bool = False
+    obstacles: tuple[str, ...] = ()  # to its next start, although it works now
 
 
 def merged_edits(edits: Iterable[MemberEdit]) -> tuple[MemberEdit, ...]:

@@ -6,9 +6,13 @@ from datetime import timedelta
 import pytest
 import yaml
 
+from etcdpilot.diagnosing.printed_steps import with_judged_steps
 from etcdpilot.diagnosing.reach_answers import clients_answer, restart_answer
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.advice import Act, Remedy, instruct
+from etcdpilot.model.edits import EditTarget, FileEdit
+from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.client_paths import ClientAdmission
 from etcdpilot.model.reports.evidence import NOT_ASKED, EditedStart
 from etcdpilot.model.reports.pods import Unreadiness
@@ -106,12 +110,35 @@ def test_an_edit_is_an_error_only_if_etcd_would_exit(tmp_path, changes, layout, 
         (None, ("not-checked",)),
         (NextStart(is_enabled=False), ("not-checked",)),
         (NextStart(missing=("/usr/bin/etcd",)), ("no", "CLU-081")),
+        (NextStart(is_masked=True), ("no", "CLU-081")),
+        (NextStart(has_other_binary=True), ("not-checked",)),
         (NextStart(fleeting="below /tmp"), ("no", "DATA-023")),
         (replace(CHANGED, uses_its_data=False, other_data="/srv/etcd"), ("no", "DATA-023")),
     ],
 )
 def test_the_host_shows_what_the_next_start_would_lack(tmp_path, start, expected):
     assert judged(with_second(tmp_path, start=start), restart_answer) == expected
+
+
+def test_no_restart_is_advised_that_is_known_to_fail(tmp_path):
+    evidence = with_second(tmp_path, start=NextStart(missing=("/usr/bin/etcd",)))
+    other = Finding.error("DATA-005", "cluster", "", "", instruct("Restart all.", Act.RESTART))
+    advice = str(with_judged_steps([other, *diagnose(evidence)], evidence)[0].remedy)
+    assert "CLU-081" in advice and "Restart all" not in advice
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        'test: ["CMD", "etcdctl", "--user=root:sesame"]',
+        'test: ["CMD", "etcdctl", "--user", "root:sesame"]',
+        'test: ["CMD", "etcdctl", "--password", "sesame"]',
+        "test: curl -u root:sesame localhost",
+        "ETCDCTL_USER: root:sesame",
+    ],
+)
+def test_a_diff_shows_no_login(line):
+    assert "sesame" not in str(Remedy(FileEdit(EditTarget("m", "", ""), "/c.yml", line, "test: x")))
 
 
 def test_a_fatal_edit_under_a_member_of_a_cluster_file_is_an_error(tmp_path):

@@ -105,6 +105,7 @@ def test_a_quorum_that_rests_on_hidden_members_cannot_spare_them():
         "a disk that is not mounted": (idle(C, unmounted="/var"), True),
         "a rejoin onto it": (rejoining(C, unmounted="/var"), True),
         "it would vote with an empty log": (idle(C, has_data=False), True),
+        "it would not start again": (facts(C, obstacles=("/etc/site.env is missing.",)), True),
         "it is new": (idle(C, has_data=False, has_served=False), False),
         "it rejoins": (rejoining(C, has_data=False), False),
         "it runs on a full disk": (facts(C, free_bytes=0), True),

@@ -48,9 +48,12 @@ def with_mistakes(found: list[Finding], evidence: ClusterEvidence) -> list[Findi
             mistakes = [of_container]
             found = [x for x in found if (x.rule, x.where) != (of_container.rule, member.name)]
         has_cause = any(each.is_cause for each in mistakes)
-        if member.state.works and not has_cause and (fatal := list(fatal_changes(member))):
+        fatal = list(fatal_changes(member)) if member.state.works else []
+        if fatal and not has_cause:
             found = [*found, failing_next_start(member, fatal)]
             continue
+        # The restart that cures the cause would meet these too.
+        mistakes = [*mistakes, *(x for x in fatal if is_uncorrected(x, mistakes))]
         if not mistakes:
             continue
         severity = worst if mistakes[0].is_cause else Severity.WARNING
@@ -71,6 +74,13 @@ def with_mistakes(found: list[Finding], evidence: ClusterEvidence) -> list[Findi
                 for x in found
             ]
     return [*causes, *found]
+
+
+def is_uncorrected(mistake: Mistake, others: Sequence[Mistake]) -> bool:
+    changed = {name for each in others for name in each.changes}
+    option = mistake.linted.option.lower().replace("_", "-") if mistake.linted else ""
+    names = {*mistake.changes, option.removeprefix("etcd-").lstrip("-")}
+    return changed.isdisjoint(names) and all(each.what != mistake.what for each in others)
 
 
 def all_mistakes(members: Sequence[MemberViews]) -> Mapping[MemberViews, list[Mistake]]:

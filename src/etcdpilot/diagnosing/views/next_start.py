@@ -56,6 +56,13 @@ def risks_on_host(member: InstalledMember) -> Iterator[Finding]:
     if start.has_changed_files:
         yield from other_data_directory(member, start.other_data)
         yield from dropped_volume(member)
+        yield from other_path_in_container(member)
+    if start.is_masked:
+        what = f"The member still runs, but {member.log.unit} is masked."
+        remedy = Remedy(
+            "Unless that is meant:", Command.shell("systemctl unmask {}", member.log.unit)
+        )
+        yield restart_error(WOULD_FAIL, member.name, what, "systemd would not start it.", remedy)
     if start.fleeting:
         what = f"Its data directory {member.data} is {start.fleeting}."
         task = "Then, one member at a time: stop it, copy its data to a directory on a disk, and start it with that."
@@ -106,6 +113,24 @@ def dropped_volume(member: InstalledMember) -> Iterator[Finding]:
     why = "The next `up` creates a container without the data that it serves."
     task = f"Before any `up`, put the mount {folder.mount} and `data-dir={folder.path}` back into {member.files[-1].path}."
     yield restart_error(LOSES_DATA, member.name, what, why, Remedy(task))
+
+
+def other_path_in_container(member: InstalledMember) -> Iterator[Finding]:
+    """Report a unit whose next container would get another `data-dir`."""
+    engine = member.engine
+    if not (engine and engine.unit_file and engine.folders) or engine.unkept or engine.is_bitnami:
+        return
+    from etcdpilot.lint.member_files import MemberFiles
+
+    in_use, start = engine.folders[0].path, MemberFiles(member.files).in_force
+    path = posixpath.normpath((start and start.value("data-dir")) or in_use)
+    is_moved_along = any(f"{engine.folders[0].on_host}:{path}" in x.text for x in member.files)
+    if path.startswith("/") and path != in_use and not is_moved_along:
+        what = f"It has its data in {in_use}, but by its files, `data-dir` is {path}."
+        why = "Its unit creates a new container at each start, which would be without that data."
+        change = change_options(member, {"data-dir": in_use}, is_guess=True)
+        remedy = Remedy("Unless you are just moving its data:", change, reloading(member))
+        yield restart_error(LOSES_DATA, member.name, what, why, remedy)
 
 
 def outside_volumes(member: InstalledMember, in_use: str) -> Iterator[Finding]:

@@ -64,6 +64,8 @@ class AdvisedCluster:
     only_copies: Mapping[str, Advice] = field(default_factory=dict)
     # Its data would not survive a stop:
     fragile: Mapping[str, Advice] = field(default_factory=dict)
+    # It works, but would not start again:
+    unstartable: Mapping[str, Advice] = field(default_factory=dict)
     releases: Mapping[str, Version] = field(default_factory=dict)
     options: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
 
@@ -198,6 +200,8 @@ class Rehearsal:
         self.members, self.is_rebuild = Membership(), True
 
     def restart(self, name: str) -> Iterator[Advice]:
+        if first := self.cluster.unstartable.get(name):
+            raise UnsafeAdvice(f"That needs a restart of {name}, which would fail. " + first)
         yield from self.stop(name, Act.RESTART)
         self.start(name)
 

@@ -119,6 +119,8 @@ class NextStart:
     fleeting: str = ""  # where the data is, if a reboot empties that
     missing: tuple[str, ...] = ()  # files without which it does not start
     is_enabled: bool = True  # False: it has a unit that no other wants
+    is_masked: bool = False
+    has_other_binary: bool = False  # than the one that runs
 
 
 @dataclass(frozen=True, slots=True)

@@ -23,7 +23,11 @@ compare_start() {
     IFS='
 '
     [ -z "$files" ] || stat -L --printf 'changed\0%.3Z\0' -- $files || say changed inf
-    for each in $needed; do [ -e "$each" ] || [ ! -O / ] || say missing "$each"; done
+    for each in $needed; do
+        [ -e "$each" ] || [ ! -O / ] || say missing "$each"
+        [ ! "$each" -ef "/proc/$own/exe" ] || say binary "$each"
+    done
+    for each in /etc /run; do [ ! "$each/systemd/system/$unit" -ef /dev/null ] || say masked yes; done
     set +f
     unset IFS
     for each in /etc/systemd/system/*/"$unit" /lib/systemd/system/*/"$unit"; do
@@ -90,6 +94,8 @@ def parse_next_start(said: Answers, member: InstalledMember) -> NextStart | None
         has_changed = age < 0 or any(float(x.replace(",", ".")) > began for x in said["changed"])
     except (ValueError, IndexError):
         return None
+    is_contained = member.engine or member.is_static_pod
+    is_compared = not is_contained and member.program in needed_files(member)
     return NextStart(
         has_changed,
         uses_its_data=bool(said["uses"]),
@@ -97,6 +103,8 @@ def parse_next_start(said: Answers, member: InstalledMember) -> NextStart | None
         fleeting=fleeting_place(member, said.first("filesystem")) if said["uses"] else "",
         missing=tuple(said["missing"]),
         is_enabled=bool(said["wanted"]) or not member.log.unit,
+        is_masked=bool(said["masked"]),
+        has_other_binary=is_compared and not said["binary"],
     )
 
 

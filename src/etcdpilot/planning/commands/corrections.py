@@ -82,6 +82,9 @@ def start_refusal(member: CorrectionFacts) -> Refusal | None:
     elif member.may_vote and member.free_bytes is not None and member.free_bytes < ROOM_TO_START:
         why = "Its disk is full, so it would not start again."
         remedy = f"Free space for {correction.data}, and run this again."
+    elif member.obstacles:
+        why = " ".join(("It works now, but would not start again.", *member.obstacles))
+        remedy = "Leave it running. Correct that, and run this again."
     else:
         return None
     return Refusal(f"{correction.name} cannot be started safely.", why, remedy, "I7")

@@ -1,6 +1,7 @@
 """Collects what the planner must know of members whose own files are to be edited."""
 
-from collections.abc import Sequence
+import posixpath
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import standing
@@ -9,17 +10,22 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.foreign_member import ForeignMember
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.lint.member_files import MemberFiles
+from etcdpilot.lint.start_rules import service_findings
 from etcdpilot.model.corrections import CorrectionFacts, MemberCorrection, merged_edits
 from etcdpilot.model.edits import MemberEdit
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.etcd.peer_urls import may_lead_to, urls_in
+from etcdpilot.model.etcd.versions import PATTERN, Version
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import Plan, PlanningInput
+from etcdpilot.model.sentences import clean
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.member_state import Standing
 from etcdpilot.model.state.membership import MemberState, Quorum
 from etcdpilot.model.steps.correction_steps import CorrectMembers, RecordCorrections
 from etcdpilot.observing.installed.edited_members import after_edits
+from etcdpilot.observing.installed.next_starts import needed_files
 from etcdpilot.observing.installed.routes import distinct_url
 from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.observing.starts.failed_starts import examine
@@ -105,7 +111,25 @@ async def describe(
         unmounted="" if is_working else start.unmounted,
         switches_data=place.data != question_about(member).data,
         is_static_pod=member.is_static_pod,
+        obstacles=tuple(start_obstacles(edited, correction, inputs)) if is_working else (),
     )
+
+
+def start_obstacles(
+    edited: InstalledMember, correction: MemberCorrection, inputs: PlanningInput
+) -> Iterator[str]:
+    """Say why etcd would exit with the corrected files. A rollback would not start it either."""
+    written = {*correction.replaced, *(each.path for each in correction.files)}
+    for path in (each for each in needed_files(edited) if each not in written):
+        folder, name = posixpath.split(path)
+        if name not in edited.machine.names(folder):
+            yield f"{path} is missing."
+    status = dict(inputs.observed.etcd.statuses).get(correction.name)
+    if isinstance(status, Known) and PATTERN.fullmatch(status.value.version):
+        releases = (Version.parse(status.value.version),)
+        for finding in service_findings(MemberFiles(edited.files).texts, releases):
+            if finding.is_fatal:
+                yield clean(f"{finding.place.document.name}: {finding.option} {finding.what}.")
 
 
 def fit_of(member: InstalledMember, peer_urls: tuple[str, ...]) -> tuple[bool, bool]:

@@ -71,7 +71,8 @@ async def with_space_forecast(
     if can_be_measured(diagnosis) and (fullest := fullest_member(diagnosis.evidence)):
         with suppress(EtcdpilotError):
             evidence = await measured(diagnosis.evidence, *fullest, connection.client(), run)
-            findings = (explained(x, evidence) if x.rule in FULL else x for x in diagnosis.findings)
+            found = diagnosis.findings
+            findings = (explained(x, evidence, found) if x.rule in FULL else x for x in found)
             return replace(diagnosis, evidence=evidence, findings=tuple(findings))
     return diagnosis
 
@@ -123,7 +124,7 @@ def sizes_after(
     return {Compaction.OLD_HISTORY: mild, Compaction.ALL_HISTORY: whole}
 
 
-def explained(finding: Finding, evidence: ClusterEvidence) -> Finding:
+def explained(finding: Finding, evidence: ClusterEvidence, found: tuple[Finding, ...]) -> Finding:
     """Add what fills the database. If no compaction helps, advise what does."""
     from etcdpilot.diagnosing.printed_steps import with_judged_steps
     from etcdpilot.diagnosing.quota import way_to_larger_quota
@@ -140,4 +141,4 @@ def explained(finding: Finding, evidence: ClusterEvidence) -> Finding:
     remedy = Remedy(
         way_to_larger_quota(evidence), way_to_fewer_keys(contents, left, forecast.quota)
     )
-    return with_judged_steps([replace(finding.instead(remedy), why=why)], evidence)[0]
+    return with_judged_steps([replace(finding.instead(remedy), why=why), *found], evidence)[0]
