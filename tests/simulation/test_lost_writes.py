@@ -16,12 +16,28 @@ def boot_from_older_disks(user):
     copy_faults.happen(user, "image", 0)
     write(user, 5)
     name = user.type("backup save").text.partition("name: ")[2].split()[0]
+    reset_disks(user)
+    return name
+
+
+def reset_disks(user):
     for member in range(3):
         actions.fault(user, "stop", member)
     for event in ("roll back", "start"):
         for member in range(3):
             copy_faults.happen(user, event, member)
-    return name
+
+
+def test_a_consent_covers_no_later_loss(begin):
+    user = begin(tls="off")
+    boot_from_older_disks(user)
+    write(user, 2)
+    assert user.type("repair --yes --accept-data-loss").code == 0
+    reset_disks(user)
+    assert user.type("status").code == 1
+    assert "BAK-016" in user.type("upkeep run").text
+    write(user, 9)
+    assert "BAK-016" in user.type("doctor").text
 
 
 @pytest.mark.parametrize("in_pods", [False, long_case(True)])

@@ -94,7 +94,7 @@ def comparing(name: str) -> Remedy:
 
 
 def abandoned_copies(evidence: ClusterEvidence) -> list[tuple[DataStart, NearbyCopy]]:
-    """Return the copies beside which the cluster has started empty.
+    """Return the copies beside which the cluster has started empty, or from an earlier copy.
 
     A member's WAL shows that it was among the founders of an empty cluster, and when. Nothing from
     before that moment is in the cluster, however much was written since. A restore and a rejoin
@@ -109,7 +109,17 @@ def abandoned_copies(evidence: ClusterEvidence) -> list[tuple[DataStart, NearbyC
     return [
         *((x, y) for x, y in older if was_of_cluster(y, x, holders, evidence)),
         *((x, y) for x, y in pairs if x.origin is None and x.key_of(y) in past.noted),
+        *((x, y) for x, y in pairs if is_left_behind(y, x, past, evidence)),
     ]
+
+
+def is_left_behind(
+    nearby: NearbyCopy, start: DataStart, past: PastData, evidence: ClusterEvidence
+) -> bool:
+    """Tell whether the cluster runs on an earlier copy of this data, as after a failed move."""
+    if nearby.has_same_origin and start.key_of(nearby) in past.noted:
+        return True
+    return nearby.is_ahead and (nearby.copy.revision or 0) > present_revision(evidence)
 
 
 def is_older(nearby: NearbyCopy, start: DataStart, evidence: ClusterEvidence) -> bool:
@@ -156,6 +166,9 @@ def started_empty(evidence: ClusterEvidence) -> Iterator[Finding]:
     has = f"has revision {copy.revision}" if copy.revision else f"was not read: {copy.problem}"
     what = f"The cluster started empty{when}, beside older data. {copy.name} {has}."
     why = f"Clients get only what was written since. It is now at revision {present_revision(evidence)}."
+    if best.has_same_origin:
+        what = f"The cluster has started from an earlier copy of its data. {copy.name} {has}."
+        why = f"Clients do not get the later writes. It is now at revision {present_revision(evidence)}."
     remedy = Remedy(way_back_to(best, evidence), ACCEPT)
     names = tuple(each.copy.name for _, each in pairs)
     yield Finding(STARTED_EMPTY, Severity.ERROR, CLUSTER, what, why, remedy, details=names)
@@ -194,7 +207,7 @@ def data_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> Healt
     if errors := [each for each in faults if each.severity.is_bad]:
         if errors[0].rule == BEHIND_BACKUP:
             return HealthAnswer.no("it lacks writes that its own backup has", errors)
-        return HealthAnswer.no("it has started empty beside older data", errors)
+        return HealthAnswer.no("it lacks the writes of data that lies beside it", errors)
     if faults:
         return HealthAnswer.in_doubt("it lacks the writes of a backup that may be its own")
     if any(each.rule in OF_HISTORIES and each.severity.is_bad for each in findings):
@@ -229,8 +242,13 @@ def answer_without_loss(past: PastData, evidence: ClusterEvidence) -> HealthAnsw
         return HealthAnswer.in_doubt("no member answered the comparison with its backup")
     if failed := next((each for each in past.starts if each.problem), None):
         return HealthAnswer.in_doubt(f"the search beside {failed.member} failed: {failed.problem}")
+    if unowned := [each.of_unknown_owner for each in past.starts if each.of_unknown_owner]:
+        return HealthAnswer.not_checked(f"no container uses {min(unowned)}, which may be its data")
     proofs = []
     if reached := [x.backup.revision for x in past.backups.marks if x.missed_at is None]:
+        if past.backups.is_by_revision:
+            reason = f"it has reached the revision of its backup, {max(reached)}, but no key could be compared"
+            return HealthAnswer.not_checked(reason)
         proofs.append(f"it is not behind its backup of revision {max(reached)}")
     starts = [each for each in past.starts if not each.is_closed]
     unknown = [x.copy for start in starts if start.origin is None for x in start.copies]

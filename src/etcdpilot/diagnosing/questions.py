@@ -136,6 +136,8 @@ def restore_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
         return no(f"only from a backup that is {age} old", "BAK-001")
     if backups.predates_restore:
         return no("only from a backup that is older than the last restore", "BAK-001")
-    return HealthAnswer.yes(
-        f"the newest verified backup is {age} old, at revision {newest.revision}"
-    )
+    if backups.is_newest_present is False:
+        return HealthAnswer.not_checked(f"this machine does not have the backup {newest.where}")
+    proof = f"the newest verified backup is {age} old, at revision {newest.revision}"
+    unread = "" if backups.is_newest_present else "; its store was not read now"
+    return HealthAnswer.yes(proof + unread)

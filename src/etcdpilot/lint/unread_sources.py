@@ -33,7 +33,7 @@ WORD_VARIABLE = re.compile(r"\$[{(]?(\w+)")
 
 @dataclass(frozen=True, slots=True)
 class UnreadSource:
-    """`is_needed`: etcd may get options from there. Otherwise only a value is unknown."""
+    """`is_needed`: etcd may get options from there, and the user can pass it. Else it is a note."""
 
     place: Place
     why: str

@@ -65,22 +65,27 @@ def add_mark(state: StateFolder, new: BackupMark) -> None:
         state.amend(BACKUP_MARKS, with_new)
 
 
-def note_marks(state: StateFolder, changed: Sequence[BackupMark]) -> None:
+def note_marks(state: StateFolder, judged: Sequence[BackupMark]) -> None:
     """Note the results of a comparison, if this user may write the state."""
     with suppress(EtcdpilotError, OSError):
-        replace_marks(state, changed)
+        known = marks_of(state)
+        replace_marks(state, [each for each in judged if each not in known])
 
 
-def accept_marks(state: StateFolder, missed: Sequence[BackupMark]) -> None:
-    replace_marks(state, [replace(each, is_accepted=True) for each in missed])
+def accept_marks(state: StateFolder, missed: Sequence[BackupMark], revision: int) -> None:
+    replace_marks(state, [replace(each, is_accepted=True, accepted_at=revision) for each in missed])
 
 
 def replace_marks(state: StateFolder, changed: Sequence[BackupMark]) -> None:
     """A consent that was given meanwhile stays."""
+    seen = {(each.backup.name, each.accepted_at) for each in changed}
 
     def merged(marks: tuple[BackupMark, ...]) -> tuple[BackupMark, ...]:
-        accepted = (each for each in marks if each.is_accepted)
-        return tuple({each.backup.name: each for each in (*marks, *changed, *accepted)}.values())
+        accepted = (
+            x for x in marks if x.is_accepted and (x.backup.name, x.accepted_at) not in seen
+        )
+        given = (each for each in changed if each.is_accepted)
+        return tuple({x.backup.name: x for x in (*marks, *changed, *accepted, *given)}.values())
 
     if changed:
         state.amend(BACKUP_MARKS, merged)

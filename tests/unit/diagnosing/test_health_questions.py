@@ -98,9 +98,15 @@ def test_a_missing_backup_is_a_no_and_only_a_warning():
     assert answer_to(HealthQuestion.RESTORE, evidence).reply is Reply.YES
 
 
+SAME = beside(origin=ORIGIN, has_same_origin=True)
+STALE = beside(
+    origin=ORIGIN, has_same_origin=True, is_ahead=True, copy=replace(OLD.copy, revision=10**6)
+)
 LOSSES = {
     "more was written since than the copy has": past(),
     "the copy has lost its first WAL file": past(beside(origin=None)),
+    "it runs on an earlier copy": past(STALE),
+    "it has passed that revision since": past(SAME, noted=(SAME.key_of(OLD),)),
     "we have set it aside": past(beside(is_ours=True), built_at=THEN - 9001),
     "the member has deleted its first WAL file since": past(
         replace(EMPTY_START, origin=None), noted=(EMPTY_START.key_of(OLD),)
@@ -111,6 +117,7 @@ NO_LOSSES = {
     "an accepted loss": past(replace(EMPTY_START, is_accepted=True)),
     "the old data was put back": past(beside(origin=ORIGIN._replace(began=THEN))),
     "a later copy of the database": past(beside(origin=None, written=THEN)),
+    "an earlier copy of the same data": past(SAME),
     "a copy without writes": past(beside(copy=replace(OLD.copy, revision=1))),
     "one member had run alone": past(beside(members=((9, "m1"),))),
     "destroy": past(beside(is_ours=True, copy=replace(OLD.copy, cluster_id="d"))),
@@ -146,6 +153,15 @@ def test_only_a_lost_write_that_is_back_ends_a_loss():
     assert not judged_by(MemberReach(ID, 9000, True), MISSED).is_missed
     only_deletes = replace(MISSED, last_write=LastWrite("6b", 4000, 1, 0))
     assert judged_by(MemberReach(ID, 9000, True), only_deletes).is_missed
+
+
+def test_what_could_not_be_compared_or_found_is_no_yes():
+    compacted = PastData(BackupComparison((BackupMark(BACKUP),), is_by_revision=True))
+    unowned = past(DataStart("m1", of_unknown_owner="/volumes/old"))
+    for evidence in (cluster_evidence(past=compacted), unowned):
+        assert answer_to(HealthQuestion.DATA, evidence).reply is Reply.NOT_CHECKED
+    deleted = desired(backups=Backups(BACKUP, timedelta(0), None, is_newest_present=False))
+    assert answer_to(HealthQuestion.RESTORE, cluster_evidence(**deleted)).reply is not Reply.YES
 
 
 def restarting_m2(*members):

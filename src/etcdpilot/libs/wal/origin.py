@@ -43,6 +43,15 @@ def read_origin(head: bytes, written: int) -> LogOrigin | None:
     return None
 
 
+def first_request_time(head: bytes, written: int) -> float | None:
+    """Tell when a restored cluster first ran. Unlike the time of a file, a copy keeps that."""
+    for _, kind, data in frames.intact_records(head):
+        request = frames.numbers_and_texts(data).get(4) if kind == frames.ENTRY else None
+        if request and isinstance(request, bytes) and frames.number(data, 1) != OF_MEMBERS:
+            return time_of(request, written)
+    return None
+
+
 def time_of(request: bytes, near: int) -> float | None:
     header = frames.numbers_and_texts(request).get(REQUEST_HEADER)
     request_id = frames.number(header if isinstance(header, bytes) else request, 1)

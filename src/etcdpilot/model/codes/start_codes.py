@@ -154,8 +154,9 @@ START_CODES: dict[str, Explanation] = {
         "If it is its data, create the container again with it.",
     ),
     "DATA-031": Explanation(
-        "The cluster has started empty beside older data",
-        "Its data was renamed or set aside, or `data-dir` has changed. k3s and RKE2 do this to a removed server.",
+        "The cluster lacks the writes of data that lies beside it",
+        "Its data was renamed or set aside, or `data-dir` names an empty directory or an earlier copy. "
+        "k3s and RKE2 set the data of a removed server aside.",
         "Clients get only what was written since. The old cluster may still serve on other hosts.",
         "Go back to the copy, as the finding says. To go on without it: "
         + Command("repair --accept-data-loss"),

@@ -45,6 +45,7 @@ class Backups:
     by_operator: bool = False  # the operator for Kubernetes takes them, not a timer
     damage: tuple[tuple[str, str], ...] = ()  # the URL of each damaged copy, and what is wrong
     missing_stores: tuple[str, ...] = ()  # their URLs; only `doctor` looks for them
+    is_newest_present: bool | None = None  # only `doctor` looks, and only in a directory
     predates_restore: bool = False  # the newest is from before the last restore or recovery
     may_be_fork: bool = False  # the cluster from which this one was restored may still run
 

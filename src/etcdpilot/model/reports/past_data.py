@@ -22,6 +22,8 @@ class NearbyCopy:
     members: tuple[tuple[int, str], ...] = ()  # ID and name
     is_ours: bool = False  # etcdpilot has set it aside
     is_on_other_volume: bool = False  # which no container uses
+    has_same_origin: bool = False  # one of the two was copied from the other
+    is_ahead: bool = False  # of the files in use, with the same origin
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +39,7 @@ class DataStart:
     origin: LogOrigin | None = None  # only read if something needs it
     created: int = 0  # the ctime of its directory, which tells it from data that is put back
     copies: tuple[NearbyCopy, ...] = ()
+    of_unknown_owner: str = ""  # unused data that may be its own
 
     def key_of(self, nearby: NearbyCopy) -> str:
         return f"{nearby.copy.name} {self.created}"

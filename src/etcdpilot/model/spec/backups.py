@@ -145,6 +145,7 @@ class BackupMark:
     addresses: tuple[str, ...] = ()  # at which the cluster was reached
     missed_at: int | None = None  # the revision of the cluster when it was seen without them
     is_accepted: bool = False  # a person goes on without them
+    accepted_at: int = 0  # the revision of the cluster then; the consent covers no lower one
 
     @property
     def is_missed(self) -> bool:
@@ -156,6 +157,7 @@ class BackupComparison:
     marks: tuple[BackupMark, ...] = ()  # those that members have answered for
     has_failed: bool = False
     is_accepted: bool = False  # no backup was taken since a loss was accepted
+    is_by_revision: bool = False  # a last write is compacted, unknown, or hidden from this user
 
     @property
     def missed(self) -> list[BackupMark]:

@@ -1,7 +1,8 @@
 """Asks the members whether they have the writes of the cluster's own backups.
 
 A revision alone shows a loss only until clients have written as much again. So a backup's last
-write is looked up too, and a loss is noted: no later backup or write makes it disappear.
+write is looked up too, and backups, the timer and `repair` note a loss, so that it outlasts a
+compaction.
 """
 
 from __future__ import annotations
@@ -16,14 +17,12 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.spec.backups import BackupComparison, BackupMark, LastWrite
 from etcdpilot.observing.members.member_status import read_a_key
-from etcdpilot.state.last_backup import note_marks
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.etcd.cluster_connection import ClusterConnection
-    from etcdpilot.state.directory import StateFolder
 
 ANSWER_SECONDS = 2.0
 
@@ -37,10 +36,11 @@ class MemberReach(NamedTuple):
 
 
 async def compare_with_backups(
-    marks: Sequence[BackupMark], connection: ClusterConnection, state: StateFolder | None
+    marks: Sequence[BackupMark], connection: ClusterConnection
 ) -> BackupComparison:
-    """Note in `state` which losses are new, and which have ended."""
-    is_accepted = bool(marks) and all(each.is_accepted for each in marks)
+    """Judge each mark anew. Only a command that may write the state notes the result."""
+    if marks and all(each.is_accepted for each in marks):
+        return await compare_with_consent(marks[-1], connection)
     marks = [each for each in marks if not each.is_accepted]
     reaches = await asyncio.gather(*(best_reach(each, connection) for each in marks))
     judged = [
@@ -48,9 +48,18 @@ async def compare_with_backups(
         for mark, reach in zip(marks, reaches, strict=True)
         if reach and reach.cluster_id == mark.backup.cluster_id
     ]
-    if state is not None:
-        note_marks(state, [each for each in judged if each not in marks])
-    return BackupComparison(tuple(judged), None in reaches, is_accepted)
+    is_by_revision = any(each and each.has_writes is None for each in reaches)
+    return BackupComparison(tuple(judged), None in reaches, is_by_revision=is_by_revision)
+
+
+async def compare_with_consent(mark: BackupMark, connection: ClusterConnection) -> BackupComparison:
+    """End the consent to a loss if the cluster has lost more since."""
+    accepted = BackupMark(replace(mark.backup, revision=mark.accepted_at))
+    reach = await best_reach(accepted, connection)
+    if reach is None or reach.has_writes is not False:
+        return BackupComparison(has_failed=reach is None, is_accepted=True)
+    missed = replace(mark, is_accepted=False, missed_at=reach.revision)
+    return BackupComparison((missed,))
 
 
 def judged_by(reach: MemberReach, mark: BackupMark) -> BackupMark:

@@ -44,7 +44,7 @@ from etcdpilot.model.state.generations import Outdatedness
 from etcdpilot.model.state.restore_record import V2_ELSEWHERE, V2_IS_MISSING, V2_IS_NOT_SAVED
 from etcdpilot.observing.members.own_backups import compare_with_backups
 from etcdpilot.state.directory import StateFolder, root_without_file, state_home
-from etcdpilot.state.last_backup import add_mark, marks_of, note_backup, note_damage
+from etcdpilot.state.last_backup import add_mark, marks_of, note_backup, note_damage, note_marks
 from etcdpilot.state.places import DRILL
 from etcdpilot.state.records import SAVED_CLUSTER
 from etcdpilot.state.schedules import note_scheduled_run
@@ -148,7 +148,8 @@ async def save(
     addresses = ClientConfig(endpoints, installed=context.installed).addresses
     has_file = context.wanted.has_hosts or state.root != root_without_file(context.wanted.name)
     marks = marks_of(state, None if has_file else addresses)
-    compared = await compare_with_backups(marks, context.connection, state)
+    compared = await compare_with_backups(marks, context.connection)
+    note_marks(state, compared.marks)
     saved = await save_snapshot(context, place, member, scheduled=scheduled)
     where = str(place.absolute()) if isinstance(place, Path) else saved.where
     add_mark(state, BackupMark(as_last_backup(saved.manifest, where), saved.last_write, addresses))

@@ -55,7 +55,11 @@ from etcdpilot.workflows.change.returned_members import (
     look_at_old_hosts,
 )
 from etcdpilot.workflows.context.machines import left_machines
-from etcdpilot.workflows.doctor.past_data import note_detached, past_of_cluster
+from etcdpilot.workflows.doctor.past_data import (
+    note_detached,
+    past_of_cluster,
+    with_newest_looked_up,
+)
 from etcdpilot.workflows.doctor.running_change import running_change
 
 if TYPE_CHECKING:
@@ -226,6 +230,8 @@ async def diagnose_cluster(
 
         missing = await missing_directories(context.wanted, context.state.root)
         backups = replace(backups, missing_stores=missing)
+    if observed.membership.quorum.holds:
+        backups = await with_newest_looked_up(backups)
     found = [(name, host.value) for name, host in hosts if isinstance(host, Known)]
     every_host = dict(found) | {machine.name: host for machine, host in old_hosts.items()}
     texts = {name: {file.path: file.text for file in host.files} for name, host in found}

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+import os
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 from typing import TYPE_CHECKING, NamedTuple
+from urllib.parse import unquote
 
 from etcdpilot.diagnosing.cluster_state import quorum_of, statuses_of
-from etcdpilot.diagnosing.past_data import abandoned_copies, is_restored_since
+from etcdpilot.diagnosing.past_data import abandoned_copies, is_restored_since, present_revision
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.hosts.data_start import ACCEPT_START, DATA_START
 from etcdpilot.hosts.script_output import answers
@@ -22,7 +24,7 @@ from etcdpilot.model.spec.backups import BackupComparison
 from etcdpilot.observing.members.own_backups import compare_with_backups
 from etcdpilot.state.directory import StateFolder, root_without_file
 from etcdpilot.state.journal import entries
-from etcdpilot.state.last_backup import accept_marks, marks_of
+from etcdpilot.state.last_backup import accept_marks, marks_of, note_marks
 from etcdpilot.state.records import DETACHED, OLDER_DATA
 from etcdpilot.workflows.change.failed_starts import members_with_shell, question_about, works
 from etcdpilot.workflows.context.dry_run import IS_DRY_RUN
@@ -30,8 +32,10 @@ from etcdpilot.workflows.context.dry_run import IS_DRY_RUN
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig
     from etcdpilot.hosts.failed_start_scripts import RunScript
+    from etcdpilot.model.reports.backups import Backups
     from etcdpilot.model.reports.evidence import ClusterEvidence
     from etcdpilot.model.reports.starts import StartQuestion
+    from etcdpilot.model.state.installed import InstalledMember
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 SEARCH_SECONDS = 15.0
@@ -44,6 +48,7 @@ class DataShell(NamedTuple):
     place: StartQuestion
     others: tuple[str, ...]  # the data directories of other etcds on its host
     unused: tuple[str, ...] = ()  # those on volumes without a container
+    project: str = ""  # the directory of its Compose file
 
 
 async def past_of_cluster(evidence: ClusterEvidence, context: ClusterContext) -> PastData | None:
@@ -52,10 +57,13 @@ async def past_of_cluster(evidence: ClusterEvidence, context: ClusterContext) ->
         return None
     if desired.restoring or desired.being_destroyed:
         return None
+    shells = own_shells(evidence, context)
     backups, starts = await asyncio.gather(
-        compare_with_backups(marks_of(state), context.connection, writable(state)),
-        asyncio.gather(*map(start_of, own_shells(evidence, context))),
+        compare_with_backups(marks_of(state), context.connection),
+        asyncio.gather(*map(start_of, shells)),
     )
+    if backups.missed and any(each.restored_at for each in starts):
+        starts = await asyncio.gather(*(start_of(each, needs_age=True) for each in shells))
     past = PastData(backups, tuple(starts), has_file=True)
     if context.wanted.adopted is None and any(each.copies for each in starts):
         past = replace(past, built_at=first_change(state))
@@ -70,14 +78,24 @@ async def past_of_external(evidence: ClusterEvidence, config: ClientConfig) -> P
     state, backups = external_state(evidence, config), BackupComparison()
     if marks := marks_of(state, None if config.state else config.addresses):
         async with open_endpoints(config) as connection:
-            backups = await compare_with_backups(marks, connection, writable(state))
+            backups = await compare_with_backups(marks, connection)
     shells = installed_shells(evidence)
     starts = await asyncio.gather(*(start_of(x, needs_age=bool(backups.missed)) for x in shells))
     return remembered(PastData(backups, tuple(starts), bool(config.state)), evidence, state)
 
 
-def writable(state: StateFolder) -> StateFolder | None:
-    return None if IS_DRY_RUN.get() else state
+async def with_newest_looked_up(backups: Backups) -> Backups:
+    """Look for the file of the newest backup. An object store is left to `backup verify`."""
+    where = backups.newest.where if backups.newest else ""
+    path = unquote(where.removeprefix("file://")) if where.startswith("file://") else where
+    if not path.startswith("/"):
+        return backups
+    return replace(backups, is_newest_present=await asyncio.to_thread(os.path.exists, path))
+
+
+def note_losses(evidence: ClusterEvidence, state: StateFolder) -> None:
+    if evidence.past and not IS_DRY_RUN.get():
+        note_marks(state, evidence.past.backups.marks)
 
 
 def external_state(evidence: ClusterEvidence, config: ClientConfig) -> StateFolder:
@@ -102,15 +120,26 @@ def own_shells(evidence: ClusterEvidence, context: ClusterContext) -> list[DataS
 
 def installed_shells(evidence: ClusterEvidence) -> list[DataShell]:
     shells = (
-        DataShell(x.machine.run, question_about(x), tuple(x.data_on_host), x.seen.unused_data)
+        DataShell(
+            x.machine.run,
+            question_about(x),
+            tuple(x.data_on_host),
+            x.seen.unused_data,
+            project_of(x),
+        )
         for x in members_with_shell(evidence)
         if x.data.startswith("/")
     )
     return [each for each in shells if works(each.place, evidence)]
 
 
+def project_of(member: InstalledMember) -> str:
+    is_composed = member.engine and member.engine.service and member.files
+    return member.files[-1].path.rpartition("/")[0] if is_composed else ""
+
+
 async def start_of(shell: DataShell, *, needs_age: bool = False) -> DataStart:
-    run, place, others, unused = shell
+    run, place, others, unused, project = shell
     try:
         async with asyncio.timeout(scaled(SEARCH_SECONDS)):
             said = answers(await run("looking beside its data", DATA_START, place.data, *others))
@@ -129,7 +158,7 @@ async def start_of(shell: DataShell, *, needs_age: bool = False) -> DataStart:
                 return start
             from etcdpilot.observing.starts.nearby_copies import with_nearby_copies
 
-            start = await with_nearby_copies(start, run, place, others, unused)
+            start = await with_nearby_copies(start, run, place, others, unused, project)
             return replace(start, copies=()) if is_chosen else start
     except HostFailed as error:
         return DataStart(place.name, error.what.removesuffix("."))
@@ -155,7 +184,8 @@ def remembered(past: PastData, evidence: ClusterEvidence, state: StateFolder) ->
             return past
         if keys != set(past.noted):
             state.note(OLDER_DATA, tuple(sorted(keys)))
-        accept_marks(state, [x for x in past.backups.missed if is_restored_since(x, past)])
+        chosen = [each for each in past.backups.missed if is_restored_since(each, past)]
+        accept_marks(state, chosen, present_revision(evidence))
     return past
 
 
@@ -180,7 +210,7 @@ async def accept_losses(
     later empty start.
     """
     assert evidence.past is not None
-    accept_marks(state, evidence.past.backups.missed)
+    accept_marks(state, evidence.past.backups.missed, present_revision(evidence))
     if abandoned_copies(evidence):
         for run, place, *_ in shells:
             await run("noting the accepted loss", ACCEPT_START, place.data)

@@ -111,7 +111,7 @@ async def may_lack_data(status: Status, context: ClusterContext) -> bool:
     if marks := marks_of(state):
         from etcdpilot.observing.members.own_backups import compare_with_backups
 
-        if (await compare_with_backups(marks, context.connection, state)).missed:
+        if (await compare_with_backups(marks, context.connection)).missed:
             return True
     names = [each.member for each in context.hosts.routes.needed]
     if not (names and status.healthy):

@@ -48,6 +48,7 @@ from etcdpilot.workflows.context.external import open_endpoints
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
 from etcdpilot.workflows.doctor.external import diagnose_external_cluster
+from etcdpilot.workflows.doctor.past_data import note_losses
 from etcdpilot.workflows.doctor.root_password import password_refusal
 from etcdpilot.workflows.doctor.unopened import diagnose_unopened
 from etcdpilot.workflows.repair.adoption import (
@@ -216,6 +217,7 @@ class RepairLoop:
                 diagnosis = await diagnose_cluster(
                     context, effort=effort, reads_volumes=bool(effort)
                 )
+                note_losses(diagnosis.evidence, context.state)
                 async with own_platform(cluster, context, diagnosis, run, effort) as platform:
                     run.report.edits = (*platform.goal.left, *platform.goal.inseparable)
                     run.report.unfinished = list(platform.own_ways.unfinished())

@@ -28,6 +28,7 @@ from etcdpilot.state.upkeep import TASKS, only_run
 from etcdpilot.workflows.change.status import health_of_cluster
 from etcdpilot.workflows.context.backup_stores import store_of
 from etcdpilot.workflows.context.dry_run import IS_DRY_RUN, DryRunEnded
+from etcdpilot.workflows.doctor.past_data import note_losses
 from etcdpilot.workflows.upkeep.expiry import certificates_result
 from etcdpilot.workflows.upkeep.notifications import notify
 from etcdpilot.workflows.upkeep.repairs import repair_problems
@@ -228,6 +229,7 @@ async def drill(cluster: MaintainedCluster, *, has_chain: bool) -> TaskResult:
 async def diagnose(cluster: MaintainedCluster) -> TaskResult:
     """Errors and critical findings need a person."""
     diagnosis = await cluster.diagnose()
+    note_losses(diagnosis.evidence, cluster.state)
     found = diagnosis.findings
     bad = [each for each in found if each.severity.is_bad]
     if bad:
