@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from itertools import count
@@ -89,8 +90,10 @@ async def save_to_store(
 
 
 def last_write_in(snapshot: Path) -> LastWrite | None:
-    with BoltFile.open(snapshot) as database:
+    """Return None if the file has gone. Storing it then fails, and says why."""
+    with suppress(OSError), BoltFile.open(snapshot) as database:
         return next(map(LastWrite.of, last_puts(database)), None)
+    return None
 
 
 def unused_name(file: Path) -> Path:
