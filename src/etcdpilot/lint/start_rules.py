@@ -10,7 +10,7 @@ from etcdpilot.lint.fragments import IN_YAML
 from etcdpilot.lint.releases import Releases
 from etcdpilot.lint.settings import EtcdStart
 from etcdpilot.lint.starts import Texts
-from etcdpilot.lint.texts import Correction, Document, LintFinding
+from etcdpilot.lint.texts import Document, LintFinding
 from etcdpilot.lint.unit_rules import unit_findings, variable_findings
 
 Rule = Callable[[EtcdStart, Releases], Iterator[LintFinding]]
@@ -63,12 +63,11 @@ FATAL_RULES: tuple[Rule, ...] = (
     cluster_rules.timers,
     cluster_rules.missing_certificates,
 )
-FATAL_TEXTS = (Correction.LONG_DASH, Correction.BACKSLASH, Correction.COMMENT_IN_VALUE)
 
 
 def service_findings(texts: Texts, releases: Releases) -> Iterator[LintFinding]:
     for each in (*saving_findings(texts), *unit_findings(texts), *variable_findings(texts)):
-        yield replace(each, is_fatal=each.correction in FATAL_TEXTS)
+        yield replace(each, is_fatal=bool(each.correction and each.correction.is_of_fatal_text))
     of_starts = [
         x for each in texts.starts for x in start_findings(each, releases_for(each, releases))
     ]

@@ -175,6 +175,12 @@ class Correction(Enum):
     BACKSLASH = auto()
     LIVENESS_PATH = auto()
 
+    @property
+    def is_of_fatal_text(self) -> bool:
+        """Tell whether etcd exits at the text as it is written."""
+        kinds = type(self)
+        return self in (kinds.LONG_DASH, kinds.BACKSLASH, kinds.COMMENT_IN_VALUE)
+
 
 @dataclass(frozen=True, slots=True)
 class LintFinding:
