@@ -100,7 +100,7 @@ def has_shape(found: dict[str, Any], shape: dict[str, Any], nullable: tuple[str,
 
 def test_the_document_has_every_field_with_its_type(folder: Folder):
     document = status(folder)
-    assert list(document) == ["cluster", "members", "worst", "next_step"]
+    assert list(document) == ["cluster", "members", "worst", "next_step", "running_change"]
     assert document["next_step"] is None
     assert document["worst"] is None
     has_shape(document["cluster"], CLUSTER)
