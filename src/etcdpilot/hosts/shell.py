@@ -288,6 +288,7 @@ async def converse(process: Process, stdin: Iterable[bytes], patience: float) ->
     reading = asyncio.gather(
         read_all(process.stdout), read_all(process.stderr), return_exceptions=True
     )
+    reading.add_done_callback(lambda done: done.cancelled() or done.exception())
     try:
         await feed(process, stdin)
         process.stdin.write_eof()
