@@ -88,8 +88,10 @@ def assert_whole(site):
 def test_a_harmful_edit_is_taken_back_and_reaches_no_second_member(site):
     files = [each.read(SETTINGS) for each in site.hosts]
     before = processes(site)
-    with pytest.raises(ClusterFailed, match="exits after its correction"):
+    with pytest.raises(Refused, match="would not start again"):
         correct(site, setting({"election-timeout": "1"}))
+    with pytest.raises(ClusterFailed, match="exits after its correction"):
+        correct(site, setting({"listen-metrics-urls": "http://127.0.0.1:22"}))  # no file shows that
     assert [each.read(SETTINGS) for each in site.hosts] == files
     assert sum(old != new for old, new in zip(before, processes(site), strict=True)) == 1
     assert_whole(site)
