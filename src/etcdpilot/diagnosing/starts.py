@@ -14,6 +14,7 @@ from etcdpilot.diagnosing.data_remedies import (
 )
 from etcdpilot.diagnosing.option_edits import change_options, installed_as, target_of
 from etcdpilot.diagnosing.options import is_on
+from etcdpilot.diagnosing.skipped_releases import skipped_releases
 from etcdpilot.diagnosing.start_faults import (
     FailedMember,
     failed_members,
@@ -98,6 +99,8 @@ def with_failed_starts(found: list[Finding], evidence: ClusterEvidence) -> list[
         faults and all(is_failed_join(x, evidence) for x, _ in faults)
     )
     rest = [following(each, own, has_fault=has_fault) for each in found]
+    if any(each.rule == CODE_OF[StartFault.UNKNOWN] for each in causes):
+        causes[:0] = skipped_releases(failed, evidence)
     return [each for each in (*causes, *rest[:at], *stopped, *rest[at:]) if each is not None]
 
 

@@ -38,8 +38,10 @@ def last_failure(seen: StartEvidence, log: LogReport) -> Crash | None:
     if any(has_lacked or not each.endswith("(inactive)") for each in unit.unmet):
         sentence = f"it requires {listed(unit.unmet)}"
         return Crash("", StartFault.SERVICE, sentence, failure="dependency")
-    if seen.runs is False and any(each.path == seen.asked.program for each in seen.bad_files):
-        return Crash("", StartFault.SERVICE, failure="EXEC")  # its own log does not show that
+    unlogged = {"ExecStart": seen.asked.program, "WorkingDirectory": seen.asked.directory}
+    for file in seen.bad_files:
+        if seen.runs is False and unlogged.get(file.role) == file.path:
+            return Crash("", StartFault.SERVICE, failure=ROLES[file.role][1] or "")
     if log.crash and not has_lacked:
         return log.crash
     if seen.runs and directives(seen, ["PrivateNetwork"]):

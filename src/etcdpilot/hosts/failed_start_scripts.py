@@ -146,6 +146,7 @@ for each; do
     # A move changes its ctime, and cures nothing.
     manifest=*) stat -L --printf 'used\0%s %u %f %.6Y %U %n\0' -- "${each#*=}" 2>/dev/null ;;
     client-ports=*) ports=${each#*=} ;;
+    directory=*) check WorkingDirectory "${each#*=}" -x ;;
     program=*) check ExecStart "${each#*=}" -x ;;
     *) check "${each%%=*}" "${each#*=}" -r ;;
     esac
@@ -241,6 +242,8 @@ def arguments(asked: StartQuestion) -> tuple[str, ...]:
         files.append(f"manifest={asked.where}")
     ports = (f"{int(port):04X}" for _, port in client_places(asked) if port.isdecimal())
     files.append(f"client-ports={'|'.join(ports)}")
+    if asked.directory:
+        files.append(f"directory={asked.directory}")
     if asked.program:
         files.append(f"program={asked.program}")
     logs = (log.unit, log.file, log.pods, *(log.container or ("", "")))

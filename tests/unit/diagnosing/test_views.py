@@ -141,6 +141,20 @@ def test_the_missing_binary_of_a_script_is_named(tmp_path: Path) -> None:
     assert "its binary /opt/etcd/etcd" in first.what
 
 
+def test_a_binary_that_nohup_cannot_run_is_named(tmp_path: Path) -> None:
+    refusal = "nohup: failed to run command '/opt/etcd': Permission denied"
+    first, *_ = with_second(tmp_path, member(tmp_path, 2), SERVES, STOPS, refusal)
+    assert "binary" in first.what and "/opt/etcd" in first.why and not first.facts.edits
+
+
+@pytest.mark.parametrize(("version", "rule"), [("3.4.23", "VER-002"), ("3.5.21", "CLU-038")])
+def test_a_panic_is_put_down_to_a_skipped_release(version, rule) -> None:
+    start = seen(
+        2, f"2026-01-01 10:00:00 I | etcdmain: etcd Version: {version}", "panic: not implemented"
+    )
+    assert diagnose(cluster_evidence(dead(2), starts=(start,)))[0].rule == rule
+
+
 def test_lint_names_the_gateway_that_a_configuration_file_turns_off() -> None:
     file = Document("etcd.yml", f"name: a\ndata-dir: {DATA}\n")
     assert [x.option for x in check([file], (Version(3, 4, 23),))] == ["enable-grpc-gateway"]

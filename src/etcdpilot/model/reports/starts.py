@@ -70,6 +70,7 @@ class StartQuestion:
     is_data_guessed: bool = False  # so it proves nothing if `data` is empty
     way_to_permit: str = ""  # the driver's own advice if etcd may not write its data
     program: str = ""  # the binary of etcd on the host, if no unit names it directly
+    directory: str = ""  # in which supervisord starts it
 
     @property
     def wal(self) -> str:

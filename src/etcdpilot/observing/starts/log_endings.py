@@ -20,7 +20,7 @@ BEGINS = re.compile(rf'"msg":"Running: "|etcdmain: etcd Version: |^{NEXT_RUN}$|^
 # The process ends before it has printed anything else, or systemd starts none.
 AT_ONCE = re.compile(
     r"^(?:flag |invalid |bad flag|etcdpilot |Dependency failed|Assertion failed|Condition check)"
-    r"|^[^{]* was skipped because |\.service: .* Refusing\.$"
+    r"|^[^{]* was skipped because |\.service: .* Refusing\.$|^(?:nohup|setsid): failed to "
 )
 VERSION = re.compile(r'(?:"etcd-version":"|etcdmain: etcd Version: )(\d+\.\d+\.\d+)')
 SERVES = re.compile(r"ready to serve client requests")
@@ -32,6 +32,7 @@ FATAL = re.compile(
     r'|^time="[^"]*" level=fatal |^flag provided but not defined|^flag needs an argument|^bad flag syntax'
     r'|^invalid (?:boolean )?value "|"msg":"failed to verify flags"|etcdmain: error verifying flags'
     r"|^etcdpilot (?:does not let|keeps) |^(?:exec |standard_init_linux).*exec format error"
+    r"|^(?:nohup|setsid): failed to "
     # These are logged as warnings, and etcd exits with code 0.
     r"|the member has been permanently removed from the cluster|removed self from cluster|I've been removed"
 )

@@ -110,6 +110,7 @@ def question_about(etcd: InstalledMember) -> StartQuestion:
     outputs = (
         x for x in etcd.urls("log-outputs") if x.startswith("/") and not x.startswith("/dev/")
     )
+    is_supervised = etcd.manager.is_outside_systemd and etcd.manager.can_start
     return StartQuestion(
         etcd.name,
         {**options, **{name: etcd.path(name).rstrip("/") for name in paths}, **config},
@@ -121,6 +122,7 @@ def question_about(etcd: InstalledMember) -> StartQuestion:
         obstacle=etcd.obstacle,
         is_data_guessed=etcd.is_data_guessed,
         program=etcd.program if is_started_indirectly(etcd) else "",
+        directory=etcd.directory if is_supervised and not etcd.wrapper else "",
     )
 
 
