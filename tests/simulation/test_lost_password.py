@@ -5,9 +5,10 @@ import pytest
 from lab.generators.simulate.actions import fault
 from lab.generators.simulate.health import why_unhealthy
 from lab.generators.simulate.terminal import KILLED
+from lab.support.extent import long_case
 
 
-@pytest.mark.parametrize("members", [1, 3])
+@pytest.mark.parametrize("members", [long_case(1), 3])
 def test_the_same_command_finishes_after_each_kill(begin, members):
     user = begin(tls="off", auth=True, members=members)
     for moment in range(1, 40):

@@ -71,6 +71,7 @@ def recovered(cluster: Restoring) -> int:
 
 
 @pytest.mark.parametrize("etcd", every_line() if LONG else OLDEST, ids=str)
+@only_long
 def test_a_database_from_before_the_last_raft_snapshot_gets_all_keys_of_the_log(
     cluster: Restoring, etcd: Etcd
 ) -> None:
@@ -282,6 +283,7 @@ def test_an_encrypted_backup_gives_them_too_and_no_plain_copy_stays(cluster: Res
     assert not [each for each in files if b"/app/030" in each.read_bytes()]
 
 
+@only_long
 def test_the_database_of_one_member_and_the_wal_of_another_give_all_keys(
     cluster: Restoring,
 ) -> None:
