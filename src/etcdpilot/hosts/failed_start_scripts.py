@@ -38,8 +38,18 @@ shift 8
 export LC_ALL=C
 place=$data
 until [ -e "$place" ] || [ "$place" = / ]; do place=$(dirname -- "$place") && [ -n "$place" ] || exit; done
+mounts=$({ findmnt --fstab -ln -o TARGET; sed -n 's/^Where=//p' /etc/systemd/system/*.mount; } 2>/dev/null |
+    xargs -r -d '\n' readlink -m --)
+below_mount() { # saves three programs for each directory above the data
+    while IFS= read -r mount; do
+        case $mount in '') continue ;; *\\*) return 0 ;; esac # findmnt has escaped it
+        case $1/ in "$mount"/*) return 0 ;; esac
+    done
+    return 1
+}
 for path in "$data" "$wal"; do
     path=$(readlink -m -- "$path")
+    printf '%s\n' "$mounts" | below_mount "$path" || continue
     while [ -n "$unit$file$pods$engine" ] && [ -n "$path" ] && ! mountpoint -q -- "$path"; do
         if findmnt --fstab -M "$path" || grep -Fx "Where=$path" /etc/systemd/system/*.mount; then
             findmnt -M "$path" || ! findmnt -M /proc || say unmounted "$path" >&3
