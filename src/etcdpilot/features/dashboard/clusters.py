@@ -214,6 +214,9 @@ class WatchedCluster:
             found = await self._confirmed_look(context)
             since = datetime.fromtimestamp(began, UTC)
             found = await asyncio.to_thread(with_running_change, found, context.state, since)
+            has_ended = self.status and self.status.change and not found.change
+            if has_ended and entries is not None and silent_members(found):
+                return  # the old connection to a restarted member pauses before it tries again
             self._take(found, began)
             members = tuple((row.name, row.client_urls) for row in found.members)
             if entries not in (None, members) and not self.is_managed:
