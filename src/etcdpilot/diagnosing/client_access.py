@@ -3,6 +3,7 @@
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
+from etcdpilot.diagnosing.cluster_state import standing
 from etcdpilot.diagnosing.machines import opening
 from etcdpilot.diagnosing.option_edits import installed_as, with_places
 from etcdpilot.diagnosing.peers import APART
@@ -11,6 +12,7 @@ from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.port_access import PortAccess, PortReach
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.member_state import Standing
 
 DEAD_ADDRESS = "CONS-015"
 OF_OPTIONS = ("CLU-070", "CLU-080", "LINT-")
@@ -19,11 +21,13 @@ OF_OPTIONS = ("CLU-070", "CLU-080", "LINT-")
 def with_closed_ports(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
     """Append them: a closed client port explains no other finding."""
     explained = {x.where for x in found if x.severity.is_bad and x.rule.startswith(OF_OPTIONS)}
-    answering = {each.name for each in evidence.members if each.answers}
+    running = {
+        x.name for x in evidence.members if x.answers or standing(x, evidence) is Standing.HIDDEN
+    }
     dead_ends = (
         dead_address(each, evidence)
         for each in evidence.client_ports
-        if each.reach is PortReach.DEAD_END and each.member in answering - explained
+        if each.reach is PortReach.DEAD_END and each.member in running - explained
     )
     return [*found, *blocked_client_ports(evidence.client_ports), *dead_ends]
 

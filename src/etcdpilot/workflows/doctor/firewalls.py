@@ -8,10 +8,12 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
+from etcdpilot.diagnosing.cluster_state import standing
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.model.addresses import MemberUrl, is_own_machine
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS, urls_in
+from etcdpilot.model.state.member_state import Standing
 from etcdpilot.observing.probes.port_access import AdvertisedPort, best_access
 
 if TYPE_CHECKING:
@@ -30,8 +32,12 @@ async def try_listed_ports(
 ) -> tuple[PortAccess, ...]:
     """Try the client URLs of the member list. Those in the files may not be in force yet."""
     entries = [each.entry for each in evidence.members if each.entry]
-    answering = (x.entry for x in evidence.members if x.entry and (x.answers or x.denied))
-    urls = {each.name: each.client_urls for each in answering}
+    running = (
+        x
+        for x in evidence.members
+        if x.answers or x.denied or standing(x, evidence) is Standing.HIDDEN
+    )
+    urls = {each.entry.name: each.entry.client_urls for each in running if each.entry}
     return await try_client_ports(installed, urls, has_peers=len(entries) > 1)
 
 
