@@ -105,7 +105,7 @@ def misses_stopped_container(event: LogEvent, evidence: ClusterEvidence) -> bool
     if lookup is None:
         return False
     failed = (each for each in failed_members(evidence) if not each.works)
-    down = {each.asked.where for each in failed if each.seen.runs is False or each.faults}
+    down = {each.asked.where for each in failed if not each.seen.runs or each.faults}
     engines = (each.engine for each in evidence.installed if each.where in down)
     return any(each and lookup[1] in each.aliases for each in engines)
 

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import metrics_of, quorum_of, standing
+from etcdpilot.diagnosing.option_edits import installed_as
 from etcdpilot.diagnosing.thresholds import LAST_HOUR, MANY_RESTARTS
 from etcdpilot.diagnosing.unit_faults import (
     changed_since,
@@ -21,6 +22,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.answers import MemberEntry
+from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.starts import (
@@ -35,6 +37,7 @@ from etcdpilot.model.reports.starts import (
 )
 from etcdpilot.model.sentences import listed as in_words
 from etcdpilot.model.spec.embedded_etcd import Embedded, K0s
+from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.units import size
 
 WAL_FILE = 64 * 10**6  # etcd needs room for one at every start
@@ -131,7 +134,9 @@ def member_for(
     if evidence.managed:
         return next((each for each in evidence.members if each.name == asked.name), None)
     listed = [(each, each.entry) for each in evidence.members if each.entry is not None]
-    named = [(each, entry) for each, entry in listed if entry.name == asked.name]
+    installed = installed_as(asked, evidence)
+    name = running_name(installed, evidence) if installed else asked.name
+    named = [(each, entry) for each, entry in listed if entry.name == name]
     at_urls = [(x, entry) for x, entry in listed if set(entry.peer_urls) & set(asked.peer_urls)]
     of_data = [(each, entry) for each, entry in listed if as_hex(entry.id) == own_id]
     silent = [(x, entry) for x, entry in (*at_urls, *of_data) if not standing(x, evidence).works]
@@ -140,6 +145,22 @@ def member_for(
         silent += [(x, entry) for x, entry in on_host if not standing(x, evidence).works]
     both = [each for each in named if each in at_urls]
     return next((each for each, _ in (*both, *silent, *named)), None)
+
+
+def running_name(member: InstalledMember, evidence: ClusterEvidence) -> str:
+    """Return the name of its process, which its files may have lost since that started."""
+    if not member.has_untried_files:
+        return member.name
+    if member.seen.running is not None:
+        return member.seen.running.get("name") or "default"
+    # The process has read a configuration file, so only the member list still has the name.
+    on_host = [
+        entry.name
+        for entry in entries_of(evidence)
+        if any(url.host in member.seen.addresses for url in urls_in(*entry.peer_urls))
+    ]
+    is_only_one = len(on_host) == 1 and len(member.data_on_host) <= 1
+    return on_host[0] if is_only_one and on_host[0] else member.name
 
 
 def failed_members(evidence: ClusterEvidence) -> tuple[FailedMember, ...]:

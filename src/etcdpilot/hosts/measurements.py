@@ -84,10 +84,10 @@ exit 0
 # $1 a host, $2 a port, $3 seconds. A shell also works where sshd forwards nothing. It is unable
 # without bash, or for a name that it does not resolve. If it fails otherwise, it prints nothing.
 KNOCK = r"""
-said=$(LC_ALL=C timeout "${3:-2}" bash -c 'exec 3<>"/dev/tcp/$0/$1"' "$1" "$2" 2>&1)
+said=$(LC_ALL=C timeout "${3:-2}" bash -c 'echo calling; exec 3<>"/dev/tcp/$0/$1"' "$1" "$2" 2>&1)
 case $?:$said in
 0:*) echo open ;;
-124:* | 143:* | *refused* | *'No route'* | *unreachable*) echo closed ;;
+124:*calling* | 143:*calling* | *refused* | *'No route'* | *unreachable*) echo closed ;;
 127:* | *'Invalid argument'*) echo unable ;;
 esac
 """

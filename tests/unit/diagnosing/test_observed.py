@@ -166,7 +166,7 @@ def test_a_host_name_in_a_listener_gets_its_file_and_a_correction(tmp_path):
     assert "/etc/default/etcd" in str(first.remedy) and member_edits(first.remedy)
 
 
-@pytest.mark.parametrize("runs", [False, True])
+@pytest.mark.parametrize("runs", [False, None, True])
 def test_the_name_of_a_stopped_container_is_no_fault_of_dns(tmp_path, runs):
     host = replace(
         sound_members.member(tmp_path, 2), manager=Engine("m2", aliases=frozenset({"m2"}))
@@ -175,4 +175,4 @@ def test_the_name_of_a_stopped_container_is_no_fault_of_dns(tmp_path, runs):
     fields = {"level": "warn", "ts": NOW.isoformat(), "msg": "prober detected unhealthy status"}
     (event,) = log(1, *[json.dumps(fields | {"error": error})] * 10).events
     evidence = one_down(start_of(host, SERVES, runs=runs), installed=(host,))
-    assert deserves_finding(event, evidence) == runs
+    assert deserves_finding(event, evidence) == bool(runs)

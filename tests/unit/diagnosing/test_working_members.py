@@ -9,6 +9,7 @@ import yaml
 from etcdpilot.diagnosing.printed_steps import with_judged_steps
 from etcdpilot.diagnosing.reach_answers import clients_answer, restart_answer
 from etcdpilot.diagnosing.rules import diagnose
+from etcdpilot.diagnosing.start_faults import member_for
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Act, Remedy, instruct
 from etcdpilot.model.edits import EditTarget, FileEdit
@@ -22,6 +23,7 @@ from etcdpilot.model.spec.managers import MANIFEST
 from etcdpilot.model.state.installed import HostView, NextStart
 from etcdpilot.observing.installed.containers import parse_check
 from etcdpilot.rendering.manifests import host_mounts
+from etcdpilot.workflows.change.failed_starts import question_about
 from tests.unit.diagnosing.installed_files import install, layouts
 from tests.unit.diagnosing.sound_members import DATA, member, sound
 from tests.unit.doctor_evidence import NOW, cluster_evidence, managed
@@ -118,6 +120,18 @@ def test_an_edit_is_an_error_only_if_etcd_would_exit(tmp_path, changes, layout, 
 )
 def test_the_host_shows_what_the_next_start_would_lack(tmp_path, start, expected):
     assert judged(with_second(tmp_path, start=start), restart_answer) == expected
+
+
+@pytest.mark.parametrize("running", [sound(2), None])
+@pytest.mark.parametrize("start", [CHANGED, NextStart(missing=("/etc/default/etcd",))])
+def test_a_member_whose_files_have_lost_its_name_still_works(tmp_path, start, running):
+    evidence = with_second(tmp_path, dict.fromkeys(sound(2)), start=start)
+    first, second, third = evidence.installed
+    second = replace(second, seen=replace(second.seen, running=running))
+    evidence = replace(evidence, installed=(first, second, third))
+
+    assert member_for(question_about(second), evidence).name == "m2"
+    assert judged(evidence, restart_answer) == ("no", "CLU-081")
 
 
 def test_no_restart_is_advised_that_is_known_to_fail(tmp_path):

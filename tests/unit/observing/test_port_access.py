@@ -1,6 +1,7 @@
 """A port is called closed only with proof. Scripted hosts answer, and nothing is connected to."""
 
 import asyncio
+import subprocess
 from dataclasses import replace
 
 import pytest
@@ -82,3 +83,11 @@ def test_no_machine_is_asked_to_call_itself(tmp_path):
 )
 def test_the_clients_that_a_firewall_admits_are_read(rules, admitted):
     assert parse_sockets(f"rules\0{rules}\0".encode()).admitted == admitted
+
+
+def test_a_shell_that_hangs_before_it_calls_proves_no_closed_port(tmp_path):
+    bash = tmp_path / "bash"
+    bash.write_text("#!/bin/sh\nexec sleep 30\n")
+    bash.chmod(0o755)
+    command = ["sh", "-c", KNOCK, "knock", "127.0.0.1", "1", "0.05"]
+    assert subprocess.check_output(command, env={"PATH": f"{tmp_path}:/usr/bin:/bin"}) == b""

@@ -51,6 +51,7 @@ WARNINGS = {
     "CLU-018": OUT_OF_REACH,
     "CLU-029": OUT_OF_REACH,
     "CLU-072": (*CRASHED, *CLOSED, Fact.PEER_GONE),
+    "CONS-003": (Fact.NO_GATEWAY,),
     "HOST-004": (Fact.BY_HAND,),
 }
 # The lab measures neither its own load nor the age of a release. As errors, these are false.

@@ -39,6 +39,7 @@ class Fact(StrEnum):
     ELECTION = "election"
     # By the design
     PLAIN = "no TLS"
+    NO_GATEWAY = "no HTTP gateway"
     ALONE = "only member"
     BY_HAND = "does not start at boot"
     REMOTE = "no direct route"

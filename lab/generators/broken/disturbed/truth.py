@@ -80,6 +80,8 @@ def facts_of_design(case: DisturbedCase) -> Iterator[Fact]:
     design = case.design
     if case.in_containers or not design.tls:
         yield Fact.PLAIN
+    if design.release.startswith("3.4.") and design.layout == "configuration":
+        yield Fact.NO_GATEWAY  # in 3.4, only the flag has the default "on"
     if design.size == 1:
         yield Fact.ALONE
     if case.in_containers or design.route != "direct":

@@ -12,7 +12,7 @@ from etcdpilot.diagnosing.option_edits import (
     with_same_data,
 )
 from etcdpilot.diagnosing.options import is_on
-from etcdpilot.diagnosing.start_faults import failed_members
+from etcdpilot.diagnosing.start_faults import failed_members, running_name
 from etcdpilot.diagnosing.views import comparisons, surroundings, whole_files
 from etcdpilot.diagnosing.views.member import MemberViews, Mistake, acquainted
 from etcdpilot.diagnosing.views.next_start import fatal_changes, restart_error, risks_on_host
@@ -126,8 +126,11 @@ def with_restart_risks(found: list[Finding], evidence: ClusterEvidence) -> list[
     """Add what the hosts of working members show. Advice that would restart them waits."""
     working = {each.name for each in evidence.members if standing(each, evidence).works}
     working -= {x.name for x in failed_members(evidence) if x.must_keep_running}
-    for member in (each for each in evidence.installed if each.name in working):
-        for risk in risks_on_host(member):
+    for member in evidence.installed:
+        name = running_name(member, evidence)
+        if name not in working:
+            continue
+        for risk in (replace(each, where=name) for each in risks_on_host(member)):
             found = [*(after_risk(risk, each) for each in found), risk]
     return found
 
@@ -216,6 +219,8 @@ def mistakes_of(member: MemberViews) -> list[Mistake]:
     compared = [each for rule in rules for each in rule(member)] if is_read else []
     outdated = list(comparisons.not_in_force(member))
     lost = list(whole_files.without_options(member))
+    if lost and member.works_by_former_files:
+        return []  # `fatal_changes` reports it
     mended = [each for each in (*lost, *whole_files.open_quotes(member)) if each.edits]
     mended += surroundings.misresolved_localhost(member)
     for kind in (mended, misread, lost, compared, whole_files.lost_ca(member), linted, outdated):

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from etcdpilot.diagnosing.cluster_state import standing
 from etcdpilot.diagnosing.options import is_on
-from etcdpilot.diagnosing.start_faults import NOT_READ, FailedMember, entries_of
+from etcdpilot.diagnosing.start_faults import NOT_READ, FailedMember, entries_of, running_name
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.advice import Advice
@@ -89,6 +89,12 @@ class MemberViews:
         return self.crash is not None or (runs and not self.state.answers)
 
     @property
+    def works_by_former_files(self) -> bool:
+        """Tell whether it works with URLs that it has read before its files changed."""
+        has_urls = self.seen.running is None or "listen-client-urls" in self.seen.running
+        return bool(self.state.works) and self.installed.has_untried_files and has_urls
+
+    @property
     def has_broken_unit(self) -> bool:
         """Tell whether systemd refuses its unit, so that etcd never sees the options."""
         failure = self.failed.failure if self.failed else None
@@ -146,7 +152,7 @@ class MemberViews:
         """Return what the members call the one on this host."""
         peers = [pair for each in (self, *self.others) for pair in each.first_peers]
         names = {name for name, url in peers if url.host in self.seen.addresses}
-        return names.pop() if len(names) == 1 else self.installed.name
+        return names.pop() if len(names) == 1 else running_name(self.installed, self.evidence)
 
     @cached_property
     def peer_url(self) -> MemberUrl:

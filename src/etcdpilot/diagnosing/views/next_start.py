@@ -8,6 +8,7 @@ from dataclasses import replace
 from etcdpilot.diagnosing.cluster_state import LOSES_DATA, WOULD_FAIL
 from etcdpilot.diagnosing.option_edits import change_options, file_edits
 from etcdpilot.diagnosing.views.member import LISTENING, MemberViews, Mistake
+from etcdpilot.diagnosing.views.whole_files import without_options
 from etcdpilot.model.addresses import is_address, is_own_machine
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
@@ -33,6 +34,10 @@ def fatal_changes(member: MemberViews) -> Iterator[Mistake]:
         return
     from etcdpilot.diagnosing.views.lint_mistakes import lint_mistakes
 
+    if lost := list(without_options(member)):
+        if not start.missing:  # `risks_on_host` names the file that is gone
+            yield from lost
+        return
     yield from (x for x in lint_mistakes(member) if x.linted and x.linted.is_fatal)
     running, addresses = member.seen.running, member.seen.addresses
     if running is None or not addresses:

@@ -63,6 +63,8 @@ def without_options(member: MemberViews) -> Iterator[Mistake]:
 
 def lost_options(member: MemberViews) -> tuple[Mapping[str, str | None], str]:
     """Return all its options or none, and where they come from."""
+    if member.seen.running and "listen-client-urls" in member.seen.running:
+        return member.seen.running, "Its process still has them."
     if "listen-client-urls" in member.served:
         return member.served, "Its journal has the options with which it last served."
     names = (name for each in member.others for name in each.options if name in BY_NAME)

@@ -188,6 +188,12 @@ class InstalledMember:
         )
 
     @property
+    def has_untried_files(self) -> bool:
+        """Tell whether it runs, and a file was changed or removed since it started."""
+        start = self.seen.next_start
+        return start is not None and bool(start.has_changed_files or start.missing)
+
+    @property
     def shares_data(self) -> bool:
         return self.data_on_host.count(self.data) > 1
 
