@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -36,6 +37,13 @@ class Site:
     def write(self, text: str) -> Self:
         self.file.write_text(text)
         return self
+
+    def set_sections(self, sections: str) -> Self:
+        """Append sections to the cluster file, in place of those with the same names."""
+        text = self.file.read_text()
+        for name in re.findall(r"(?m)^([\w-]+):", sections):
+            text = re.sub(rf"(?m)^{name}:.*\n(?:[ -].*\n)*", "", text)
+        return self.write(text + sections)
 
     def edit(self, *changes: tuple[str, str]) -> Self:
         """Replace texts in the cluster file, which must contain them."""

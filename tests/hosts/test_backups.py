@@ -55,7 +55,7 @@ def test_scheduled_backups_are_collected_and_verified(site: Site, version: str) 
     section = (
         f"backup:\n  store: file://{site.folder}/store\n  on-members: {{directory: {THERE}}}\n"
     )
-    site.write(site.file.read_text() + section)
+    site.set_sections(section)
     site.ctl("put", "kept", "in every snapshot")
     processes = [pid(host) for host in site.lab.hosts]
     assert (

@@ -36,7 +36,9 @@ def test_the_examples_for_hosts(five_hosts, tmp_path):
 
     def limit_backups():
         document = yaml.safe_load(site.file.read_text())
-        document.setdefault("backup", {"store": f"{tmp_path}/backups"})["keep"] = {"daily": 7}
+        backup = document.setdefault("backup", {})
+        backup.setdefault("store", f"{tmp_path}/backups")
+        backup["keep"] = {"daily": 7}
         site.write(yaml.safe_dump(document, sort_keys=False))
 
     run_section("hosts", site, {"apply": limit_backups})

@@ -23,8 +23,8 @@ def test_one_restore_brings_back_all_writes_for_a_client_with_its_old_certificat
     (key := tmp_path / "key").write_text(private)
     unlocked = {"env": {"ETCDPILOT_DECRYPT_WITH": str(key)}}
     old = Site(three_hosts, tmp_path / "old").init()
-    old.write(
-        f"{old.file.read_text()}\nstate: {{store: {lost}/state, encrypt-to: [{public}]}}\n"
+    old.set_sections(
+        f"state: {{store: {lost}/state, encrypt-to: [{public}]}}\n"
         f"backup: {{store: {lost}/backups, copy: {{store: {second}}}, "
         f"recovery-key: {public}, encrypt-to: [{public}]}}\n"
     )

@@ -81,7 +81,7 @@ def build(reader: Reader, ledger: Ledger) -> None:
 
 def back_up_and_drill(reader: Reader, ledger: Ledger) -> None:
     stores = reader.guide("backups").example("copy:")
-    reader.site.write(reader.site.file.read_text() + stores)
+    reader.site.set_sections(stores)
     with ledger.writing():
         reader.follow("backups", "etcdpilot backup save")
     settings = yaml.safe_load(stores)["backup"]

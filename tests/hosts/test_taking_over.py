@@ -19,7 +19,7 @@ def test_a_new_machine_renews_certificates_and_adds_a_member_and_the_old_one_is_
     said = old.run("state", "new-key", str(tmp_path / "key")).stdout
     backup = next(line for line in said.splitlines() if "recovery-key" in line).strip()
     store = f"backup: {{store: 'file://{tmp_path}/store', "
-    old.write(f"{old.file.read_text()}\n{backup.replace('backup: {', store)}\n")
+    old.set_sections(f"{backup.replace('backup: {', store)}\n")
     old.apply()
     old.run("backup", "save")
 

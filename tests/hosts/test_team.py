@@ -50,7 +50,7 @@ def built_and_shared(team: Team, members: int, more: str = "") -> None:
     first = team.first.init(*(host.address for host in team.lab.hosts[:members]))
     first.write(first.file.read_text() + more).apply()
     first.push()
-    first.write(first.file.read_text() + team.sections)
+    first.set_sections(team.sections)
     as_in_the_guide(team, "Share the state")
     first.push()
 

@@ -31,7 +31,7 @@ cd /srv
 etcdpilot="$1"; shift
 "$etcdpilot" init "$@" > cluster.yaml
 "$etcdpilot" apply --yes
-echo 'backup: {store: /srv/backups, schedule: daily}' >> cluster.yaml
+sed -i 's|^backup:|&\\n  store: /srv/backups\\n  schedule: daily|' cluster.yaml
 "$etcdpilot" upkeep install
 systemctl start etcdpilot-upkeep-prod.service
 "$etcdpilot" upkeep status

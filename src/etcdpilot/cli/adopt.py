@@ -1,6 +1,7 @@
 """`adopt` prints the cluster file of a cluster that something else has built."""
 
 import asyncio
+from pathlib import Path
 from typing import Any
 
 import click
@@ -45,13 +46,14 @@ def adopt(user: str | None, etcd_dir: str | None, **options: Any) -> None:
     from etcdpilot.console.endpoints import ExternalCluster
     from etcdpilot.model.etcd.releases import warnings_when_building
     from etcdpilot.model.etcd.versions import Version
+    from etcdpilot.workflows.context.initial_retention import with_retention
     from etcdpilot.workflows.members.adopt import AdoptionOptions, describe
 
     repeat_only_options()
     login, password = ExternalCluster(user=user).login()
     asked = AdoptionOptions(user=login or "", password=password, etcd_dir=etcd_dir or "", **options)
     adoption = asyncio.run(describe(asked))
-    click.echo(adoption.text, nl=False)
+    click.echo(with_retention(adoption.text, adoption.cluster.name, Path()), nl=False)
     warn(*warnings_when_building(Version.parse(adoption.cluster.version)), *adoption.notices)
     if said := adoption_text(adoption):
         say(said, err=True)

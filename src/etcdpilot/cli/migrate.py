@@ -123,13 +123,13 @@ def migrate(
 
 def move_in(call: Invocation, asked: PodsAsked, name: str, image: str) -> None:
     """The cluster file is written first, unless there is one."""
+    from etcdpilot.workflows.context.initial_retention import with_retention
     from etcdpilot.workflows.members import chart_migration
 
     path = place_for_file(Path(call.file or "cluster.yaml"))
     if not path.exists():
-        write_private(
-            path, asyncio.run(chart_migration.describe(asked, name, image)).encode(), 0o644
-        )
+        text = asyncio.run(chart_migration.describe(asked, name, image))
+        write_private(path, with_retention(text, name, path.parent, call.state).encode(), 0o644)
         click.echo(f"{path} describes the new members. To edit it first, answer no.", err=True)
     chosen = select_cluster(str(path), call.state)
     change = chart_migration.taking_over(asked, encrypted=chosen.wanted.encrypted)
@@ -147,12 +147,14 @@ async def wait_for_clients() -> None:
 def selected(file: str | None, state: str | None, asked: AdoptionOptions) -> SelectedCluster:
     """The cluster of the cluster file, which is written first if only the old hosts are known."""
     from etcdpilot.console.advice import warn
+    from etcdpilot.workflows.context.initial_retention import with_retention
     from etcdpilot.workflows.members.adopt import describe
 
     path = place_for_file(Path(file or "cluster.yaml"))
     if asked.hosts and not path.exists():
         adoption = asyncio.run(describe(asked))
-        write_private(path, adoption.text.encode(), 0o644)
+        text = with_retention(adoption.text, adoption.cluster.name, path.parent, state)
+        write_private(path, text.encode(), 0o644)
         warn(*adoption.notices)
         click.echo(f"{path} describes the running cluster now.", err=True)
     try:

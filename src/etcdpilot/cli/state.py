@@ -156,7 +156,8 @@ def new_key(call: Invocation, target: str | None) -> None:
         )
     call.print_result(
         {"public_key": public, "private_key_file": path},
-        f"Add this public key to the cluster file. Backups then include the state directory, encrypted:\n"
+        f"Add this public key to the cluster file, in the existing section `backup` if there is one.\n"
+        "Backups then include the state directory, encrypted:\n"
         f"    backup: {{recovery-key: {public}}}\n{kept}",
     )
 

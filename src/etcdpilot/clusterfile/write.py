@@ -8,12 +8,18 @@ from dataclasses import dataclass
 from etcdpilot.clusterfile import fields
 from etcdpilot.libs.yaml_words import flow, plain_or_quoted
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.spec.backups import INITIAL_KEEP
 from etcdpilot.model.spec.cluster import USUAL_NAME
 from etcdpilot.model.spec.logins import HostArgument
 
 SCHEMA_LINE = """\
 # For help in your editor: etcdpilot schema > etcdpilot.schema.json
 # yaml-language-server: $schema=./etcdpilot.schema.json"""
+BACKUP_SECTION = f"""\
+backup:
+  # `etcdpilot upkeep install` takes backups. Add a `store` on another machine.
+  # Older scheduled backups are deleted. Those from `backup save` stay.
+  keep: {flow(INITIAL_KEEP)}"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +56,7 @@ def init_file(
     _refuse(wrong)
     return _INIT.format(
         schema=SCHEMA_LINE,
+        backup=BACKUP_SECTION,
         name=plain_or_quoted(name),
         version=plain_or_quoted(fields.version(version)),
         source=_source(etcd_dir),
@@ -73,6 +80,7 @@ def pods_file(namespace: str, *, name: str, version: str, context: str, image: s
     _refuse(wrong)
     text = _PODS.format(
         schema=SCHEMA_LINE,
+        backup=BACKUP_SECTION,
         name=plain_or_quoted(name),
         version=plain_or_quoted(fields.version(version)),
         namespace=plain_or_quoted(namespace),
@@ -142,6 +150,7 @@ tls:
   profile: per-member                    # each member has its own keys
   key: ecdsa-p256
   lifetime: {{ca: 10y, leaf: 1y}}          # renewed by `apply` and `upkeep`
+{backup}
 # `host` is the address for SSH. If members and clients use another one,
 # add `address` or `interface`.
 members:
@@ -179,6 +188,7 @@ tls:
   mode: mutual                           # clients and members need certificates
   key: ecdsa-p256
   lifetime: {{ca: 10y, leaf: 1y}}          # renewed by `apply` and `upkeep`
+{backup}
 # A number, or a list such as [{{name: etcd-0, zone: zone-a}}, …].
 members: 3
 """

@@ -153,7 +153,9 @@ class _Walker:
             inner = (*path, key)
             if key in seen:
                 line, column = seen[key]
-                problem = f"the key appears twice (first at {line}:{column}); keep one of them"
+                is_section = isinstance(values.get(key), dict)
+                advice = "move its settings there" if is_section else "keep one of them"
+                problem = f"the key appears twice (first at {line}:{column}); {advice}"
                 self.tree.problems.append((inner, mark, problem))
             else:
                 self.tree.marks[inner] = mark

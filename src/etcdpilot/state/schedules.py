@@ -81,6 +81,15 @@ def has_timer(wanted: ClusterSpec) -> bool:
     return any(map(is_installed, (timer_name(wanted.name), upkeep_timer(wanted.name))))
 
 
+def expects_backups(wanted: ClusterSpec, state: StateFolder) -> bool:
+    """Tell whether somebody has asked for regular backups, in the cluster file or with a timer."""
+    if wanted.backup is None:
+        return False
+    if wanted.is_from_resource or not wanted.backup.is_initial:
+        return True
+    return bool(state.read(SCHEDULES).cron_line) or has_timer(wanted)
+
+
 def missing_schedules(wanted: ClusterSpec, state: StateFolder) -> Iterator[MissingSchedule]:
     if wanted.backup is None or wanted.is_from_resource:
         return

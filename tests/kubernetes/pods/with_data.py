@@ -38,7 +38,7 @@ class ClusterWithData(PodCluster):
         self.describe(minor, one_per_node=len(namespace.playground.nodes) > 2)
         self.laptop.edit(("    namespace: ", f"    tools-image: {tools}\n    namespace: "))
         more += "" if "consumers:" in more else "consumers: [{program: other}]\n"
-        self.laptop.write(self.laptop.file.read_text() + more)
+        self.laptop.set_sections(more)
 
     def fresh_laptop(self) -> PodCluster:
         """It has only the cluster file and the kubeconfig."""

@@ -35,6 +35,8 @@ PART = r"([0-9]{1,9}(?:\.[0-9]{1,9})?) ?([A-Za-z]+)"
 # A longer pause between backups may be a jump of the clock, so it makes nothing old.
 CLOCK_JUMP = timedelta(days=8)
 LONGEST = 100 * UNITS["y"]
+# `backup.keep` of new cluster files. It suits every schedule, and keeps at most 49 backups.
+INITIAL_KEEP = {"hourly": 24, "daily": 7, "weekly": 6, "monthly": 12}
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +100,13 @@ class BackupSpec:
     @property
     def stores(self) -> tuple[StoreSpec, ...]:
         return (StoreSpec(self.store, self.options), *((self.copy,) if self.copy else ()))
+
+    @property
+    def is_initial(self) -> bool:
+        """Tell whether this is the section of a new cluster file, which asks for no backups yet."""
+        if self.keep is None:
+            return False
+        return self == BackupSpec("", keep=type(self.keep)(**INITIAL_KEEP))
 
 
 @dataclass(frozen=True, slots=True)

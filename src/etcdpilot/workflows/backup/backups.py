@@ -182,7 +182,8 @@ async def save_snapshot(
         return await completed(saved, context, store, await checking if checking else None)
 
     first, *others = StorePair.of(place).stores
-    checking = asyncio.create_task(outdated_settings(context)) if context.wanted.backup else None
+    has_settings = context.wanted.backup and not context.wanted.backup.is_initial
+    checking = asyncio.create_task(outdated_settings(context)) if has_settings else None
     try:
         saved = await save_in(first)
     except HostFailed as error:

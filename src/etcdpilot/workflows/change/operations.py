@@ -51,7 +51,7 @@ async def plan(context: ClusterContext) -> Plan:
 
 async def with_stored_backups(context: ClusterContext, first: Plan) -> Plan:
     """Warn in the plan of a first start if the stores have backups of this name."""
-    if context.wanted.backup is None:
+    if context.wanted.backup is None or context.wanted.backup.is_initial:
         return first
     from etcdpilot.workflows.context.store_survey import survey_stores
 

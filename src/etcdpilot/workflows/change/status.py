@@ -35,7 +35,7 @@ from etcdpilot.state.records import (
     RECORDING,
     REHEARSAL,
 )
-from etcdpilot.state.schedules import missing_schedules, only_members_back_up
+from etcdpilot.state.schedules import expects_backups, missing_schedules, only_members_back_up
 from etcdpilot.state.stopped_members import recorded_stops
 from etcdpilot.workflows.change.returned_members import HOST_SECONDS, answering_on_left_hosts
 
@@ -126,7 +126,7 @@ def known_backups(context: ClusterContext) -> Backups:
     age = context.clock.now() - newest.taken_at if newest else None
     missing = tuple(missing_schedules(context.wanted, context.state))
     damage = tuple(context.state.read(DAMAGED_COPIES).items())
-    if backup is None:
+    if backup is None or not expects_backups(context.wanted, context.state):
         return Backups(newest, age, None, missing, damage=damage)
     on_members = only_members_back_up(context.wanted, context.state)
     every = interval_of(backup.on_members.schedule if on_members else backup.schedule)

@@ -19,6 +19,7 @@ from etcdpilot.state.lock import locked
 from etcdpilot.state.places import LAST_COPY_FILE
 from etcdpilot.state.records import FORMER, IMPORTING, REHEARSAL
 from etcdpilot.state.restores import is_founding, unfinished
+from etcdpilot.state.schedules import expects_backups
 from etcdpilot.state.store import standing_in
 from etcdpilot.workflows.change.state_in_backups import STORE_SECONDS, read_copy
 from etcdpilot.workflows.context.backup_stores import store_of
@@ -202,7 +203,7 @@ def closing_advice(cluster: SelectedCluster) -> Remedy:
         return Remedy(
             "This is a rehearsal: the stores were only read. To end it:", Command("destroy")
         )
-    if cluster.wanted.backup is None:
+    if not expects_backups(cluster.wanted, StateFolder(cluster.state)):
         return Remedy()
     saving = Remedy(
         "Take a backup, so that the store has the restored data:", Command("backup save")
