@@ -76,7 +76,7 @@ def cluster_document(shown, **_):
 
 
 def task_document(result):
-    troubles = [maintenance.trouble_document(each) for each in result.troubles]
+    troubles = [maintenance.trouble_document(x) for x in result.troubles if x.severity.is_bad]
     return {"task": result.task.value, "needs_person": troubles}
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import field, replace
+from datetime import datetime
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass
@@ -64,6 +65,9 @@ class Finding:
     denies: HealthQuestion | None = None
     # Decisions read these, and never `remedy`. By default, those from which that was rendered.
     facts: FindingFacts = field(default=UNSTATED, compare=False)
+    deadline: datetime | None = field(default=None, compare=False)  # when it becomes an outage
+    # Makes it a problem of its own among those of its rule and place, such as a client's name.
+    about: str = field(default="", compare=False)
 
     def __post_init__(self) -> None:
         if self.facts is UNSTATED:

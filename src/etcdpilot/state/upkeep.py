@@ -10,6 +10,7 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.plans.saved_plans import change_in, plan_from_document, plan_to_document
 from etcdpilot.model.reports.maintenance import UpkeepRecord
+from etcdpilot.model.reports.problems import AcceptedWarning, ProblemList
 from etcdpilot.model.spec.notices import SentNotices
 from etcdpilot.model.spec.upkeep_policy import AutomaticChange, ChangeHistory, Proposal
 from etcdpilot.state.directory import StateFolder
@@ -31,10 +32,14 @@ def damaged_history(places: RecordPlaces, name: str, why: str) -> SpecError:
     )
 
 
-# The results of its tasks. Without them, every task is due.
+# The results of its tasks, and the open problems. Without them, every task is due.
 TASKS = Note("upkeep.json", UpkeepRecord, UpkeepRecord(), if_damaged=None, tagged=True)
 # What people were told. Without it, messages are sent twice, not never.
 NOTICES = Note("notices.json", SentNotices, SentNotices(), if_damaged=None, tagged=True)
+# Without it, the warnings that people have accepted are shown again.
+ACCEPTED: Note[tuple[AcceptedWarning, ...]] = Note(
+    "accepted-warnings.json", tuple[AcceptedWarning, ...], (), if_damaged=None
+)
 # The changes that it has made by itself.
 HISTORY = Note(
     "automatic-changes.json",
@@ -44,6 +49,10 @@ HISTORY = Note(
     tagged=True,
 )
 PROPOSALS = "proposals"  # a folder of saved plans
+
+
+def read_problems(state: StateFolder) -> ProblemList:
+    return ProblemList.of(state.read(TASKS), state.read(ACCEPTED))
 
 
 def proposal_note(key: str) -> Note[dict[str, Any]]:

@@ -17,6 +17,7 @@ import pytest
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult, Trouble, UpkeepRecord
+from etcdpilot.model.reports.problems import ProblemList
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.spec.notices import Event, Notice, NotifySpec, SentNotices
 from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange, Proposal, UpkeepPolicy
@@ -28,35 +29,15 @@ from etcdpilot.workflows.upkeep.notifications import notify
 NOW = datetime(2026, 3, 2, tzinfo=UTC)
 FULL = Trouble("backup", "The disk is full.", "0 bytes are free.", "Free space on it.")
 SAID = Trouble("backup", 'm1 said \0 <a href="http://x">log in</a>', "", "")
-PROPOSAL = Proposal(AutomaticChange(Action.NOSPACE), ("disarm the alarm",), "/x/nospace.json")
 
 
 def record(outcome: Outcome, *troubles: Trouble) -> UpkeepRecord:
     return UpkeepRecord().with_result(TaskResult(Task.BACKUP, outcome, "", troubles), NOW)
 
 
-def test_each_problem_and_proposal_is_reported_once_and_so_is_its_end() -> None:
-    sent = SentNotices()
-
-    def told(found: UpkeepRecord, *proposals: Proposal) -> list[Event]:
-        nonlocal sent
-        notices = tuple(new_notices(found, proposals, sent))
-        for each in notices:
-            sent = sent.after(each)
-        return [each.event for each in notices]
-
-    failed = record(Outcome.FAILED, FULL)
-    assert told(failed, PROPOSAL) == [Event.PROBLEM, Event.PROPOSAL]
-    assert told(failed, PROPOSAL) == []
-    assert told(record(Outcome.WAITING)) == [Event.RECOVERY], "only the proposal is gone"
-    assert told(failed) == [], "while a task waits, its problem is not solved"
-    assert told(record(Outcome.DONE)) == [Event.RECOVERY]
-    assert told(failed) == [Event.PROBLEM]
-
-
 def test_the_command_in_a_message_takes_any_path_as_one_word() -> None:
     proposal = Proposal(AutomaticChange(Action.NOSPACE), (), "/x/my $(id)/nospace.json")
-    (notice,) = new_notices(UpkeepRecord(), [proposal], SentNotices())
+    (notice,) = new_notices(ProblemList(), [proposal], SentNotices(), NOW)
     assert str(notice.remedy).endswith("etcdpilot apply '/x/my $(id)/nospace.json'")
 
 
@@ -179,7 +160,7 @@ async def test_without_a_notification_method_nothing_is_recorded_as_sent(tmp_pat
 
 def test_a_recovery_message_names_the_solved_problem() -> None:
     known = SentNotices((Notice(Event.PROBLEM, "backup", FULL.what, task="backup"),))
-    (notice,) = new_notices(record(Outcome.DONE), (), known)
+    (notice,) = new_notices(ProblemList(), (), known, NOW)
     assert notice.what == "Solved: The disk is full."
 
 

@@ -75,6 +75,8 @@ class CertificateReport:
                 is_shared = is_of_expiry(finding) and row.has_expired(self.now) and not row.title
                 title = row.title or row.path
                 common = replace(finding, where=row.place)
+                if is_of_expiry(finding) and finding.deadline is None:
+                    common = replace(common, deadline=row.not_after)
                 if row.purpose == "peer" and finding.stops and not is_of_expiry(finding):
                     common = replace(common, isolates=(row.place,))
                 titles.setdefault((common, "" if is_shared else title), []).append(title)

@@ -1,14 +1,19 @@
-"""Automatic maintenance: the tasks of one run, and what is recorded about them."""
+"""Automatic maintenance: the tasks of one run, and the problems that they leave open."""
 
 from __future__ import annotations
 
+import re
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import replace
 from datetime import datetime, timedelta
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.advice import Advice
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, Refused
-from etcdpilot.model.findings import Finding
+from etcdpilot.model.findings import Finding, Severity
+
+UNCHECKED = "unchecked"  # begins the key of a skipped check
 
 
 class Task(Enum):
@@ -33,13 +38,20 @@ class Outcome(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Trouble:
-    """Something that needs a person. `key` stays the same from run to run."""
+    """An error or a warning that a task has found.
+
+    `key` is its identity: it names the place, and stays the same from run to run.
+    """
 
     key: str
     what: str
     why: Advice = ""
     remedy: Advice = ""
     code: str = ""  # of a refusal or a finding
+    severity: Severity = Severity.ERROR
+    deadline: datetime | None = None
+    is_lasting: bool = False  # a warning that cannot pass by itself, so it is sent at once
+    count: int = 1  # of the findings with this key
 
     @classmethod
     def of_error(cls, key: str, error: EtcdpilotError) -> Trouble:
@@ -48,18 +60,142 @@ class Trouble:
 
     @classmethod
     def of(cls, finding: Finding) -> Trouble:
-        key, what = f"{finding.rule} {finding.where}", f"{finding.where}: {finding.what}"
-        return cls(key, what, finding.why, finding.remedy, finding.rule)
+        return cls(
+            f"{finding.rule} {finding.where} {finding.about}".strip(),
+            f"{finding.where}: {finding.what}",
+            finding.why,
+            finding.remedy,
+            finding.rule,
+            finding.severity,
+            finding.deadline,
+        )
+
+    @property
+    def is_finding(self) -> bool:
+        return self.key.startswith(f"{self.code} ")
+
+    @property
+    def is_skipped_check(self) -> bool:
+        return self.key.startswith(f"{UNCHECKED} ")
+
+
+@dataclass(frozen=True, slots=True)
+class SkippedCheck:
+    """What a task could not check. Its earlier problems there stay open.
+
+    With `what`, it is also a warning. Leave that empty if another problem tells the reason.
+    """
+
+    place: str = ""  # as the keys of problems name it; empty: everywhere
+    what: str = ""
+    why: Advice = ""
+    remedy: Advice = ""
+    codes: tuple[str, ...] = ()  # only problems whose code begins with one of these
+    about: str = ""  # tells its warning from others of this place
+
+    def covers(self, trouble: Trouble) -> bool:
+        """Tell whether the task may have missed this problem."""
+        if self.codes and not trouble.code.startswith(self.codes):
+            return False
+        if not self.place:
+            return True
+        is_there = re.search(rf"(^| ){re.escape(self.place)}($|[ ,:])", trouble.key)
+        return is_there is not None and not trouble.is_skipped_check
+
+    def warning(self, task: Task) -> Trouble:
+        subject = f"{self.place} {self.about}".strip() or task.value
+        key = f"{UNCHECKED} {subject}"
+        return Trouble(key, self.what, self.why, self.remedy, severity=Severity.WARNING)
+
+
+NOTHING_CHECKED = SkippedCheck()
 
 
 @dataclass(frozen=True, slots=True)
 class TaskResult:
-    """`text`: what was done, or why the task waits."""
+    """The evidence of one task. `text`: what was done, or why the task waits."""
 
     task: Task
     outcome: Outcome
     text: Advice
     troubles: tuple[Trouble, ...] = ()
+    unchecked: tuple[SkippedCheck, ...] = ()
+
+    @property
+    def skipped_checks(self) -> tuple[SkippedCheck, ...]:
+        """List them. A task that waits has checked nothing, unless it says otherwise."""
+        if self.unchecked or self.outcome is not Outcome.WAITING:
+            return self.unchecked
+        again = Command("upkeep run --only {}", self.task.value)
+        what = f"The maintenance task `{self.task.value}` cannot run."
+        return (SkippedCheck("", what, self.text, Remedy("Remove the cause, and run it:", again)),)
+
+
+@dataclass(frozen=True, slots=True)
+class OpenProblem:
+    """A problem that `task` has found, and that no evidence has ended."""
+
+    trouble: Trouble
+    task: Task
+    since: datetime
+    last_seen: datetime
+    is_confirmed: bool = True  # False if the last try of its task could not check it
+
+    @property
+    def key(self) -> str:
+        return self.trouble.key
+
+
+def problems_after(
+    before: Sequence[OpenProblem], result: TaskResult, now: datetime
+) -> tuple[OpenProblem, ...]:
+    """Return the open problems after one task.
+
+    A problem ends only if a task that had found it has checked again, and has not found it. So a
+    host that dies does not end the expiry of its certificate. Two tasks can find the same problem;
+    then the evidence of one also counts for the other, while that cannot check.
+    """
+    task, skipped = result.task, result.skipped_checks
+    warnings = [each.warning(task) for each in skipped if each.what]
+    present = by_key((*result.troubles, *warnings))
+    own_wait = NOTHING_CHECKED.warning(task).key  # each try shows whether the task still waits
+    confirmed = []
+    for key, trouble in present.items():
+        since = min([now, *(each.since for each in before if each.key == key)])
+        confirmed.append(OpenProblem(trouble, task, since, now))
+    unconfirmed, ended = [], set()
+    for problem in before:
+        if problem.task is not task or problem.key in present:
+            continue
+        if problem.key != own_wait and any(each.covers(problem.trouble) for each in skipped):
+            unconfirmed.append(replace(problem, is_confirmed=False))
+        else:
+            ended.add(problem.key)
+    others = [x for x in before if x.task is not task and (x.is_confirmed or x.key not in ended)]
+    return (*others, *confirmed, *unconfirmed)
+
+
+def by_key(troubles: Iterable[Trouble]) -> dict[str, Trouble]:
+    """Join those with the same key, so that none hides another. Information is no problem."""
+    groups: dict[str, list[Trouble]] = {}
+    for trouble in dict.fromkeys(troubles):
+        if trouble.severity is not Severity.INFO:
+            groups.setdefault(trouble.key, []).append(trouble)
+    return {key: joined(group) for key, group in groups.items()}
+
+
+def joined(troubles: Sequence[Trouble]) -> Trouble:
+    if len(troubles) == 1:
+        return troubles[0]
+    worst_first = sorted(troubles, key=lambda each: each.severity.rank)
+    return replace(
+        worst_first[0],
+        what=" ".join(dict.fromkeys(each.what for each in worst_first)),
+        why=Remedy(*dict.fromkeys(each.why for each in worst_first)),
+        remedy=Remedy(*dict.fromkeys(each.remedy for each in worst_first)),
+        deadline=min((each.deadline for each in troubles if each.deadline), default=None),
+        count=len(troubles),
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +212,8 @@ class UpkeepRecord:
     """What is known between runs."""
 
     tasks: tuple[TaskRecord, ...] = ()
+    problems: tuple[OpenProblem, ...] | None = None  # None: an earlier release has written it
+    begun: Task | None = None  # a long task that runs now, or in which the last run was killed
 
     def of(self, task: Task) -> TaskRecord | None:
         return next((each for each in self.tasks if each.result.task is task), None)
@@ -87,21 +225,50 @@ class UpkeepRecord:
     def with_result(self, result: TaskResult, now: datetime) -> UpkeepRecord:
         completed = now if result.outcome is Outcome.DONE else self.completed(result.task)
         others = [each for each in self.tasks if each.result.task is not result.task]
-        return UpkeepRecord((*others, TaskRecord(result, now, completed)))
+        problems = problems_after(self.open_problems, result, now)
+        tasks = (*others, TaskRecord(result, now, completed))
+        return replace(self, tasks=tasks, problems=problems)
+
+    def limited_to(self, tasks: Collection[Task]) -> UpkeepRecord:
+        """Forget the tasks that a person has switched off, and their problems."""
+        return replace(
+            self,
+            tasks=tuple(each for each in self.tasks if each.result.task in tasks),
+            problems=tuple(each for each in self.open_problems if each.task in tasks),
+        )
+
+    @property
+    def open_problems(self) -> tuple[OpenProblem, ...]:
+        """List each problem once for every task that has found it."""
+        if self.problems is not None:
+            return self.problems
+        problems: tuple[OpenProblem, ...] = ()
+        for each in self.tasks:
+            problems = problems_after(problems, each.result, each.ended)
+        return problems
+
+    @property
+    def distinct_problems(self) -> tuple[OpenProblem, ...]:
+        """List each problem once, also one that `doctor` has found and that has failed a task.
+
+        Errors come first, and among them those of `doctor`: they often explain the others.
+        """
+        order = [Task.DOCTOR, *Task]
+
+        def position(each: OpenProblem) -> tuple[bool, bool, int]:
+            return not each.trouble.severity.is_bad, not each.is_confirmed, order.index(each.task)
+
+        distinct: list[OpenProblem] = []
+        for problem in sorted(self.open_problems, key=position):
+            ending = f": {problem.trouble.what}"
+            if not any(x.key == problem.key or x.trouble.what.endswith(ending) for x in distinct):
+                distinct.append(problem)
+        return tuple(distinct)
 
     @property
     def troubles(self) -> tuple[Trouble, ...]:
-        """The findings of `doctor` first, because they are often why other tasks have failed. What
-        kept a task from its work, and `doctor` found as well, is there once."""
-        order = [Task.DOCTOR, *Task]
-        tasks = sorted(self.tasks, key=lambda each: order.index(each.result.task))
-        every = (trouble for each in tasks for trouble in each.result.troubles)
-        found = {(each.key, each.what): each for each in every}.values()
-        return tuple(
-            each
-            for each in found
-            if not any(other.what.endswith(f": {each.what}") for other in found)
-        )
+        """List the open errors."""
+        return tuple(x.trouble for x in self.distinct_problems if x.trouble.severity.is_bad)
 
     @property
     def last_run(self) -> datetime | None:

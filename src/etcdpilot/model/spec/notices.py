@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+from datetime import datetime
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
+from etcdpilot.model.findings import Severity
 
 
 class Event(Enum):
@@ -32,6 +35,11 @@ class Notice:
     why: Advice = ""
     remedy: Advice = ""
     task: str = ""
+    severity: Severity | None = None  # of a problem, or of what a recovery leaves of it
+    deadline: datetime | None = None
+    at: datetime | None = None  # None: an earlier release has sent it
+    count: int = 1  # of the findings in it
+    wordings: tuple[str, ...] = ()  # digests of the errors that were sent with this key
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,4 +50,5 @@ class SentNotices:
 
     def after(self, sent: Notice) -> SentNotices:
         others = tuple(each for each in self.notices if each.key != sent.key)
-        return SentNotices(others if sent.event is Event.RECOVERY else (*others, sent))
+        has_ended = sent.event is Event.RECOVERY and sent.severity is None
+        return replace(self, notices=others if has_ended else (*others, sent))

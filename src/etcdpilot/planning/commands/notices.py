@@ -1,43 +1,151 @@
-"""Decides which messages the automatic maintenance sends: one for each cause, and one when it is
-gone."""
+"""Decides which messages the automatic maintenance sends.
 
+An error is sent at once, again if it changes, and when it ends. A warning is sent once, when it has
+lasted. A deadline is sent at once, and repeated as it nears.
+"""
+
+import re
+import zlib
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from datetime import datetime, timedelta
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.reports.maintenance import Outcome, Task, UpkeepRecord
+from etcdpilot.model.findings import Severity
+from etcdpilot.model.reports.maintenance import OpenProblem, Task
+from etcdpilot.model.reports.problems import ProblemList
 from etcdpilot.model.spec.notices import Event, Notice, SentNotices
 from etcdpilot.model.spec.upkeep_policy import Proposal
+from etcdpilot.model.units import roughly, time_text
+
+WAITS = " A change waits for your consent."
+DAY = timedelta(days=1)
+REMINDER_DAYS = (90, 30, 14, 7, 3, 1, 0)  # before a deadline
+KEPT_WORDINGS = 5  # after so many errors with one key, at most one more is sent in a day
+# What differs between two reports of one error: amounts, and words with a digit or a slash.
+VARYING = re.compile(r"(?<!\S)([\d.,]+ [A-Za-z]+|\S*[\d/]\S*)")
+
+
+def still_known(sent: SentNotices, problems: ProblemList, now: datetime) -> SentNotices:
+    """Forget the warnings that have ended, and complete what earlier releases have sent."""
+    present = {each.key: each for each in (*problems.errors, *problems.warnings)}
+    known = []
+    for notice in sent.notices:
+        if notice.at is None and notice.key in present:
+            current = problem_notice(present[notice.key], now)
+            is_finding = present[notice.key].trouble.is_finding
+            known.append(current if is_finding else with_wording_of(notice, current))
+        elif notice.severity is not Severity.WARNING or notice.key in problems.keys:
+            known.append(notice)
+    return replace(sent, notices=tuple(known))
+
+
+def with_wording_of(earlier: Notice, notice: Notice) -> Notice:
+    return replace(notice, wordings=(wording(f"{earlier.what} {earlier.why}"),))
 
 
 def new_notices(
-    record: UpkeepRecord, proposals: Sequence[Proposal], sent: SentNotices
+    problems: ProblemList, proposals: Sequence[Proposal], sent: SentNotices, now: datetime
 ) -> Iterator[Notice]:
-    present = [*problems(record), *map(proposal_notice, proposals)]
-    keys = {each.key for each in present}
-    known = {each.key for each in sent.notices}
-    yield from (each for each in present if each.key not in known)
-    # A task that has to wait has found nothing, neither good nor bad.
-    waiting = {
-        each.result.task.value for each in record.tasks if each.result.outcome is Outcome.WAITING
-    }
-    for each in sent.notices:
-        if each.key not in keys and each.task not in waiting:
-            yield Notice(Event.RECOVERY, each.key, f"Solved: {each.what}")
+    """Yield the messages that are due, the most urgent first."""
+    known = {each.key: each for each in still_known(sent, problems, now).notices}
+    for problem in problems.errors:
+        yield from news_of(problem, known.get(problem.key), now)
+    proposed = {each.key: each for each in map(proposal_notice, proposals)}
+    yield from (each for each in proposed.values() if each.key not in known)
+    for problem in (*problems.warnings, *problems.accepted):
+        before = known.get(problem.key)
+        if before and before.severity is not Severity.WARNING:
+            what = f"Now only a warning: {problem.trouble.what}"
+            yield replace(problem_notice(problem, now), event=Event.RECOVERY, what=what)
+        elif problem in problems.lasting_warnings:
+            yield from news_of(problem, before, now)
+    for key, notice in known.items():
+        if key not in problems.keys and key not in proposed:
+            word = "No longer proposed" if notice.event is Event.PROPOSAL else "Solved"
+            yield Notice(Event.RECOVERY, key, f"{word}: {notice.what.removesuffix(WAITS)}")
 
 
-def problems(record: UpkeepRecord) -> Iterator[Notice]:
-    for task in record.tasks:
-        for each in task.result.troubles:
-            if each in record.troubles and task.result.task is not Task.NOTIFY:
-                name = task.result.task.value
-                yield Notice(Event.PROBLEM, each.key, each.what, each.why, each.remedy, name)
+def news_of(problem: OpenProblem, before: Notice | None, now: datetime) -> Iterator[Notice]:
+    if problem.task is Task.NOTIFY:
+        return
+    notice = problem_notice(problem, now)
+    if before is None:
+        yield notice
+    elif is_worse(notice, before) or is_nearer(notice, before) or is_other_error(notice, before):
+        wordings = tuple(dict.fromkeys((*before.wordings, *notice.wordings)))
+        yield replace(notice, wordings=wordings[-KEPT_WORDINGS:])
+
+
+def is_worse(notice: Notice, before: Notice) -> bool:
+    assert notice.severity and before.severity
+    return notice.severity.rank < before.severity.rank or notice.count > before.count
+
+
+def is_nearer(notice: Notice, before: Notice) -> bool:
+    """Tell whether a reminder is due, or the problem has another deadline now."""
+    if notice.deadline is None:
+        return False
+    if before.deadline is None or abs(notice.deadline - before.deadline) > DAY:
+        return True
+    return reminders_passed(notice) != reminders_passed(before)
+
+
+def reminders_passed(notice: Notice) -> int:
+    assert notice.deadline and notice.at
+    return sum(notice.deadline - notice.at < days * DAY for days in REMINDER_DAYS)
+
+
+def is_other_error(notice: Notice, before: Notice) -> bool:
+    assert notice.at and before.at
+    if set(notice.wordings) <= set(before.wordings):
+        return False
+    return len(before.wordings) < KEPT_WORDINGS or abs(notice.at - before.at) >= DAY
+
+
+def wording(text: str) -> str:
+    """Make a digest of an error. Those of hosts and stores differ only in their words."""
+    words = VARYING.sub("", text).split()
+    return f"{zlib.crc32(' '.join(words).encode(errors='replace')):08x}"
+
+
+def problem_notice(problem: OpenProblem, now: datetime) -> Notice:
+    trouble = problem.trouble
+    why = Remedy(trouble.why, *circumstances(problem, now))
+    # The `why` of a finding may quote a log.
+    text = trouble.what if trouble.is_finding else f"{trouble.what} {trouble.why}"
+    can_change = trouble.severity.is_bad and trouble.deadline is None
+    return Notice(
+        Event.PROBLEM,
+        trouble.key,
+        trouble.what,
+        why,
+        trouble.remedy,
+        task=problem.task.value,
+        severity=trouble.severity,
+        deadline=trouble.deadline,
+        at=now,
+        count=trouble.count,
+        wordings=(wording(text),) if can_change else (),
+    )
+
+
+def circumstances(problem: OpenProblem, now: datetime) -> Iterator[str]:
+    """Say how old the evidence is, and how much time is left."""
+    if not problem.is_confirmed:
+        yield f"That was on {time_text(problem.last_seen)}. It could not be checked since."
+    deadline = problem.trouble.deadline
+    if deadline and now < deadline:
+        yield f"Deadline: {time_text(deadline)}, in {roughly(deadline - now)}."
+    elif deadline:
+        yield f"The deadline passed on {time_text(deadline)}."
 
 
 def proposal_notice(proposal: Proposal) -> Notice:
     return Notice(
         Event.PROPOSAL,
         f"proposal {proposal.change.key}",
-        f"{proposal.title}. A change waits for your consent.",
+        f"{proposal.title}.{WAITS}",
         "\n".join(proposal.steps),
         Remedy("To apply it:", Command("apply {}", proposal.file)),
     )

@@ -41,7 +41,7 @@ from etcdpilot.state.shared_problems import PULL, StateFault
 from etcdpilot.state.shared_store import RecordVault
 from etcdpilot.state.shelf import require_conditional_writes
 from etcdpilot.state.store import RecordDirectory, keep_elsewhere
-from etcdpilot.state.upkeep import HISTORY, NOTICES, PROPOSALS, TASKS
+from etcdpilot.state.upkeep import ACCEPTED, HISTORY, NOTICES, PROPOSALS, TASKS
 from etcdpilot.state.users import password_record
 from etcdpilot.state.vault import BEGUN, Vault, VaultSight
 from etcdpilot.workflows.change.edited_file import replace_text
@@ -183,7 +183,7 @@ def source_of(sight: VaultSight, store: RecordVault) -> tuple[SharedFrom, Shared
 
 def contents_of(folder: RecordDirectory) -> dict[str, bytes]:
     proposals = (f"{PROPOSALS}/{name}" for name in folder.names(PROPOSALS))
-    notes = (*(each.name for each in (*NOTES, TASKS, NOTICES, HISTORY)), *proposals)
+    notes = (*(each.name for each in (*NOTES, TASKS, NOTICES, HISTORY, ACCEPTED)), *proposals)
     found = {name: content for name in notes if (content := folder.read(name)) is not None}
     return found | exported_records(StateFolder(folder.root, folder))
 

@@ -4,7 +4,7 @@ from dataclasses import replace
 from datetime import datetime
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.findings import Finding
+from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.certificate_rows import (
     LIFETIME,
     CertificateReport,
@@ -27,7 +27,7 @@ def certificates_result(
         row for row in report.rows if was_due(row, began) and not (renewed and is_new(row, began))
     )
     ending = [each for each in replace(report, rows=rows).findings if is_of_expiry(each)]
-    troubles = [Trouble.of(each) for each in ending if needs_person(each)]
+    troubles = [as_error(Trouble.of(each)) for each in ending if needs_person(each)]
     troubles += unreached_consumers(wanted, report)
     parts = list(dict.fromkeys(renewed))
     if ending:
@@ -41,6 +41,11 @@ def certificates_result(
     parts += (f"not checked: {place} ({why.rstrip('.')})" for place, why in report.unseen)
     outcome = Outcome.FAILED if troubles else Outcome.DONE
     return TaskResult(Task.CERTIFICATES, outcome, "; ".join(parts), tuple(troubles))
+
+
+def as_error(trouble: Trouble) -> Trouble:
+    """Make an error of a renewal that has not happened, however much time is left."""
+    return trouble if trouble.severity.is_bad else replace(trouble, severity=Severity.ERROR)
 
 
 def was_due(row: CertificateRow, began: datetime) -> bool:

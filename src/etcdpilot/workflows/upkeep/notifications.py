@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import shlex
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -14,9 +15,9 @@ from etcdpilot.model.advice import Command, Remedy, remedy_fields, rendered
 from etcdpilot.model.errors import EtcdpilotError, MissingExtra, SpecError
 from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult
 from etcdpilot.model.sentences import clean
-from etcdpilot.planning.commands.notices import new_notices
+from etcdpilot.planning.commands.notices import new_notices, still_known
 from etcdpilot.releases.local_binaries import programs_on_path
-from etcdpilot.state.upkeep import NOTICES, TASKS, read_proposals
+from etcdpilot.state.upkeep import NOTICES, read_problems, read_proposals
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.notices import Notice, NotifySpec
@@ -34,8 +35,11 @@ async def notify(cluster: MaintainedCluster) -> TaskResult:
     if cluster.policy.notify is None:
         text = "no messages are sent, because the cluster file has no upkeep.notify"
         return TaskResult(Task.NOTIFY, Outcome.DONE, text)
-    sent = state.read(NOTICES)
-    for notice in tuple(new_notices(state.read(TASKS), read_proposals(state), sent)):
+    problems, now, recorded = read_problems(state), datetime.now(UTC), state.read(NOTICES)
+    sent = still_known(recorded, problems, now)
+    if sent != recorded:
+        state.note(NOTICES, sent)
+    for notice in tuple(new_notices(problems, read_proposals(state), sent, now)):
         try:
             failure = await send(notice, cluster.policy.notify, cluster) or failure
         except EtcdpilotError as error:
@@ -74,6 +78,8 @@ async def run_command(command: str, notice: Notice, cluster: MaintainedCluster) 
         "cluster": cluster.wanted.name,
         "event": notice.event.value,
         "key": notice.key,
+        "severity": notice.severity.value if notice.severity else None,
+        "deadline": notice.deadline.isoformat() if notice.deadline else None,
         "what": notice.what,
         "why": rendered(notice.why, cluster.selection),
         **remedy_fields(notice.remedy, cluster.selection),

@@ -5,15 +5,21 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from etcdpilot.model.reports.maintenance import UpkeepRecord
+from etcdpilot.model.reports.problems import AcceptedWarning, ProblemList
 from etcdpilot.model.spec.upkeep_policy import Proposal
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.upkeep import TASKS, read_proposals
+from etcdpilot.state.upkeep import ACCEPTED, TASKS, read_proposals
 
 
 @dataclass(frozen=True, slots=True)
 class UpkeepOverview:
     record: UpkeepRecord
     proposals: Sequence[Proposal]
+    accepted: Sequence[AcceptedWarning] = ()
+
+    @property
+    def problems(self) -> ProblemList:
+        return ProblemList.of(self.record, self.accepted)
 
     @property
     def needs_person(self) -> bool:
@@ -22,4 +28,4 @@ class UpkeepOverview:
 
 def overview_of(root: Path) -> UpkeepOverview:
     state = StateFolder(root)
-    return UpkeepOverview(state.read(TASKS), read_proposals(state))
+    return UpkeepOverview(state.read(TASKS), read_proposals(state), state.read(ACCEPTED))

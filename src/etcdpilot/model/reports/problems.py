@@ -1,0 +1,72 @@
+"""The open problems as people get them: errors, warnings, and warnings that they have accepted."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime, timedelta
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.reports.maintenance import OpenProblem, Trouble, UpkeepRecord
+
+# A little less than a day, so that even a daily timer sends a warning within two days.
+LASTING = timedelta(hours=23)
+
+
+@dataclass(frozen=True, slots=True)
+class AcceptedWarning:
+    """A person's decision to live with a warning. It also holds if that ends and returns."""
+
+    key: str
+    what: str
+    at: datetime
+    reason: str = ""
+    deadline: datetime | None = None
+    count: int = 1
+
+    @classmethod
+    def of(cls, warning: Trouble, now: datetime, reason: str = "") -> AcceptedWarning:
+        return cls(warning.key, warning.what, now, reason, warning.deadline, warning.count)
+
+    def covers(self, trouble: Trouble) -> bool:
+        """Tell whether it is this warning: no error, no other deadline, no further finding."""
+        is_same = (trouble.key, trouble.deadline) == (self.key, self.deadline)
+        return is_same and not trouble.severity.is_bad and trouble.count <= self.count
+
+
+@dataclass(frozen=True, slots=True)
+class ProblemList:
+    """What the timer, the operator, the dashboard and the metrics report."""
+
+    errors: tuple[OpenProblem, ...] = ()
+    warnings: tuple[OpenProblem, ...] = ()
+    accepted: tuple[OpenProblem, ...] = ()
+    keys: frozenset[str] = frozenset()  # of all, also of those that only repeat another
+
+    @classmethod
+    def of(cls, record: UpkeepRecord, decisions: Sequence[AcceptedWarning] = ()) -> ProblemList:
+        errors, warnings, accepted = [], [], []
+        for problem in record.distinct_problems:
+            if problem.trouble.severity.is_bad:
+                errors.append(problem)
+            elif any(each.covers(problem.trouble) for each in decisions):
+                accepted.append(problem)
+            else:
+                warnings.append(problem)
+        keys = frozenset(each.key for each in record.open_problems)
+        return cls(tuple(errors), tuple(warnings), tuple(accepted), keys)
+
+    @property
+    def lasting_warnings(self) -> tuple[OpenProblem, ...]:
+        """List those that are worth a message."""
+        return tuple(filter(is_lasting, self.warnings))
+
+
+def is_lasting(warning: OpenProblem) -> bool:
+    if warning.trouble.is_lasting or warning.trouble.deadline:
+        return True
+    return warning.last_seen - warning.since >= LASTING
+
+
+def is_named(key: str, name: str) -> bool:
+    """Tell whether `name` is this key or its first words, such as the code of a finding."""
+    return f"{key} ".casefold().startswith(f"{name} ".casefold())
