@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import IO
 
-from etcdpilot.files.environment import child_environment
+from etcdpilot.files.environment import user_command_environment
 from etcdpilot.files.permissions import require_trusted
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import PEM_FILE
@@ -88,7 +88,7 @@ def run_signer(command: SigningCommand, words: list[str], request: bytes) -> byt
             process = subprocess.Popen(
                 [program_of(command), *words[1:]],
                 cwd=command.folder,
-                env=child_environment(),
+                env=user_command_environment(),
                 stdin=subprocess.PIPE,
                 stdout=output,
                 stderr=errors,

@@ -32,7 +32,7 @@ def git(path: Path, *words: str) -> str:
         done = subprocess.run(
             ["git", *words],
             cwd=path.parent,
-            env=child_environment(),
+            env=child_environment(needed=("GIT_CONFIG_",)),
             stdin=subprocess.DEVNULL,
             capture_output=True,
             timeout=SECONDS,

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from typing import Protocol
 
-from etcdpilot.files.environment import child_environment
+from etcdpilot.files.environment import child_environment, user_command_environment
 from etcdpilot.hosts.labels import LABEL
 from etcdpilot.hosts.shell_words import command
 from etcdpilot.hosts.write import GO_TO, SUFFIX
@@ -160,6 +160,8 @@ GIVE = (
 
 UNIT_USER = 'systemctl show --value -p User -- "$1" 2>/dev/null || :'
 
+RUN_LINE = 'exec /bin/sh -c "$1" </dev/null'
+
 # $1 the command. Prints `ok`, or why it failed.
 TRY = r"""
 if said=$(/bin/sh -c "$1" 2>&1 </dev/null); then echo ok; else printf 'no %s' "$said"; fi
@@ -239,9 +241,7 @@ class ConsumerHost:
 
     async def do(self, doing: str, line: str) -> None:
         """Run a command line. HostFailed with its output if it fails."""
-        await self.runner.run(
-            doing, 'exec /bin/sh -c "$1" </dev/null', line, patience=COMMAND_SECONDS
-        )
+        await self.runner.run(doing, RUN_LINE, line, patience=COMMAND_SECONDS)
 
     async def why_not(self, line: str) -> str:
         """Empty if the command line succeeds; otherwise what it printed. Each line is marked,
@@ -298,12 +298,13 @@ class ThisMachine:
         patience: float = COMMAND_SECONDS,
         changes: bool = True,
     ) -> bytes:
+        is_of_user = script in (RUN_LINE, TRY)
         try:
             done = await asyncio.to_thread(
                 subprocess.run,
                 ["/bin/sh", "-c", command(script, *arguments)],
                 input=b"".join(stdin),
-                env=child_environment(),
+                env=user_command_environment() if is_of_user else child_environment(),
                 capture_output=True,
                 timeout=patience,
                 check=False,

@@ -13,6 +13,7 @@ from asyncio.subprocess import DEVNULL, PIPE, STDOUT
 from contextlib import suppress
 from pathlib import Path
 
+from etcdpilot.files.environment import ETCD_PREFIXES, child_environment
 from etcdpilot.hosts.data import beside, mark_beside
 from etcdpilot.hosts.interface import Restoration
 from etcdpilot.hosts.labels import LABEL
@@ -180,7 +181,7 @@ def make_room(folder: Path, size: int) -> Path:
 
 
 async def run_tool(tool: Path, *words: str) -> None:
-    environment = {"PATH": os.environ.get("PATH", os.defpath), "ETCDCTL_API": "3"}
+    environment = child_environment(*ETCD_PREFIXES) | {"ETCDCTL_API": "3"}
     process = await asyncio.create_subprocess_exec(
         tool, *words, stdin=DEVNULL, stdout=PIPE, stderr=STDOUT, env=environment
     )

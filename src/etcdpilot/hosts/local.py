@@ -19,7 +19,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.files.atomic_writes import NO_ROOM, no_room, write_private, writing
-from etcdpilot.files.environment import ETCD_PREFIXES, child_environment
+from etcdpilot.files.environment import ETCD_PREFIXES, PROXIES, child_environment
 from etcdpilot.files.file_locks import try_lock
 from etcdpilot.files.permissions import make_directory
 from etcdpilot.files.sudo import caller_in, existing_part
@@ -392,10 +392,8 @@ def is_taken(port: int) -> bool:
 
 
 def member_environment() -> dict[str, str]:
-    """Leave out the variables for other clusters, proxies and passphrases."""
-    proxies = ("http_proxy", "https_proxy", "all_proxy")
-    inherited = child_environment(*ETCD_PREFIXES)
-    return {name: value for name, value in inherited.items() if name.lower() not in proxies}
+    """Leave out the variables for other clusters, proxies and secrets."""
+    return child_environment(*ETCD_PREFIXES, *PROXIES)
 
 
 def this_machine(data: str) -> Machine:

@@ -21,7 +21,7 @@ from asyncssh.mac import get_mac_algs
 from asyncssh.public_key import get_certificate_algs, get_public_key_algs
 
 from etcdpilot.etcd.probe_deadlines import scaled
-from etcdpilot.files.environment import child_environment
+from etcdpilot.files.environment import user_command_environment
 from etcdpilot.hosts.host_keys import KeyChanged, OnlyKnownKeys, Trust
 from etcdpilot.hosts.identities import certificates_in, offered_keys
 from etcdpilot.hosts.ssh_config import (
@@ -136,7 +136,7 @@ def socket_to_proxy(command: str) -> Iterator[socket.socket | None]:
             ["/bin/sh", "-c", f"exec {command}"],
             stdin=theirs.fileno(),
             stdout=theirs.fileno(),
-            env=child_environment(),
+            env=user_command_environment(),
             start_new_session=True,  # after Ctrl-C, the lock must still be released
         )
     threading.Thread(target=proxy.wait, daemon=True).start()

@@ -21,7 +21,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from etcdpilot.files.environment import child_environment
+from etcdpilot.files.environment import user_command_environment
 from etcdpilot.files.permissions import require_trusted
 from etcdpilot.hosts.route_hints import SYSTEM_FILE, USERS_FILE
 from etcdpilot.libs.values import dataclass
@@ -148,7 +148,7 @@ def asked(ssh: str, files: list[Path], words: list[str]) -> subprocess.Completed
                 [ssh, "-G", "-T", *options, *words],
                 stdin=subprocess.DEVNULL,
                 capture_output=True,
-                env=child_environment(),
+                env=user_command_environment(),
                 timeout=EVALUATE_SECONDS,
                 check=False,
             )

@@ -11,7 +11,7 @@ from datetime import datetime
 
 import yaml
 
-from etcdpilot.files.environment import child_environment
+from etcdpilot.files.environment import user_command_environment
 from etcdpilot.files.user_files import read_secret
 from etcdpilot.kube.errors import KubeUnauthorized
 from etcdpilot.kube.kubeconfig import KubeAccess, KubeCredentials, LoginProgram, first_document
@@ -69,7 +69,7 @@ class KubeLogin:
         try:
             process = await asyncio.create_subprocess_exec(
                 *program.command,
-                env={**child_environment(), **program.environment, **told},
+                env={**user_command_environment(), **program.environment, **told},
                 stdin=None if asks else subprocess.DEVNULL,
                 stdout=subprocess.PIPE,
                 stderr=None if asks else subprocess.PIPE,

@@ -7,7 +7,7 @@ import shutil
 import tempfile
 from pathlib import Path
 
-from etcdpilot.files.environment import child_environment
+from etcdpilot.files.environment import FOR_GO, child_environment
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.releases.timeouts import Patience, patient, run_program
@@ -31,7 +31,7 @@ def build(
     go = shutil.which("go")
     if go is None:
         raise SpecError("This machine has no `go`.", remedy="Install Go, or name another source.")
-    environment = child_environment() | {"CGO_ENABLED": "0"}
+    environment = child_environment(needed=FOR_GO) | {"CGO_ENABLED": "0"}
     if architecture:
         system, _, processor = architecture.rpartition("_")
         environment |= {"GOOS": system or "linux", "GOARCH": processor}

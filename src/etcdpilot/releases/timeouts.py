@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Generic, TypeVar
 
-from etcdpilot.files.environment import child_environment
+from etcdpilot.files.environment import PROXIES, child_environment
 from etcdpilot.model.reports.progress import DownloadProgress, report
 
 Result = TypeVar("Result")
@@ -107,7 +107,7 @@ def run_program(
         running = subprocess.Popen(
             words,
             cwd=directory,
-            env=environment or child_environment(),
+            env=environment or child_environment(needed=PROXIES),
             stdin=subprocess.DEVNULL,
             stdout=out,
             stderr=err,

@@ -9,6 +9,8 @@ import signal
 import tempfile
 from dataclasses import dataclass
 
+from etcdpilot.files.environment import user_command_environment
+
 _PLACE = re.compile(r"\{\{\s*\.(src|dest)\s*\}\}")
 _KEPT_OUTPUT = 4096
 
@@ -35,6 +37,7 @@ async def run(command: str, seconds: float) -> Ended:
     with tempfile.TemporaryFile() as output:
         process = await asyncio.create_subprocess_shell(
             command,
+            env=user_command_environment(),
             stdin=asyncio.subprocess.DEVNULL,
             stdout=output,
             stderr=asyncio.subprocess.STDOUT,

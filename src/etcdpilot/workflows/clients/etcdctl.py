@@ -8,7 +8,7 @@ from dataclasses import replace
 from itertools import pairwise
 from typing import NoReturn
 
-from etcdpilot.files.environment import ETCD_PREFIXES, child_environment
+from etcdpilot.files.environment import ETCD_PREFIXES, PROXIES, child_environment
 from etcdpilot.model.advice import mention
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.v2_api import OFF_BY_DEFAULT, V2Store
@@ -76,7 +76,7 @@ async def root_login(chosen: SelectedCluster, arguments: Sequence[str]) -> dict[
 
 
 def own_environment() -> dict[str, str]:
-    return child_environment(*ETCD_PREFIXES)
+    return child_environment(*ETCD_PREFIXES, needed=PROXIES)
 
 
 def takes_one_endpoint(arguments: Sequence[str]) -> bool:

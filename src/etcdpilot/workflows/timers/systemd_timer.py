@@ -15,6 +15,7 @@ from subprocess import CompletedProcess
 from etcdpilot import __version__
 from etcdpilot.applying.client_files import make_directory_for
 from etcdpilot.files.atomic_writes import find_owner, write_private
+from etcdpilot.files.environment import child_environment
 from etcdpilot.files.permissions import is_trusted
 from etcdpilot.files.sudo import existing_part
 from etcdpilot.libs.durable_files import make_directory, sync
@@ -55,7 +56,9 @@ class Installed:
 
 
 def run(*words: str, seconds: int = SECONDS, cwd: str | None = None) -> CompletedProcess[str]:
-    return subprocess.run(words, capture_output=True, text=True, timeout=seconds, cwd=cwd)
+    return subprocess.run(
+        words, capture_output=True, text=True, timeout=seconds, cwd=cwd, env=child_environment()
+    )
 
 
 def own_command() -> str:

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.files.environment import child_environment
+from etcdpilot.files.environment import user_command_environment
 from etcdpilot.files.permissions import is_trusted, require_private, require_trusted
 from etcdpilot.model.advice import Command, Remedy, remedy_fields, rendered
 from etcdpilot.model.errors import EtcdpilotError, MissingExtra, SpecError
@@ -89,7 +89,7 @@ async def run_command(command: str, notice: Notice, cluster: MaintainedCluster) 
         "ETCDPILOT_EVENT": notice.event.value,
         "ETCDPILOT_MESSAGE": clean(notice.what)[:LONGEST],
     }
-    others = child_environment()
+    others = user_command_environment()
     name_of_program, *arguments = shlex.split(command)
     program = find_program(name_of_program)
     pipe, both = asyncio.subprocess.PIPE, asyncio.subprocess.STDOUT
