@@ -27,6 +27,15 @@ def time_window(text: str) -> str:
     return text
 
 
+def file_with_url(text: str) -> str:
+    """Refuse the URL itself, without repeating it."""
+    if "://" in text:
+        raise ValueError(
+            "the URL is a secret; write it into a file with mode 0600, and give the path of that file"
+        )
+    return fields.local_file(text)
+
+
 class NotifySection(Section):
     """How `upkeep run` tells people about problems, proposals and recoveries."""
 
@@ -64,6 +73,10 @@ class UpkeepSection(Section):
         "30m",
     )
     notify: NotifySection | None = None
+    heartbeat_file: Annotated[str, AfterValidator(file_with_url)] | None = optional(
+        "File with mode 0600 that has the URL of a dead man's switch. The timer requests it after each run whose "
+        "messages were sent. Default: no heartbeat."
+    )
 
 
 def check_upkeep(upkeep: UpkeepSection | None, kind: HostKind, report: Report) -> None:
@@ -84,4 +97,5 @@ def fill_upkeep(upkeep: UpkeepSection, folder: str) -> UpkeepPolicy:
         spares=tuple(upkeep.spare or ()),
         repair_after=upkeep.repair_after or usual.repair_after,
         notify=notify,
+        heartbeat_file=absolute_path(folder, upkeep.heartbeat_file),
     )

@@ -82,12 +82,31 @@ async def look_at_health(chosen: AnyCluster, external: ExternalCluster) -> Healt
         return firewalls.with_blocked_ports(health, ports)
 
 
-def find_diagnosis(call: Invocation, *, compare_data: bool = False, deep: bool = False) -> Look:
-    """The function that examines the cluster. The password is asked for once, even with --watch."""
+def find_diagnosis(
+    call: Invocation, *, compare_data: bool = False, deep: bool = False, by_timer: bool = False
+) -> Look:
+    """Return the function that examines the cluster and its timer. The password is asked for once,
+    even with --watch."""
+    chosen = call.choose_cluster()
+    look = look_at_cluster(call, chosen, compare_data=compare_data, deep=deep)
+    described = chosen.described if isinstance(chosen, ExternalCluster) else chosen
+    if described is None:
+        return look
+    from etcdpilot.workflows.doctor.timers import with_timer_findings
+
+    async def with_timer(earlier: Diagnosis | None) -> Diagnosis:
+        diagnosis = await look(earlier)
+        return with_timer_findings(diagnosis, described.wanted, described.state, by_timer=by_timer)
+
+    return with_timer
+
+
+def look_at_cluster(
+    call: Invocation, chosen: AnyCluster, *, compare_data: bool, deep: bool
+) -> Look:
     from etcdpilot.model.etcd.comparison import Effort
 
     effort = Effort.COMPLETE if compare_data or deep else None
-    chosen = call.choose_cluster()
     if isinstance(chosen, ExternalCluster):
         config, name = chosen.config(), chosen.name
 

@@ -11,9 +11,11 @@ from etcdpilot.console import documents
 from etcdpilot.console.advice import say
 from etcdpilot.console.text import mark
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.workflows.doctor.timers import AFTER_FAILED_TEST, about_namesake
 
 if TYPE_CHECKING:
     from etcdpilot.console.invocation import Invocation
+    from etcdpilot.workflows.timers.message_test import MessageTest
     from etcdpilot.workflows.timers.systemd_timer import Installed
     from etcdpilot.workflows.timers.timer_changes import TimerChange
 
@@ -32,7 +34,7 @@ def installed_text(installed: Installed) -> str:
 
 def print_document(done: TimerChange) -> None:
     files = ("installed", "removed", "recorder", "recorder_removed")
-    others = ("edited", "cron_line", "covered_by", "lacks_recorder")
+    others = ("edited", "cron_line", "covered_by", "lacks_recorder", "message_test")
     click.echo(documents.line(documents.fields_of(done, *files, *others)))
 
 
@@ -68,6 +70,18 @@ def print_installed(call: Invocation, done: TimerChange) -> None:
             "! Cron cannot keep the recorder for `backup.stream` running. Let a supervisor run:"
         )
         say(Remedy(advice, Command("backup stream")), err=True)
+    if done.namesake:
+        say(about_namesake(done.namesake), err=True)
+    if done.message_test:
+        print_message_test(done.message_test)
+
+
+def print_message_test(test: MessageTest) -> None:
+    if test.sent:
+        say(f"{mark(True)} A test message was sent. Check that it arrives.", err=True)
+    else:
+        failure = "! The timer cannot send messages: the test message failed."
+        say(Remedy(failure, test.why, AFTER_FAILED_TEST), err=True)
 
 
 def print_removed(call: Invocation, done: TimerChange) -> None:
@@ -90,6 +104,8 @@ def print_removed(call: Invocation, done: TimerChange) -> None:
         )
     elif not done.cron_line:
         say(
-            "This machine has no timer. If you have added a line to your crontab, delete it: "
+            "This machine has no timer for this cluster. If you have added a line to your crontab, delete it: "
             + Command.shell("crontab -e")
         )
+    if done.namesake:
+        say(about_namesake(done.namesake), err=True)

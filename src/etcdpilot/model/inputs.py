@@ -41,6 +41,7 @@ SECRET = InputKind(
     "`password-file`, `--passphrase-file`, `$ETCDPILOT_CA_PASSPHRASE_FILE`, `state take-over --decrypt-with`",
     hides_path=True,
 )
+HEARTBEAT = InputKind("the heartbeat URL", 64 * KIB, "`upkeep.heartbeat-file`", hides_path=True)
 DECRYPTION_KEY = InputKind("a key file of age or SSH", 64 * KIB, "`--decrypt-with`")
 CREDENTIALS = InputKind("a credentials file", MIB, "`backup.credentials-file`")
 KUBECONFIG = InputKind("a kubeconfig", 4 * MIB, "`--kubeconfig`, `$KUBECONFIG`")

@@ -1,8 +1,11 @@
 """Scheduled backups: a systemd service with its timer, a line for cron, and the script for
 hosts."""
 
+import re
 import shlex
-from dataclasses import replace
+import zlib
+from collections.abc import Sequence
+from dataclasses import field, replace
 from datetime import timedelta
 
 from etcdpilot.libs.values import dataclass
@@ -26,6 +29,8 @@ HOUR, MINUTE, DAY = timedelta(hours=1), timedelta(minutes=1), timedelta(days=1)
 # taken at the next start of the machine.
 SPREAD_SECONDS = 300
 ALWAYS = ("Restart=always", "RestartSec=5")
+# These variables tell a run where its messenger listens, and which command that would start.
+MESSENGER_SOCKET, MESSENGER_CHECKSUM = "ETCDPILOT_MESSENGER", "ETCDPILOT_MESSENGER_CHECKSUM"
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +49,8 @@ class Job:
     writer: str = "backup schedule"  # the command that writes these files
     # The only directories that the service can write to; empty: all but those of the system.
     writable: tuple[str, ...] = ()
+    # The command that its messenger starts. It may contain a token, so no unit has it.
+    notify: str = field(default="", repr=False)
 
     @property
     def runs_always(self) -> bool:
@@ -53,7 +60,7 @@ class Job:
 
 def service_text(job: Job) -> str:
     command = (command_word(word, first=not place) for place, word in enumerate(job.command))
-    files = job.environment_file
+    files, socket = job.environment_file, f"{messenger_of(job.unit)}.socket"
     lines = [
         HEADER.format(job.writer),
         "",
@@ -61,11 +68,14 @@ def service_text(job: Job) -> str:
         f"Description={text(f'{job.purpose} of the etcd cluster {job.cluster}')}",
         f"After=network-online.target {job.member_unit}".rstrip(),
         "Wants=network-online.target",
+        *((f"After={socket}", f"Wants={socket}") if job.notify else ()),
         "",
         "[Service]",
         "Type=simple" if job.runs_always else "Type=oneshot",
         f"User={text(job.user)}" if job.user else None,
         f"EnvironmentFile={glob_path(files)}" if files else None,
+        f"Environment={MESSENGER_SOCKET}={socket_of(job)}" if job.notify else None,
+        f"Environment={MESSENGER_CHECKSUM}={checksum_of(job.notify)}" if job.notify else None,
         f"ExecStart={' '.join(command)}",
         *(ALWAYS if job.runs_always else ("TimeoutStartSec=6h", "Nice=10")),
         "NoNewPrivileges=yes",
@@ -80,6 +90,20 @@ def service_text(job: Job) -> str:
         *(("", "[Install]", "WantedBy=multi-user.target") if job.runs_always else ()),
     ]
     return "".join(f"{line}\n" for line in lines if line is not None)
+
+
+def messenger_of(unit: str) -> str:
+    """Name the units of `rendering/messenger.py`, without their endings."""
+    return f"{unit}.notify"
+
+
+def socket_of(job: Job) -> str:
+    """Return a path that is short enough for a socket, whatever the cluster is called."""
+    return f"/run/etcdpilot-notify-{checksum_of(job.unit)}.sock"
+
+
+def checksum_of(value: str) -> str:
+    return f"{zlib.crc32(value.encode()):08x}"
 
 
 def strict(writable: tuple[str, ...]) -> tuple[str, ...]:
@@ -121,6 +145,18 @@ def timer_text(job: Job) -> str:
     return "".join(f"{line}\n" for line in lines if line is not None)
 
 
+def schedule_in_timer(texts: Sequence[str]) -> str:
+    """Read the schedule from a timer and its drop-ins. Empty if somebody has changed its times."""
+    whole = "\n".join(texts)
+    described = re.search(r"^Description=.*, (\w+)$", whole, re.MULTILINE)
+    schedule = described[1] if described else ""
+    try:
+        written = [line for line in moments(schedule) if line.startswith("On")]
+    except ValueError:
+        return ""
+    return schedule if re.findall(r"^On\w+=.*", whole, re.MULTILINE) == written else ""
+
+
 def moments(schedule: str) -> tuple[str, ...]:
     """Calendar times if the interval divides a day, so that systemd can catch up on a missed run;
     otherwise an interval."""
@@ -146,6 +182,18 @@ def cron_line(job: Job, minute: int) -> str:
         without_control(word)
     # cron reads % as the end of the line, also within quotes
     return f"{when} {shlex.join(job.command)} >/dev/null".replace("%", "\\%")
+
+
+def schedule_in_cron_line(line: str) -> str:
+    """Reverse `cron_moments`. ValueError for a line that it has not written."""
+    minute, hour, _, _, weekday = line.split()[:5]
+    if minute.startswith("*/"):
+        return f"{int(minute[2:])}m"
+    if hour.startswith("*/"):
+        return f"{int(hour[2:])}h"
+    if hour == "*":
+        return "hourly"
+    return "daily" if weekday == "*" else "weekly"
 
 
 def cron_moments(schedule: str, minute: int) -> str:

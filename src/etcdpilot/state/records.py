@@ -83,6 +83,21 @@ class NotedSchedules:
 
 
 @dataclass(frozen=True, slots=True)
+class TimerRuns:
+    """Which timer is expected to run, and when it last did."""
+
+    only_backups: bool = False  # it is that of `backup schedule`
+    schedule: str = ""  # empty: a scheduler that we do not know starts the runs
+    machine: str = ""
+    state: str = ""  # the directory that its units name; it may have been moved since
+    release: str = ""  # of etcdpilot
+    installed_at: datetime | None = None
+    last_run: datetime | None = None  # when it ended
+    test_failure: str = ""  # why the test message was not sent
+    heartbeat_failure: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class SigningKey:
     """For the manifests of backups. Those from before `made_at` cannot be signed."""
 
@@ -258,6 +273,7 @@ UNSHOWN_COPIES = Note[tuple[GivenUpCopy, ...]](
 # The newest segment of `backup stream`.
 RECORDING = Note("recording.json", Recording, Recording(), if_damaged=None)
 SCHEDULES = Note("schedules.json", NotedSchedules, NotedSchedules(), if_damaged=None)
+TIMER_RUNS = Note("timer-runs.json", TimerRuns, TimerRuns(), if_damaged=None)
 
 # A shared state keeps them when it goes back to an earlier version. Hosts compare them with theirs.
 NEVER_REVERTED = (JOURNAL, CONTROLLER)

@@ -454,6 +454,8 @@ def test_removing_the_schedule_names_the_timer_that_takes_the_backups(
 ) -> None:
     monkeypatch.setattr(schedules, "UNITS", tmp_path)
     (tmp_path / "etcdpilot-upkeep-prod.timer").touch()
+    command = f"/bin/x -f cluster.yaml --state {tmp_path}/.etcdpilot/prod upkeep run"
+    (tmp_path / "etcdpilot-upkeep-prod.service").write_text(f"[Service]\nExecStart={command}\n")
     (tmp_path / "cluster.yaml").write_text(ON_HOSTS)
     output = run_schedule(tmp_path, "--remove").output
     assert "etcdpilot-upkeep-prod.timer takes the backups" in output and "upkeep install" in output

@@ -4,6 +4,7 @@ cron."""
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 import click
@@ -40,9 +41,11 @@ def install(
 
     First checks that the timer can log in to the hosts and write to the backup store. The timer has
     no SSH agent and no terminal. Replaces the timer of `backup schedule`. If the cluster file has
-    `backup.stream`, this also installs a service that runs `backup stream`.
+    `backup.stream`, this also installs a service that runs `backup stream`. If `upkeep.notify` is
+    new or has changed, a test message is sent as the timer would send it.
     """
     from etcdpilot.workflows.timers.jobs import upkeep_job
+    from etcdpilot.workflows.timers.message_test import try_new_notify
     from etcdpilot.workflows.timers.timer_changes import install_timer, remove_timer
 
     chosen = call.select_cluster(needs_hosts=False)
@@ -52,7 +55,8 @@ def install(
     job = upkeep_job(chosen, schedule)
     if not (cron or call.dry_run):
         check_as_root(chosen, job, force=force)
-    print_installed(call, asyncio.run(install_timer(chosen, job, cron=cron)))
+    done = asyncio.run(install_timer(chosen, job, cron=cron))
+    print_installed(call, replace(done, message_test=try_new_notify(chosen, job, cron=cron)))
 
 
 def check_as_root(chosen: SelectedCluster, job: Job, *, force: bool) -> None:

@@ -4,19 +4,23 @@ from __future__ import annotations
 
 import asyncio
 import sys
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
 
 import click
 
 from etcdpilot.console import documents, endpoints
 from etcdpilot.console import maintenance as texts
-from etcdpilot.console.advice import say
+from etcdpilot.console.advice import say, warn
 from etcdpilot.console.cluster_queries import find_diagnosis
+from etcdpilot.console.cluster_selection import find_default
 from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.maintenance import Task, TaskResult
 from etcdpilot.model.reports.progress import report
+from etcdpilot.workflows.context.dry_run import end_if_dry
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster, require_records
 
 if TYPE_CHECKING:
@@ -43,11 +47,15 @@ NO_AGENT = (
     "checking",
     help="Only check that a run here can log in to the hosts and write to the backup store.",
 )
+@flag("--test-message", "testing", help="Only send a test message through `upkeep.notify`.")
 @flag(
     "--scheduled",
-    help="For timers and cron. `upkeep status` then knows that runs start by themselves.",
+    help="For timers and cron: send the heartbeat, and a message if the run fails. `upkeep status` then expects "
+    "further runs.",
 )
-def run(call: Invocation, names: tuple[str, ...], checking: bool, scheduled: bool) -> None:
+def run(
+    call: Invocation, names: tuple[str, ...], checking: bool, testing: bool, scheduled: bool
+) -> None:
     """Do the maintenance that is due. Exits with 1 if something needs a person.
 
     \b
@@ -62,12 +70,24 @@ def run(call: Invocation, names: tuple[str, ...], checking: bool, scheduled: boo
     doctor        look for everything else that is wrong
     notify        send messages, if the cluster file says how
     """
+    if checking:
+        check(call, call.select_cluster(needs_hosts=False), scheduled=scheduled)
+    if testing:
+        return try_message(call)
+    try:
+        maintain(call, frozenset(map(Task, names)), scheduled=scheduled)
+    except Exception as error:
+        if scheduled and not call.dry_run:
+            report_failure(call, error)
+        raise
+
+
+def maintain(call: Invocation, only: frozenset[Task], *, scheduled: bool) -> NoReturn:
     from etcdpilot.workflows.upkeep.maintenance import run_alone
     from etcdpilot.workflows.upkeep.overview import overview_of
+    from etcdpilot.workflows.upkeep.watchdog import after_run, before_run
 
     chosen = call.select_cluster(needs_hosts=False)
-    if checking:
-        check(call, chosen, scheduled=scheduled)
     # Without records, a run would create the state directory again after `destroy`.
     require_records(chosen, "This cluster cannot be maintained from here.")
 
@@ -76,8 +96,10 @@ def run(call: Invocation, names: tuple[str, ...], checking: bool, scheduled: boo
         if call.prints_text:
             say(texts.result_text(result))
 
-    only = frozenset(map(Task, names))
-    has_run = asyncio.run(run_alone(maintained(chosen), only, show, scheduled=scheduled))
+    if not call.dry_run:
+        before_run(chosen)
+    cluster = maintained(chosen, by_timer=scheduled)
+    has_run = asyncio.run(run_alone(cluster, only, show, scheduled=scheduled))
     overview = overview_of(chosen.state)
     if call.wants_json:
         click.echo(documents.dump(texts.record_document(overview.record, overview.proposals)))
@@ -87,7 +109,37 @@ def run(call: Invocation, names: tuple[str, ...], checking: bool, scheduled: boo
         say(
             Remedy("Another run is in progress. To see what it has done:", Command("upkeep status"))
         )
+    if has_run and not only:
+        ending = after_run(cluster, scheduled=scheduled, needs_person=overview.needs_person)
+        if warning := asyncio.run(ending):
+            warn(warning)
     sys.exit(1 if has_run and overview.needs_person else 0)
+
+
+def report_failure(call: Invocation, error: Exception) -> None:
+    from etcdpilot.console.errors import unforeseen
+    from etcdpilot.workflows.upkeep.watchdog import report_failed_run
+
+    file = Path(call.file) if call.file else find_default()
+    try:
+        asyncio.run(report_failed_run(unforeseen(error), file, call.state))
+    except (EtcdpilotError, OSError) as failure:
+        warn(f"Nobody was told of this error. {unforeseen(failure).summary}")
+
+
+def try_message(call: Invocation) -> None:
+    from etcdpilot.workflows.upkeep.sending import NotSent
+    from etcdpilot.workflows.upkeep.watchdog import send_test_message
+
+    cluster = maintained(call.select_cluster(needs_hosts=False))
+    end_if_dry("Would send a test message.")
+    try:
+        if failure := asyncio.run(send_test_message(cluster)):
+            raise failure
+    except NotSent as error:
+        error.advice = Remedy()  # no other message waits
+        raise
+    call.print_report({"sent": True}, "A test message was sent. Check that it arrives.")
 
 
 def check(call: Invocation, chosen: SelectedCluster, *, scheduled: bool) -> NoReturn:
@@ -102,7 +154,7 @@ def check(call: Invocation, chosen: SelectedCluster, *, scheduled: bool) -> NoRe
     sys.exit(0 if access.healthy else 1)
 
 
-def maintained(chosen: SelectedCluster) -> MaintainedCluster:
+def maintained(chosen: SelectedCluster, *, by_timer: bool = False) -> MaintainedCluster:
     from etcdpilot.console.errors import unforeseen
     from etcdpilot.workflows.upkeep.unattended import MaintainedCluster
 
@@ -110,7 +162,7 @@ def maintained(chosen: SelectedCluster) -> MaintainedCluster:
     found = endpoints.from_file(file, state, external)
 
     async def diagnose() -> Any:
-        return await find_diagnosis(Invocation(file, state))(None)
+        return await find_diagnosis(Invocation(file, state), by_timer=by_timer)(None)
 
     return MaintainedCluster(
         chosen.wanted,

@@ -10,6 +10,7 @@ from etcdpilot.model.codes.explanation import Explanation
 from etcdpilot.model.codes.pod_codes import POD_CODES
 from etcdpilot.model.codes.start_codes import START_CODES
 from etcdpilot.model.codes.store_codes import STORE_CODES
+from etcdpilot.model.codes.timer_codes import TIMER_FINDINGS
 from etcdpilot.model.etcd.releases import FLAWS, KNOWN_BAD
 
 DIAGNOSES: dict[str, Explanation] = {
@@ -447,6 +448,7 @@ DIAGNOSES: dict[str, Explanation] = {
         + " on the host tries again.",
     ),
     **STORE_CODES,
+    **TIMER_FINDINGS,
     "TOOL-001": Explanation(
         "A change was interrupted",
         "The last change of the cluster stopped in the middle of a step, and there are steps left.",

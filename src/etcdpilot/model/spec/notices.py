@@ -15,6 +15,7 @@ class Event(Enum):
     PROBLEM = "problem"
     PROPOSAL = "proposal"
     RECOVERY = "recovery"
+    TEST = "test"
 
 
 @dataclass(frozen=True, slots=True)

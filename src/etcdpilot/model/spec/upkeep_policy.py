@@ -89,6 +89,7 @@ class UpkeepPolicy:
     spares: tuple[str, ...] = ()  # hosts for members whose own are gone
     repair_after: timedelta = timedelta(minutes=30)  # how long a member must be missing
     notify: NotifySpec | None = None
+    heartbeat_file: str = ""  # has the URL of a dead man's switch
 
     def is_open(self, moment: datetime) -> bool:
         """`moment`: in the time zone of this machine."""

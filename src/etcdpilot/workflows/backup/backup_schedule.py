@@ -153,12 +153,10 @@ async def edit_file(path: Path, state: LockedState, edit: Edit) -> bool:
     return edited != text
 
 
-async def end_schedule_in(
-    path: Path, wanted: ClusterSpec, state: LockedState, *, on_members: bool
-) -> bool:
+async def end_schedule_in(path: Path, state: LockedState, *, on_members: bool) -> bool:
     """What does not take backups any more must not be in the cluster file, or `status` and `plan`
     would remind of it. Returns whether the file changed."""
-    here = not state.read(SCHEDULES).cron_line and not has_timer(wanted)
+    here = not state.read(SCHEDULES).cron_line and not has_timer(state)
     return await edit_file(path, state, end_schedule(here=here, on_members=on_members))
 
 
@@ -198,7 +196,7 @@ def unscheduling_members(chosen: SelectedCluster, on_edit: Callable[[], None]) -
 
     async def note(context: LockedContext, outcome: ChangeOutcome) -> None:
         note_members(context.state, scheduled=False)
-        if await end_schedule_in(chosen.file, chosen.wanted, context.state, on_members=True):
+        if await end_schedule_in(chosen.file, context.state, on_members=True):
             on_edit()
 
     plan = partial(schedule_on_members, remove=True)

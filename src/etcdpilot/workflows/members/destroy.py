@@ -42,7 +42,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.given_up import note_given_up
 from etcdpilot.state.lock import locked
 from etcdpilot.state.records import FORMER, GIVEN_UP, KEPT_DATA, OPERATIONS, SCHEDULES, KeptData
-from etcdpilot.state.schedules import is_installed, timer_name, upkeep_timer
+from etcdpilot.state.schedules import JobKind, note_place_of_units, own_job
 from etcdpilot.state.store import RecordDirectory, keep_here
 from etcdpilot.state.upkeep import only_run
 from etcdpilot.workflows.backup.restore_plans import require_known
@@ -214,16 +214,17 @@ async def destroy(
         return replace(left, given_up=destruction.best_copies(kept_names(left, outcome.wanted)))
     kept = StateFolder(root).read(KEPT_DATA) if root.exists() else ()
     name, place = outcome.wanted.name, None
+    timers = timers_of(StateFolder(root)) if existed else ()
     way_back = leave_store(root) if StateFolder(root).places.is_shared and known else ()
     if not existed and not StateFolder(root).authorities():  # only the records of this run
         shutil.rmtree(root, ignore_errors=True)
     if not known and not outcome.steps:
         return None
     if existed:
+        note_place_of_units(StateFolder(root))
         place = archive(root, name, SystemClock().now())
     contained, still_installed = destruction.contained, destruction.still_installed
     snapshots = "" if contained else on_members(outcome.wanted).directory
-    timers = timers_of(name)
     destroyed = Destroyed(
         name, known, root, place, contained, kept, still_installed, snapshots, timers, cron_line
     )
@@ -249,9 +250,9 @@ def leave_store(root: Path) -> tuple[Command, ...]:
     return (Command("state revert {}", number),)
 
 
-def timers_of(cluster: str) -> tuple[tuple[str, str], ...]:
-    units = ((timer_name(cluster), "backup schedule"), (upkeep_timer(cluster), "upkeep install"))
-    return tuple((unit, command) for unit, command in units if is_installed(unit))
+def timers_of(state: StateFolder) -> tuple[tuple[str, str], ...]:
+    jobs = (own_job(kind, state) for kind in (JobKind.BACKUP, JobKind.UPKEEP))
+    return tuple((job.unit, job.kind.installer) for job in jobs if job)
 
 
 def leave_namespace(wanted: ClusterSpec, root: Path, known: bool) -> Destroyed:
@@ -262,6 +263,7 @@ def leave_namespace(wanted: ClusterSpec, root: Path, known: bool) -> Destroyed:
     now, state, place = SystemClock().now(), StateFolder(root), None
     assert isinstance(state.store, RecordSecret)
     assert wanted.pods is not None
+    timers = timers_of(state)
     with locked(state, "destroy", now) as held:
         data, cron_line = held.read(KEPT_DATA), held.read(SCHEDULES).cron_line
         if state.backups.exists():
@@ -280,7 +282,7 @@ def leave_namespace(wanted: ClusterSpec, root: Path, known: bool) -> Destroyed:
     labelling = [wanted.pods.kubectl("label {} {} --overwrite", claims, current)] if claims else []
     return replace(
         Destroyed(wanted.name, known, root, place, False, data),
-        timers=timers_of(wanted.name),
+        timers=timers,
         cron_line=cron_line,
         secret=str(secret),
         way_back=(secret.copying_to(state.store.secret.name), *labelling),

@@ -12,16 +12,14 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.backups import DAILY, plain_schedule
 from etcdpilot.rendering.schedule import Job, cron_line
-from etcdpilot.state.clients import issued_clients
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.schedules import stream_service, timer_name, upkeep_timer
+from etcdpilot.state.schedules import JobKind, unit_name
 from etcdpilot.workflows.backup.backup_schedule import require_schedule
-from etcdpilot.workflows.context.backup_stores import stores_of
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.context.timer_folders import client_folders, store_folders
 from etcdpilot.workflows.timers import systemd_timer
 from etcdpilot.workflows.timers.store_access import is_secret, store_variables
-
-CRON_PATH = "/usr/bin:/bin"
+from etcdpilot.workflows.timers.systemd_timer import CRON_PATH
 
 
 def require_password_file(chosen: SelectedCluster) -> None:
@@ -131,10 +129,7 @@ def writable(chosen: SelectedCluster) -> list[str]:
     """The state directory, the cluster file's, the stores, temporary files, and where certificates
     of clients are renewed."""
     folders = [str(chosen.state.absolute()), str(chosen.file.absolute().parent), "/tmp", "/var/tmp"]
-    urls = [store.url for store in stores_of(chosen.wanted, chosen.state.absolute())]
-    urls += [chosen.wanted.state.place.store] if chosen.wanted.state else []
-    folders += [url.removeprefix("file://") for url in urls if url.startswith("file://")]
-    folders += [client.directory for client in issued_clients(StateFolder(chosen.state))]
+    folders += store_folders(chosen.wanted, chosen.state) + client_folders(chosen.state)
     return list(dict.fromkeys(folders))
 
 
@@ -142,20 +137,22 @@ def backup_job(chosen: SelectedCluster, schedule: str) -> Job:
     """`backup save` on this schedule, or else on that of the cluster file."""
     settings = chosen.wanted.backup
     schedule = schedule or (settings.schedule if settings else DAILY)
-    return job_for(chosen, timer_name(chosen.wanted.name), ("backup", "save"), schedule)
+    return job_for(chosen, JobKind.BACKUP, ("backup", "save"), schedule)
 
 
 def upkeep_job(chosen: SelectedCluster, schedule: str | None) -> Job:
     from etcdpilot.planning.commands.maintenance import default_schedule
 
     schedule = schedule or default_schedule(chosen.wanted)
-    job = job_for(chosen, upkeep_timer(chosen.wanted.name), ("upkeep", "run"), schedule)
+    job = job_for(chosen, JobKind.UPKEEP, ("upkeep", "run"), schedule)
+    notify = chosen.wanted.upkeep.notify if chosen.wanted.upkeep else None
     return replace(
         job,
         user=job.user or "root",  # systemd sets HOME, where SSH keys are, only for a named user
         purpose="Maintenance",
         writer="upkeep install",
         writable=tuple(writable(chosen)),
+        notify=notify.command if notify else "",
     )
 
 
@@ -164,18 +161,20 @@ def stream_job(chosen: SelectedCluster, upkeep: Job) -> Job | None:
     if chosen.wanted.backup is None or chosen.wanted.backup.stream is None:
         return None
     command = (*upkeep.command[: -len(("upkeep", "run", "--scheduled"))], "backup", "stream")
-    unit = stream_service(upkeep.cluster)
-    return replace(upkeep, unit=unit, command=command, schedule="", purpose="Continuous backup")
+    unit = unit_name(JobKind.STREAM, upkeep.cluster, StateFolder(chosen.state))
+    return replace(
+        upkeep, unit=unit, command=command, schedule="", purpose="Continuous backup", notify=""
+    )
 
 
-def job_for(chosen: SelectedCluster, unit: str, words: tuple[str, ...], schedule: str) -> Job:
+def job_for(chosen: SelectedCluster, kind: JobKind, words: tuple[str, ...], schedule: str) -> Job:
     require_schedule(schedule)
     schedule = plain_schedule(schedule)
     require_password_file(chosen)
     require_named_kubernetes(chosen)
     file, state = str(chosen.file.absolute()), str(chosen.state.absolute())
     return Job(
-        unit=unit,
+        unit=unit_name(kind, chosen.wanted.name, StateFolder(chosen.state)),
         cluster=chosen.wanted.name,
         command=(systemd_timer.own_command(), "-f", file, "--state", state, *words, "--scheduled"),
         schedule=schedule,

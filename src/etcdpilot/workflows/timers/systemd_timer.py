@@ -15,8 +15,8 @@ from subprocess import CompletedProcess
 from etcdpilot import __version__
 from etcdpilot.applying.client_files import make_directory_for
 from etcdpilot.files.atomic_writes import find_owner, write_private
-from etcdpilot.files.environment import child_environment
-from etcdpilot.files.permissions import is_trusted
+from etcdpilot.files.environment import OWN_PASSPHRASES, child_environment
+from etcdpilot.files.permissions import is_trusted, user_name
 from etcdpilot.files.sudo import existing_part
 from etcdpilot.libs.durable_files import make_directory, sync
 from etcdpilot.model.advice import Command, Remedy
@@ -24,7 +24,8 @@ from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.releases.local_binaries import programs_on_path
 from etcdpilot.rendering.env_file import env_quoted
-from etcdpilot.rendering.schedule import Job, service_text, timer_text
+from etcdpilot.rendering.messenger import COMMAND_VARIABLE, messenger_units
+from etcdpilot.rendering.schedule import Job, messenger_of, service_text, timer_text
 from etcdpilot.state.schedules import BOOTED
 from etcdpilot.workflows.timers.store_access import store_variables
 
@@ -32,6 +33,7 @@ HERE = "this machine"
 UNITS = Path("/etc/systemd/system")
 SECRETS = Path("/etc/etcdpilot")
 RUNTIME, RUNTIME_UNITS = Path("/run/etcdpilot"), Path("/run/systemd/system")
+CRON_PATH = "/usr/bin:/bin"
 SECONDS = 30
 CHECK_SECONDS = 180
 # What a user may have set for etcdpilot, and a timer does not get from this environment.
@@ -149,7 +151,10 @@ def make_writable(job: Job) -> None:
 
 def install(job: Job, secrets: Mapping[str, str]) -> Installed:
     """Check the units with systemd-analyze, write them, and start the timer."""
-    texts = {f"{job.unit}.service": service_text(job)}
+    messenger = messenger_of(job.unit)
+    of_messenger = SECRETS / f"{messenger}.env"
+    texts = messenger_units(job, str(of_messenger)) if job.notify else {}
+    texts |= {f"{job.unit}.service": service_text(job)}
     texts |= {} if job.runs_always else {f"{job.unit}.timer": timer_text(job)}
     written = []
     try:
@@ -158,6 +163,10 @@ def install(job: Job, secrets: Mapping[str, str]) -> Installed:
             write_private(Path(job.environment_file), environment_text(secrets).encode())
             written.append(job.environment_file)
         require_sound(texts)
+        if job.notify:
+            make_directory(SECRETS)
+            write_private(of_messenger, messenger_environment(job, secrets).encode())
+            written.append(str(of_messenger))
         for name, text in texts.items():
             write_private(UNITS / name, text.encode(), 0o644)
             written.append(str(UNITS / name))
@@ -167,12 +176,39 @@ def install(job: Job, secrets: Mapping[str, str]) -> Installed:
         why = f"{error.filename}: {error.strerror}"
         raise HostFailed(HERE, "The timer could not be written.", why=why) from None
     timer = list(texts)[-1]  # or the service that has none
+    if not job.notify:
+        remove_messenger(job.unit)
     systemctl("daemon-reload")
+    if job.notify:
+        systemctl("restart", f"{messenger}.socket")
     systemctl("enable", "--quiet", timer)
     for folder in (*UNITS.glob("*.wants"), UNITS):
         sync(folder)
     systemctl("restart", timer)
     return Installed(timer, tuple(written), "" if job.runs_always else next_run(timer))
+
+
+def messenger_environment(job: Job, secrets: Mapping[str, str]) -> str:
+    """Give the command the variables of the timer, except our passphrases."""
+    kept = {name: value for name, value in secrets.items() if name not in OWN_PASSPHRASES}
+    return environment_text(kept | {COMMAND_VARIABLE: job.notify})
+
+
+def try_as_cron(job: Job, variables: Mapping[str, str], *words: str) -> str:
+    """Do what `try_in_unit` does, with the few variables that cron sets."""
+    home = str(Path.home())
+    usual = {
+        "HOME": home,
+        "LOGNAME": user_name(os.geteuid()),
+        "PATH": CRON_PATH,
+        "SHELL": "/bin/sh",
+    }
+    settings = (f"{name}={value}" for name, value in {**usual, **variables}.items())
+    folder = home if os.access(home, os.X_OK) else "/"
+    done = run("env", "-i", *settings, *job.command, *words, seconds=CHECK_SECONDS, cwd=folder)
+    if done.returncode:
+        raise HostFailed(HERE, "The timer would not work.", why=(done.stdout + done.stderr).strip())
+    return done.stdout.strip()
 
 
 def try_in_unit(job: Job, secrets: Mapping[str, str], *words: str) -> str:
@@ -186,9 +222,7 @@ def try_in_unit(job: Job, secrets: Mapping[str, str], *words: str) -> str:
         RUNTIME_UNITS.mkdir(parents=True, exist_ok=True)
         output.unlink(missing_ok=True)
         write_private(passing, environment_text(secrets).encode())
-        trial = replace(
-            job, unit=unit, command=(*job.command, *words), environment_file=str(passing)
-        )
+        trial = replace(job, command=(*job.command, *words), environment_file=str(passing))
         printing = f"StandardOutput=file:{output}\nStandardError=file:{output}\n"
         write_private(place, (service_text(trial) + printing).encode(), 0o644)
         systemctl("daemon-reload")
@@ -241,6 +275,20 @@ def remove(unit: str) -> tuple[str, ...]:
         systemctl("disable", "--quiet", "--now", enabled)
     for place in there:
         Path(place).unlink()
+    there += remove_messenger(unit)
     if there:
         systemctl("daemon-reload")
     return there
+
+
+def remove_messenger(unit: str) -> tuple[str, ...]:
+    """Stop its socket, and return its files, which are deleted."""
+    name = messenger_of(unit)
+    socket = UNITS / f"{name}.socket"
+    if not socket.exists():
+        return ()
+    systemctl("stop", socket.name)
+    files = (SECRETS / f"{name}.env", UNITS / f"{name}@.service", socket)
+    for file in files:
+        file.unlink(missing_ok=True)
+    return tuple(map(str, files))

@@ -8,13 +8,15 @@ from etcdpilot.observing.clock import SystemClock
 from etcdpilot.rendering.schedule import Job
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
-from etcdpilot.state.records import SCHEDULES
+from etcdpilot.state.records import SCHEDULES, TIMER_RUNS, TimerRuns
 from etcdpilot.state.schedules import (
-    is_installed,
+    InstalledJob,
+    JobKind,
+    cron_job,
+    namesake,
     note_cron_line,
-    stream_service,
-    timer_name,
-    upkeep_timer,
+    note_installation,
+    own_job,
 )
 from etcdpilot.workflows.backup.backup_schedule import edit_file, end_schedule_in
 from etcdpilot.workflows.change.interface import Edit
@@ -23,6 +25,7 @@ from etcdpilot.workflows.context.dry_run import end_if_dry
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.timers import systemd_timer
 from etcdpilot.workflows.timers.jobs import cron_text, require_files_of_root, stream_job, upkeep_job
+from etcdpilot.workflows.timers.message_test import MessageTest
 from etcdpilot.workflows.timers.store_access import require_store_credentials
 from etcdpilot.workflows.timers.systemd_timer import Installed
 
@@ -40,6 +43,8 @@ class TimerChange:
     recorder_removed: tuple[str, ...] = ()  # its files
     lacks_recorder: bool = False  # cron cannot keep it running
     earlier_line: str = ""  # for cron
+    namesake: InstalledJob | None = None  # of another state directory; it was left alone
+    message_test: MessageTest | None = None  # None: none was due
 
 
 async def try_out(chosen: SelectedCluster, job: Job) -> str:
@@ -58,37 +63,53 @@ async def install_timer(
 ) -> TimerChange:
     """With `cron`, the line is only recorded: `status` repeats it until it has started a run. The
     timer of `upkeep install` takes backups too, so it replaces that of `backup schedule`."""
-    backups, upkeep = timer_name(job.cluster), upkeep_timer(job.cluster)
+    kind = JobKind.UPKEEP if job.writer == JobKind.UPKEEP.installer else JobKind.BACKUP
     line = cron_text(chosen, job) if cron else ""
     end_if_dry(line or f"Would install {job.unit}.timer ({job.schedule}): {' '.join(job.command)}")
     await require_store_credentials(chosen.wanted, chosen.state)
     with locked(StateFolder(chosen.state), job.writer, SystemClock().now()) as state:
         edited = edit is not None and await edit_file(chosen.file, state, edit)
         if cron:
-            earlier = state.read(SCHEDULES).cron_line
-            if job.unit == backups and " upkeep run " in earlier:
-                current = replace(chosen, wanted=read_file(chosen.file)[0])
-                line = cron_text(current, upkeep_job(current, None))
-            note_cron_line(state, line)
-            lacks_recorder = job.unit == upkeep and stream_job(chosen, job) is not None
-            return TimerChange(edited, line, lacks_recorder=lacks_recorder, earlier_line=earlier)
-        if job.unit == backups and is_installed(upkeep):
-            return TimerChange(edited, covered_by=upkeep)
+            return replace(record_cron_line(chosen, state, kind, line), edited=edited)
+        if kind is JobKind.BACKUP and (upkeep := own_job(JobKind.UPKEEP, state)):
+            return TimerChange(edited, covered_by=upkeep.unit)
         if not job.user:
             require_files_of_root(chosen, job.writer)
         job, variables = systemd_timer.with_environment(job, os.environ, chosen.wanted)
         installed = systemd_timer.install(job, variables)
-        replaces = job.unit == upkeep and is_installed(backups)
-        removed = systemd_timer.remove(backups) if replaces else ()
-        done = TimerChange(edited, installed=installed, removed=removed)
-        return with_recorder(done, chosen, job) if job.unit == upkeep else done
+        done = TimerChange(edited, installed=installed, namesake=namesake(kind, job.cluster, state))
+        if kind is JobKind.UPKEEP:
+            done = replace(done, removed=remove_own(JobKind.BACKUP, state))
+            done = with_recorder(done, chosen, job)
+        note_installation(state, kind, job.schedule, cron=False)
+        return done
+
+
+def record_cron_line(
+    chosen: SelectedCluster, state: StateFolder, kind: JobKind, line: str
+) -> TimerChange:
+    """Record the one line of this cluster. If that runs the maintenance, it goes on doing so."""
+    earlier = state.read(SCHEDULES).cron_line
+    if kind is JobKind.BACKUP and " upkeep run " in earlier:
+        current = replace(chosen, wanted=read_file(chosen.file)[0])
+        line = cron_text(current, upkeep_job(current, None))
+    note_cron_line(state, line)
+    if job := cron_job(line):
+        note_installation(state, job.kind, job.schedule, cron=True)
+    streams = chosen.wanted.backup is not None and chosen.wanted.backup.stream is not None
+    lacks_recorder = kind is JobKind.UPKEEP and streams
+    return TimerChange(cron_line=line, lacks_recorder=lacks_recorder, earlier_line=earlier)
+
+
+def remove_own(kind: JobKind, state: StateFolder) -> tuple[str, ...]:
+    job = own_job(kind, state)
+    return systemd_timer.remove(job.unit) if job else ()
 
 
 def with_recorder(done: TimerChange, chosen: SelectedCluster, upkeep: Job) -> TimerChange:
     """Install or remove the service for `backup stream`, as the cluster file says."""
     if (job := stream_job(chosen, upkeep)) is None:
-        files = systemd_timer.remove(stream_service(upkeep.cluster))
-        return replace(done, recorder_removed=files)
+        return replace(done, recorder_removed=remove_own(JobKind.STREAM, StateFolder(chosen.state)))
     job, variables = systemd_timer.with_environment(job, os.environ, chosen.wanted)
     return replace(done, recorder=systemd_timer.install(job, variables))
 
@@ -96,22 +117,23 @@ def with_recorder(done: TimerChange, chosen: SelectedCluster, upkeep: Job) -> Ti
 async def remove_timer(
     chosen: SelectedCluster, become_root: Callable[[], None], *, of_backups: bool
 ) -> TimerChange:
-    """That of `backup schedule`, or else that of `upkeep install`."""
-    name = chosen.wanted.name
-    unit = timer_name(name) if of_backups else upkeep_timer(name)
-    end_if_dry(f"Would remove {unit}.timer, or forget its crontab entry.")
-    if is_installed(unit):
+    """Remove that of `backup schedule`, or of `upkeep install`, and expect no more runs."""
+    kind = JobKind.BACKUP if of_backups else JobKind.UPKEEP
+    kinds = (kind,) if of_backups else (JobKind.STREAM, kind)
+    records = StateFolder(chosen.state)
+    titles = [job.title for each in kinds if (job := own_job(each, records))]
+    end_if_dry(f"Would remove {' and '.join(titles) or 'no unit'}, and forget any crontab entry.")
+    if titles:
         become_root()
-    command = "backup schedule" if of_backups else "upkeep install"
-    with locked(StateFolder(chosen.state), command, SystemClock().now()) as state:
+    with locked(records, kind.installer, SystemClock().now()) as state:
         line = state.read(SCHEDULES).cron_line
         if line:
             note_cron_line(state, "")
-        units = (unit,) if of_backups else (stream_service(name), unit)
-        there = units if is_installed(unit) else ()
-        removed = tuple(file for each in there for file in systemd_timer.remove(each))
-        edited = of_backups and await end_schedule_in(
-            chosen.file, chosen.wanted, state, on_members=False
-        )
-    covered_by = upkeep_timer(name) if not removed and is_installed(upkeep_timer(name)) else ""
-    return TimerChange(edited, line, removed=removed, covered_by=covered_by)
+        removed = tuple(file for each in kinds for file in remove_own(each, state))
+        upkeep = own_job(JobKind.UPKEEP, state)
+        if upkeep is None and (line or state.read(TIMER_RUNS).only_backups == of_backups):
+            state.note(TIMER_RUNS, TimerRuns())
+        edited = of_backups and await end_schedule_in(chosen.file, state, on_members=False)
+        other = namesake(kind, chosen.wanted.name, state)
+    covered_by = upkeep.unit if upkeep and not removed else ""
+    return TimerChange(edited, line, removed=removed, covered_by=covered_by, namesake=other)

@@ -18,6 +18,7 @@ from etcdpilot.workflows.change.plan_loop import require_no_refusals
 from etcdpilot.workflows.context.backup_stores import stores_of
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.pki.certificates import renew
+from etcdpilot.workflows.upkeep.heartbeat import read_url
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.upkeep.unattended import MaintainedCluster
@@ -37,6 +38,8 @@ async def check_access(cluster: MaintainedCluster) -> tuple[Proof, ...]:
             found.append(await proof(f"recognise the cluster {where}", "", plan(context)))
     if cluster.wanted.encrypted and cluster.wanted.has_hosts:
         found.append(await proof("read the CA keys", "", read_keys(cluster)))
+    if file := cluster.policy.heartbeat_file:
+        found.append(await proof("read the heartbeat URL", "", asyncio.to_thread(read_url, file)))
     return tuple(found)
 
 

@@ -1,0 +1,60 @@
+"""How this machine sends messages when the cluster file cannot say it.
+
+The note is always in the local directory: only the cluster file leads to a shared state.
+"""
+
+from collections.abc import Callable
+from dataclasses import replace
+from datetime import datetime
+from pathlib import Path
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.notices import NotifySpec
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.record_types import Note
+from etcdpilot.state.store import RecordDirectory
+
+
+@dataclass(frozen=True, slots=True)
+class SentAlarm:
+    """A message that the timer itself does not work."""
+
+    what: str
+    cause: str
+    sent_at: datetime
+
+
+@dataclass(frozen=True, slots=True)
+class NotifyMemory:
+    cluster: str = ""
+    file: str = ""
+    configured: NotifySpec | None = None  # when the file was last valid
+    working: NotifySpec | None = None  # the last that has accepted a message
+    tested: str = ""  # a digest of the settings with which `upkeep install` has sent one
+    alarm: SentAlarm | None = None
+
+
+NOTIFY_MEMORY = Note("notify.json", NotifyMemory, NotifyMemory(), if_damaged=None)
+
+
+def read_memory(root: Path) -> NotifyMemory:
+    if not root.is_dir():
+        return NotifyMemory()
+    return StateFolder(root, RecordDirectory(root)).read(NOTIFY_MEMORY)
+
+
+def amend_memory(root: Path, change: Callable[[NotifyMemory], NotifyMemory]) -> None:
+    StateFolder(root, RecordDirectory(root)).amend(NOTIFY_MEMORY, change)
+
+
+def remember_notify(root: Path, file: Path, wanted: ClusterSpec) -> None:
+    """Note what a valid cluster file says. Without `notify`, everything is forgotten."""
+    way = wanted.upkeep.notify if wanted.upkeep else None
+
+    def changed(memory: NotifyMemory) -> NotifyMemory:
+        if way is None:
+            return NotifyMemory()
+        return replace(memory, cluster=wanted.name, file=str(file.absolute()), configured=way)
+
+    amend_memory(root, changed)

@@ -1,0 +1,311 @@
+"""Examines the timer of a cluster: whether it runs, whose it is, and whether it is up to date.
+
+These findings say nothing about the members. So they are added to a finished diagnosis, and keep no
+change or repair from succeeding.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterator
+from dataclasses import replace
+from datetime import datetime, timedelta
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from etcdpilot import __version__
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import EtcdpilotError, SpecError
+from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.spec.backups import interval_of
+from etcdpilot.model.units import roughly
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import LAST_BACKUP, REHEARSAL, SCHEDULES, TIMER_RUNS, TimerRuns
+from etcdpilot.state.schedules import (
+    InstalledJob,
+    JobKind,
+    cron_job,
+    is_gone,
+    namesake,
+    own_job,
+    own_timer,
+)
+from etcdpilot.workflows.context.cluster_file import read_file
+
+if TYPE_CHECKING:
+    from etcdpilot.model.reports.diagnosis import Diagnosis
+    from etcdpilot.model.spec.cluster import ClusterSpec
+
+TIMER = "timer"
+OVERDUE, CANNOT_START, OUTDATED = "TOOL-020", "TOOL-021", "TOOL-022"
+OF_ANOTHER, UNHEARD = "TOOL-023", "TOOL-024"
+TIMER_CODES = (OVERDUE, CANNOT_START, OUTDATED, OF_ANOTHER, UNHEARD)
+GRACE = timedelta(hours=1)  # for the random delay of a timer, and for the run itself
+DAY = timedelta(days=1)
+AFTER_FAILED_TEST = (
+    "Correct `upkeep.notify`, or what it starts. Each run of the timer repeats the test, and sends "
+    "no heartbeat until it works."
+)
+
+
+@dataclass(frozen=True, slots=True)
+class WatchedTimer:
+    """What is known about the timer of a cluster, which may run on another machine."""
+
+    wanted: ClusterSpec
+    state: StateFolder
+    runs: TimerRuns
+    job: InstalledJob | None  # on this machine
+    cron_line: str  # empty if systemd runs it
+
+    @property
+    def kind(self) -> JobKind:
+        return JobKind.BACKUP if self.runs.only_backups else JobKind.UPKEEP
+
+    @property
+    def backup_interval(self) -> timedelta:
+        return interval_of(self.wanted.backup.schedule) if self.wanted.backup else DAY
+
+    @property
+    def deadline(self) -> datetime | None:
+        """Return when it will have missed two runs. None if no runs are expected."""
+        times = [each for each in (self.runs.installed_at, self.runs.last_run) if each]
+        if not times:
+            return None
+        try:
+            every = interval_of(self.runs.schedule)
+        except ValueError:  # somebody else has scheduled it
+            every = max(DAY, self.backup_interval)
+        return max(times) + 2 * every + GRACE
+
+    @property
+    def is_too_slow(self) -> bool:
+        """Tell whether backups are late, or a certificate gets fewer than two tries."""
+        if self.job is None or not self.job.schedule:
+            return False
+        every, wanted = interval_of(self.job.schedule), self.wanted
+        renews = self.kind is JobKind.UPKEEP and wanted.has_hosts and wanted.encrypted
+        if renews and every > max(wanted.tls.leaf_lifetime / 6, timedelta(minutes=1)):
+            return True
+        return wanted.backup is not None and every > self.backup_interval
+
+    @property
+    def installation(self) -> Command:
+        """Return the command that installs it again, with the choices of the last time."""
+        from etcdpilot.planning.commands.maintenance import default_schedule
+
+        command = Command.recorded(self.kind.installer)
+        is_chosen = self.runs.schedule not in ("hourly", default_schedule(self.wanted))
+        if self.kind is JobKind.UPKEEP and is_chosen and not self.is_too_slow:
+            command = command.option("--every", self.runs.schedule)
+        return command.plus("--cron") if self.cron_line else command
+
+
+def watched_timer(wanted: ClusterSpec, root: Path) -> WatchedTimer:
+    state = StateFolder(root)
+    runs, noted, unit = state.read(TIMER_RUNS), state.read(SCHEDULES), own_timer(state)
+    job = unit or (cron_job(noted.cron_line) if noted.cron_runs else None)
+    if job is not None:
+        runs = replace(runs, only_backups=job.kind is JobKind.BACKUP, schedule=job.schedule)
+        if runs.installed_at is None and runs.last_run is None:
+            runs = replace(runs, last_run=last_work(job.kind, state))
+    elif not (noted.cron_line or runs.state or runs.last_run):  # an unused line was forgotten
+        runs = TimerRuns()
+    if state.places.is_shared and runs.machine != os.uname().nodename:
+        job = unit  # the crontab is that of another machine
+    return WatchedTimer(wanted, state, runs, job, "" if unit else noted.cron_line)
+
+
+def last_work(kind: JobKind, state: StateFolder) -> datetime | None:
+    """Estimate the last run of an earlier release, which did not record its runs."""
+    from etcdpilot.state.upkeep import TASKS
+
+    if kind is JobKind.UPKEEP:
+        return state.read(TASKS).last_run
+    backup = state.read(LAST_BACKUP)
+    return backup.taken_at if backup else None
+
+
+def timer_findings(
+    wanted: ClusterSpec, root: Path, now: datetime, *, by_timer: bool = False
+) -> list[Finding]:
+    """Return them, the worst first. `by_timer`: the timer itself asks, so it does run."""
+    if wanted.is_from_resource:
+        return []
+    timer = watched_timer(wanted, root)
+    if not by_timer and (broken := cannot_start(timer)):
+        return [broken]
+    of_runs = [] if by_timer else [overdue(timer, now), of_another_cluster(timer)]
+    return [each for each in (*of_runs, outdated(timer), *unheard(timer)) if each]
+
+
+def with_timer_findings(
+    diagnosis: Diagnosis, wanted: ClusterSpec, root: Path, *, by_timer: bool = False
+) -> Diagnosis:
+    """Insert them behind the faults of members, and before the missed backups that they explain."""
+    try:
+        added = timer_findings(wanted, root, diagnosis.evidence.now, by_timer=by_timer)
+    except (EtcdpilotError, OSError):  # the diagnosis reports a state that cannot be read
+        return diagnosis
+    findings = list(diagnosis.findings)
+    for new in added:
+        later = (place for place, each in enumerate(findings) if goes_before(new, each))
+        findings.insert(next(later, len(findings)), new)
+    return replace(diagnosis, findings=tuple(findings))
+
+
+def goes_before(new: Finding, other: Finding) -> bool:
+    if new.severity is other.severity:
+        return other.rule == "BAK-001"
+    return new.severity.rank < other.severity.rank
+
+
+def consequence(kind: JobKind) -> str:
+    if kind is JobKind.BACKUP:
+        return "No backups are taken."
+    return "No backups are taken, no certificates are renewed, and no messages are sent."
+
+
+def is_missing(path: str) -> bool:
+    return bool(path) and is_gone(path)
+
+
+def cannot_start(timer: WatchedTimer) -> Finding | None:
+    if (job := timer.job) is None:
+        return None
+    missing = next(filter(is_missing, (job.program, job.file, job.state)), None)
+    if missing is None:
+        return invalid_file(job)
+    what = f"{job.title} cannot work: it names {missing}, which does not exist."
+    remedy = Remedy("Install it again:", timer.installation)
+    return Finding.error(CANNOT_START, TIMER, what, consequence(timer.kind), remedy)
+
+
+def invalid_file(job: InstalledJob) -> Finding | None:
+    """Report a mistake that commands which only look can pass over, and the timer cannot."""
+    try:
+        read_file(Path(job.file))
+    except EtcdpilotError as error:
+        if isinstance(error, SpecError) and error.problems:
+            what = f"{job.title} cannot work: its cluster file is not valid."
+            remedy = Remedy("Correct it:", *map(str, error.problems))
+            return Finding.error(CANNOT_START, TIMER, what, "Every run fails.", remedy)
+    return None
+
+
+def overdue(timer: WatchedTimer, now: datetime) -> Finding | None:
+    runs, job = timer.runs, timer.job
+    if timer.deadline is None or now <= timer.deadline:
+        return None
+    subject = job.title if job else f"The timer on {runs.machine or 'another machine'}"
+    what, why = f"{subject} has never completed a run.", consequence(timer.kind)
+    if runs.last_run:
+        what = f"{subject} is overdue: its last run was {roughly(now - runs.last_run)} ago."
+    if timer.cron_line:
+        steps = Remedy(
+            "Check that cron runs, and that " + Command.shell("crontab -l") + " has the line from:",
+            timer.installation,
+        )
+    else:
+        steps = Remedy("Check it and start it again:", timer.installation)
+    if job and job.unit:
+        steps += "\nIts log: " + Command.shell("sudo journalctl -u {}.service", job.unit)
+    removal = Command.recorded(timer.kind.installer).plus("--remove")
+    remedy = Remedy(steps, "If it was stopped on purpose: " + removal)
+    was_only_printed = bool(timer.cron_line) and runs.last_run is None
+    severity = Severity.WARNING if was_only_printed else Severity.ERROR
+    return Finding(OVERDUE, severity, TIMER, what, why, remedy)
+
+
+def of_another_cluster(timer: WatchedTimer) -> Finding | None:
+    """Report a timer that only seems to maintain this cluster."""
+    state, job = timer.state, timer.job
+    if job is not None and job.names(state.root):
+        return None
+    if timer.deadline and (state.places.is_shared or not timer.runs.state):
+        return None  # another checkout or another scheduler does the work
+    others = (namesake(x, timer.wanted.name, state) for x in (JobKind.UPKEEP, JobKind.BACKUP))
+    other = job or next(filter(None, others), None)
+    if other is None or not other.state:
+        return None
+    what = f"{other.title} belongs to another state directory: {other.state}"
+    why = "It does nothing for this cluster."
+    if state.read(REHEARSAL):
+        return Finding(OF_ANOTHER, Severity.INFO, TIMER, what, why, "A rehearsal needs no timer.")
+    remedy = Remedy("Give this cluster its own timer. The other one stays:", timer.installation)
+    return Finding.warning(OF_ANOTHER, TIMER, what, why, remedy)
+
+
+def about_namesake(job: InstalledJob) -> Remedy:
+    """Explain a unit that an installation or a removal has left alone."""
+    text = f"{job.title} belongs to {job.state or 'something else'}, and stays as it is."
+    if not is_missing(job.state):
+        return Remedy(text)
+    stop = Command.shell("sudo systemctl disable --now {}", job.title)
+    return Remedy(text, "That directory does not exist. If it is gone for good:", stop)
+
+
+def outdated(timer: WatchedTimer) -> Finding | None:
+    if timer.job is None:
+        return None
+    reasons = list(differences(timer, timer.job))
+    if not reasons:
+        return None
+    remedy = Remedy("Install it again:", timer.installation)
+    what = f"{timer.job.title} is outdated."
+    return Finding.warning(OUTDATED, TIMER, what, "\n".join(reasons), remedy)
+
+
+def differences(timer: WatchedTimer, job: InstalledJob) -> Iterator[str]:
+    """Say what the installed timer cannot do. Other edits of its units are the user's choice."""
+    from etcdpilot.rendering.schedule import MESSENGER_CHECKSUM, checksum_of
+    from etcdpilot.workflows.context.timer_folders import closed_folders
+
+    wanted = timer.wanted
+    if timer.is_too_slow:
+        yield f"Its schedule ({job.schedule}) is too slow for the backups or certificates of the cluster file."
+    if timer.runs.release not in ("", __version__) and not is_this_program(job.program):
+        yield f"It runs {job.program}, which is release {timer.runs.release}. This is {__version__}."
+    for folder in closed_folders(job, wanted, timer.state.root):
+        yield f"It cannot write to {folder}."
+    if job.kind is not JobKind.UPKEEP or not job.unit:
+        return
+    command = wanted.upkeep.notify.command if wanted.upkeep and wanted.upkeep.notify else ""
+    if command and f"{MESSENGER_CHECKSUM}={checksum_of(command)}" not in job.environment:
+        yield "`upkeep.notify.command` was not tested, and runs in a sandbox in which local mail fails."
+    yield from recorder_differences(timer)
+
+
+def recorder_differences(timer: WatchedTimer) -> Iterator[str]:
+    from etcdpilot.workflows.context.timer_folders import closed_folders
+
+    wanted, recorder = timer.wanted, own_job(JobKind.STREAM, timer.state)
+    is_wanted = wanted.backup is not None and wanted.backup.stream is not None
+    if recorder is None:
+        if is_wanted:
+            yield "The cluster file has `backup.stream`, but its service is not installed."
+    elif not is_wanted:
+        yield f"The cluster file has no `backup.stream`, but {recorder.title} is installed."
+    else:
+        for path in filter(is_missing, (recorder.program, recorder.file, recorder.state)):
+            yield f"{recorder.title} names {path}, which does not exist."
+        for folder in closed_folders(recorder, wanted, timer.state.root):
+            yield f"{recorder.title} cannot write to {folder}."
+
+
+def is_this_program(program: str) -> bool:
+    own = (sys.executable, sys.argv[0], Path(sys.executable).with_name("etcdpilot"))
+    return os.path.realpath(program) in map(os.path.realpath, own)
+
+
+def unheard(timer: WatchedTimer) -> Iterator[Finding]:
+    policy, runs = timer.wanted.upkeep, timer.runs
+    if policy and policy.notify and runs.test_failure:
+        what = "The timer could not send its test message."
+        yield Finding.warning(UNHEARD, "notify", what, runs.test_failure, AFTER_FAILED_TEST)
+    if policy and policy.heartbeat_file and runs.heartbeat_failure:
+        what = "The timer could not send its last heartbeat."
+        remedy = "Check the URL in `upkeep.heartbeat-file`, and that this machine reaches it."
+        yield Finding.warning(UNHEARD, "heartbeat", what, runs.heartbeat_failure, remedy)

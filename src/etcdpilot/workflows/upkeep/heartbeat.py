@@ -1,0 +1,77 @@
+"""Tells a dead man's switch that the timer works. Its URL is a secret: no error repeats it."""
+
+import asyncio
+import http.client
+import re
+import urllib.error
+import urllib.request
+from base64 import b64encode
+from pathlib import Path
+from urllib.parse import unquote, urlsplit
+
+from etcdpilot import __version__
+from etcdpilot.files.permissions import require_private
+from etcdpilot.files.user_files import read_text
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.inputs import HEARTBEAT
+
+SECONDS = 10
+PAUSES = (0, 1, 4)  # before each try
+
+
+async def send_heartbeat(file: str) -> None:
+    """Request the URL in this file. SpecError if all tries fail."""
+    url = read_url(file)
+    for pause in PAUSES:
+        await asyncio.sleep(pause)
+        try:
+            return await asyncio.to_thread(request_url, url)
+        except (OSError, ValueError, http.client.HTTPException) as error:
+            why = reason_of(error)
+    raise SpecError("The heartbeat URL could not be requested.", why=why)
+
+
+def read_url(file: str) -> str:
+    """Return the one line that is neither empty nor a comment. SpecError if that is no URL."""
+    lines = [line.strip() for line in read_text(Path(file), HEARTBEAT).splitlines()]
+    require_private(Path(file), HEARTBEAT.noun)
+    url = "\n".join(line for line in lines if line and not line.startswith("#"))
+    if not is_url(url):
+        raise SpecError(
+            f"{file} does not contain a heartbeat URL.",
+            remedy="Write one line into it, which begins with https:// or http:// and has no spaces.",
+        )
+    return url
+
+
+def is_url(text: str) -> bool:
+    try:
+        parts = urlsplit(text)
+        return bool(re.fullmatch(r"https?://[!-~]+", text) and parts.hostname and parts.port != 0)
+    except ValueError:
+        return False
+
+
+def request_url(url: str) -> None:
+    """Send a GET. A user and a password in the URL become basic authentication."""
+    parts = urlsplit(url)
+    login, _, host = parts.netloc.rpartition("@")
+    headers = {"User-Agent": f"etcdpilot/{__version__}"}
+    request = urllib.request.Request(parts._replace(netloc=host).geturl(), headers=headers)
+    if login:
+        pair = unquote(f"{parts.username}:{parts.password or ''}").encode()
+        request.add_unredirected_header("Authorization", f"Basic {b64encode(pair).decode()}")
+    urllib.request.build_opener().open(request, timeout=SECONDS).close()
+
+
+def reason_of(error: Exception) -> str:
+    """Describe it without what the server has sent, which may repeat the URL."""
+    if isinstance(error, urllib.error.HTTPError):
+        error.close()
+        return f"The server answered with HTTP status {error.code}."
+    cause = error.reason if isinstance(error, urllib.error.URLError) else error
+    if isinstance(cause, TimeoutError):
+        return f"The server did not answer within {SECONDS} s."
+    if isinstance(cause, OSError) and cause.strerror:
+        return f"{cause.strerror}."
+    return "The server or the proxy gave no valid answer."
