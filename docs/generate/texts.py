@@ -47,7 +47,8 @@ VARIABLES = {
     "AWS_REGION": "Region of the bucket. `backup.region` overrides it.",
     "AWS_DEFAULT_REGION": "See `AWS_REGION`.",
     "AWS_CA_BUNDLE": "CA certificate of the S3 store. `backup.ca-file` overrides it.",
-    "AWS_VIRTUAL_HOSTED_STYLE_REQUEST": "`true`: the name of the bucket is part of the host name.",
+    "AWS_VIRTUAL_HOSTED_STYLE_REQUEST": "`true`: the name of the bucket is part of the host name. It is put before "
+    "that of an endpoint, unless it is there already. With an IP address or `localhost`, it stays in the path.",
     "AWS_CHECKSUM_ALGORITHM": "`SHA256`: always send checksums. By default, only a bucket that demands them gets them.",
     "AWS_SERVER_SIDE_ENCRYPTION": "Such as `aws:kms`, for buckets whose policy demands it.",
     "AWS_SSE_KMS_KEY_ID": "See `AWS_SERVER_SIDE_ENCRYPTION`.",

@@ -7,7 +7,7 @@ import hashlib
 import json
 import re
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -36,6 +36,7 @@ class CloudMock:
     logins: list[str] = field(default_factory=list)
     role_requests: int = 0
     throttled: int = 0  # so many of the next writes are refused
+    busy: Callable[[str], Answer | None] = lambda request: None  # gets `METHOD PATH`
     one_at_a_time: threading.Lock = field(default_factory=threading.Lock)
 
     @property
@@ -102,7 +103,8 @@ class CloudHandler(BaseHTTPRequestHandler):
                 f"{self.headers['Authorization']} {self.headers['x-amz-security-token']}"
             )
             with self.mock.one_at_a_time:
-                status, body, headers = self.mock.failure or self.in_bucket(name)
+                failure = self.mock.failure or self.mock.busy(f"{self.command} {self.path}")
+                status, body, headers = failure or self.in_bucket(name)
         self.send_response(status)
         for header, value in ({"Content-Length": str(len(body))} | headers).items():
             self.send_header(header, value)

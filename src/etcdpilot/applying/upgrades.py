@@ -37,6 +37,7 @@ from etcdpilot.model.steps.steps import SaveSnapshot
 from etcdpilot.observing.clock import until
 from etcdpilot.observing.members.member_status import ask, ask_only
 from etcdpilot.state.last_backup import note_backup
+from etcdpilot.state.store_patience import store_patience
 
 PATIENCE = 60.0
 SETTLED_SECONDS = 15.0  # etcd checks the releases of all members every five seconds
@@ -45,6 +46,11 @@ SETTLED_SECONDS = 15.0  # etcd checks the releases of all members every five sec
 async def save_snapshot(step: SaveSnapshot, context: StepContext) -> None:
     """It is the first step of an upgrade, so the previous upgrade must be complete by then."""
     await cluster_version_reached(context)
+    with store_patience(waits=not step.is_urgent):
+        await save_in_any_store(step, context)
+
+
+async def save_in_any_store(step: SaveSnapshot, context: StepContext) -> None:
     name = await choose_source(context.connection)
     connection, wanted = context.connection, context.wanted
     v2 = v2_exporter(connection, wanted, context.hosts)

@@ -13,9 +13,9 @@ from typing import Any
 
 from etcdpilot.backups.object_store import ObjectStore
 from etcdpilot.backups.providers import AMAZON, CredentialSource
-from etcdpilot.backups.store_failures import PASSING, StoreTrouble, judge
+from etcdpilot.backups.store_failures import BUSY, PASSING, StoreTrouble, judge
 from etcdpilot.libs.request_log import traced
-from etcdpilot.model.store_errors import StoreSilent, WriteConflict
+from etcdpilot.model.store_errors import StoreBusy, StoreSilent, WriteConflict
 from etcdpilot.state.shelf import LARGEST, ShelfFile
 
 # Well below the life of the locks, which are not renewed while a request blocks.
@@ -89,7 +89,8 @@ class BucketShelf(ObjectStore):
             what = f"Could not {doing} in {self.url}."
             if trouble in PASSING:
                 remedy = "Run this again when the store answers."
-                raise StoreSilent(self.url, what, why=reason, remedy=remedy) from None
+                failure = StoreBusy if trouble in BUSY else StoreSilent
+                raise failure(self.url, what, why=reason, remedy=remedy) from None
             raise self._failure(what, trouble, reason) from None
 
 

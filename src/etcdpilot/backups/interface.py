@@ -3,10 +3,10 @@ overwritten."""
 
 from __future__ import annotations
 
-import asyncio
 import copy
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
 from time import monotonic
@@ -14,6 +14,7 @@ from typing import Protocol, TypeVar
 
 from etcdpilot.backups.keyring import Keyring
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, NamedRefusal, SpecError
+from etcdpilot.state.store_patience import store_deadline
 
 # Valid on every file system; not an option, a hidden file or a parent directory.
 PART = r"[A-Za-z0-9][A-Za-z0-9._-]{0,199}"
@@ -198,8 +199,9 @@ class StorePair:
 
     async def _ask(self, store: SnapshotStore, read: Reader[Result]) -> Result:
         is_limited = self.for_recorder and store is not self.stores[0]
+        deadline = store_deadline(RECORDER_SECONDS, waits=False) if is_limited else nullcontext()
         try:
-            async with asyncio.timeout(RECORDER_SECONDS if is_limited else None):
+            async with deadline:
                 return await read(store)
         except TimeoutError:
             raise StoreFailed(store.url, f"{store.url} does not answer.") from None

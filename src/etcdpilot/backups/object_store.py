@@ -10,12 +10,13 @@ import asyncio
 import os
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from functools import cached_property
 from pathlib import Path
-from typing import Any, assert_never
+from typing import Any, TypeVar
+from urllib.parse import urlsplit
 
 from etcdpilot.backups.interface import (
     CHUNK,
@@ -36,15 +37,25 @@ from etcdpilot.backups.providers import (
     ObjectStoreOptions,
     Provider,
     StoreAccess,
+    checked_access,
 )
-from etcdpilot.backups.store_failures import PASSING, StoreTrouble, judge
+from etcdpilot.backups.store_failures import (
+    BUSY,
+    OF_ALL_REQUESTS,
+    PASSING,
+    VAGUE,
+    StoreTrouble,
+    judge,
+)
 from etcdpilot.files.pem_files import read_pem
 from etcdpilot.model.errors import EtcdpilotError, MissingExtra, SpecError
+from etcdpilot.state.store_patience import BusyWait
 
 # S3 allows 10,000 parts, so a file can have 80 GiB. Four parts at once need 32 MiB of memory.
 PART_BYTES = 8 << 20
 PARTS_AT_ONCE = 4
-RETRIES = 3
+RETRIES = 3  # by obstore, within half a second; `BusyWait` decides on later ones
+PART_PAUSE = timedelta(seconds=2)  # between the attempts of a request of an upload
 CONNECT_WITHIN = timedelta(seconds=5)
 ONE_REQUEST_WITHIN = timedelta(seconds=120)  # four parts at once over a line of 2.3 Mbit/s
 # obstore does not tell how much of a part was sent. So on slower lines, the smallest parts that S3
@@ -59,6 +70,8 @@ PAUSE_SECONDS = 0.5  # before the next connection
 # A metadata service answers at once. Users who have only forgotten their keys wait this long.
 MACHINE_ROLE_WITHIN = timedelta(seconds=3)
 NAMED_ROLE_WITHIN = timedelta(seconds=20)
+
+Answer = TypeVar("Answer")
 
 
 @dataclass(slots=True)
@@ -99,18 +112,18 @@ class ObjectStore(SnapshotStore):
         self._errors = (self._obstore.exceptions.BaseError, OSError)
         self._options = options or ObjectStoreOptions()
         self._connections: dict[tuple[timedelta, int, bool], Any] = {}
-        self._has_credentials = False
+        self._has_credentials = self._has_answered = False
         # Learnt from refusals, because some stores reject the headers that others demand.
         self._sends_checksums = False
         self.writes_conditionally = True
 
     @cached_property
     def access(self) -> StoreAccess:
-        return self.provider.access(self._options, os.environ)
+        return checked_access(self.provider, self.bucket, self._options, os.environ)
 
     @property
     def _store(self) -> Any:
-        return self._connect(ONE_REQUEST_WITHIN)
+        return self._connect(ONE_REQUEST_WITHIN, RETRIES)
 
     @property
     def url(self) -> str:
@@ -160,13 +173,53 @@ class ObjectStore(SnapshotStore):
             )
 
     async def _put(self, name: str, content: bytes, mode: str) -> None:
-        await self._write(lambda: self._obstore.put_async(self._store, name, content, mode=mode))
+        def attempt() -> Any:
+            return self._obstore.put_async(self._store, name, content, mode=mode)
+
+        await self._write(lambda: self._patiently(attempt))
 
     async def _upload(
         self, limit: timedelta, name: str, path: Path, part: int, at_once: int
     ) -> None:
+        """Let obstore wait for a busy store: it can repeat one part, and we only the whole file."""
+        wait = self._busy_wait()
+        retries = max(RETRIES, round(wait.seconds / PART_PAUSE.total_seconds()))
         how = {"chunk_size": part, "max_concurrency": at_once, "use_multipart": True}
-        await self._write(lambda: self._obstore.put_async(self._connect(limit), name, path, **how))
+
+        def attempt() -> Any:
+            return self._obstore.put_async(self._connect(limit, retries), name, path, **how)
+
+        try:
+            await self._write(attempt)
+        except self._errors as error:
+            if judge(error)[0] in BUSY:
+                wait.give_up()
+            raise
+
+    def _busy_wait(self) -> BusyWait:
+        return BusyWait(self.url, self.access.endpoint)
+
+    async def _patiently(self, attempt: Callable[[], Awaitable[Answer]]) -> Answer:
+        """Repeat a request while the store is busy."""
+        wait = self._busy_wait()
+        while True:
+            try:
+                answer = await attempt()
+            except self._errors as error:
+                trouble = judge(error)[0]
+                self._has_answered |= trouble in (*BUSY, StoreTrouble.NOT_THERE)
+                # One that has never answered is off or lost, and the second store should take over.
+                restarts = trouble is StoreTrouble.NOT_LISTENING and self._has_answered
+                pause = wait.next_pause() if trouble in BUSY or restarts else None
+                if pause is None:
+                    raise
+                await asyncio.sleep(pause)
+            else:
+                self._has_answered = True
+                return answer
+
+    async def _head(self, name: str) -> Any:
+        return await self._patiently(lambda: self._obstore.head_async(self._store, name))
 
     async def _write(self, attempt: Callable[[], Awaitable[object]]) -> None:
         had_checksums = self._sends_checksums
@@ -207,9 +260,17 @@ class ObjectStore(SnapshotStore):
         options: dict[str, Any] = {"if_match": download.etag} if download.etag else {}
         if download.done:
             options["range"] = {"offset": download.done}
-        async with asyncio.timeout(download.seconds_left):
-            store = self._connect(DOWNLOAD_WITHIN)
-            answer = await self._obstore.get_async(store, download.name, options=options)
+
+        async def request() -> Any:
+            async with asyncio.timeout(download.seconds_left):
+                store = self._connect(DOWNLOAD_WITHIN, RETRIES)
+                return await self._obstore.get_async(store, download.name, options=options)
+
+        async def first_request() -> Any:
+            download.note_progress(0)  # waiting for a busy store is not a stall
+            return await request()
+
+        answer = await (self._patiently(first_request) if download.size is None else request())
         download.size, download.etag = int(answer.meta["size"]), answer.meta["e_tag"]
         pieces = aiter(answer.stream(min_chunk_size=1))
         while True:
@@ -233,10 +294,15 @@ class ObjectStore(SnapshotStore):
 
     async def list(self, prefix: str = "") -> tuple[StoredFile, ...]:
         folder = prefix.rpartition("/")[0]
-        found: list[StoredFile] = []
-        async with self._failures("list the files"):
+
+        async def listing() -> tuple[StoredFile, ...]:
+            files = []
             async for batch in self._obstore.list(self._store, folder or None):
-                found += [StoredFile(entry["path"], entry["size"]) for entry in batch]
+                files += [StoredFile(entry["path"], entry["size"]) for entry in batch]
+            return tuple(files)
+
+        async with self._failures("list the files"):
+            found = await self._patiently(listing)
         matching = (each for each in found if each.name.startswith(prefix))
         return tuple(sorted(matching, key=lambda each: each.name))
 
@@ -244,8 +310,9 @@ class ObjectStore(SnapshotStore):
         await self.guard.require_present(self, writes=True)
         async with self._failures(f"delete {require_name(name)}"):
             # Deleting a missing file is not an error in S3.
-            await self._obstore.head_async(self._store, name)
-            await self._obstore.delete_async(self._store, name)
+            await self._head(name)
+            with suppress(FileNotFoundError):  # an attempt whose answer was lost has deleted it
+                await self._patiently(lambda: self._obstore.delete_async(self._store, name))
 
     async def protection(self, name: str) -> Protection:
         """Google and Azure do not say it in advance, but refuse the deletion."""
@@ -254,16 +321,18 @@ class ObjectStore(SnapshotStore):
         from etcdpilot.backups.object_lock import lock_of
 
         async with self._failures(f"read {require_name(name)}"):
-            if (await self._obstore.head_async(self._store, name))["version"] in (None, "null"):
+            if (await self._head(name))["version"] in (None, "null"):
                 return Protection()  # Object Lock needs versions
             signed = await self._obstore.sign_async(self._store, "HEAD", name, timedelta(minutes=5))
-            lock = await asyncio.to_thread(lock_of, signed, self._authorities, datetime.now(UTC))
+            lock = await self._patiently(
+                lambda: asyncio.to_thread(lock_of, signed, self._authorities, datetime.now(UTC))
+            )
         return Protection(lock, keeps_versions=True)
 
     async def require_usable(self) -> None:
         await self.guard.require_present(self, writes=True)
         async with self._failures("list the files"):
-            await self._look(self._store)
+            await self._patiently(lambda: self._look(self._store))
         await self.guard.remember(self)
 
     async def require_credentials(self) -> None:
@@ -304,7 +373,7 @@ class ObjectStore(SnapshotStore):
 
     async def _is_there(self, name: str) -> bool:
         try:
-            await self._obstore.head_async(self._store, name)
+            await self._head(name)
         except FileNotFoundError:
             return False
         return True
@@ -314,7 +383,7 @@ class ObjectStore(SnapshotStore):
         file = self._options.ca_file or self.access.ca_file
         return read_pem(file) if file else None
 
-    def _connect(self, limit: timedelta, retries: int = RETRIES) -> Any:
+    def _connect(self, limit: timedelta, retries: int) -> Any:
         """`limit`: for each request. One that breaks is repeated, one that reaches it is not."""
         key = (limit, retries, self._sends_checksums)
         if key not in self._connections:
@@ -328,6 +397,9 @@ class ObjectStore(SnapshotStore):
         if self._authorities:
             client["root_certificate"] = self._authorities
         checksums = {"checksum_algorithm": "SHA256"} if self._sends_checksums else {}
+        retrying: dict[str, Any] = {"max_retries": retries, "retry_timeout": limit}
+        if retries > RETRIES:  # of an upload
+            retrying["backoff"] = {"init_backoff": PART_PAUSE, "max_backoff": PART_PAUSE, "base": 2}
         _require_web_address(self.access.endpoint, self.url)
         try:
             return getattr(self._obstore.store, self.provider.store_class)(
@@ -335,7 +407,7 @@ class ObjectStore(SnapshotStore):
                 prefix=self.prefix or None,
                 config=self.access.config | checksums,
                 client_options=client,
-                retry_config={"max_retries": retries, "retry_timeout": limit},
+                retry_config=retrying,
                 **self.access.arguments,
             )
         except (*self._errors, ValueError) as error:
@@ -350,24 +422,26 @@ class ObjectStore(SnapshotStore):
             yield
         except self._errors as error:
             trouble, reason = judge(error)
-            if trouble is StoreTrouble.REFUSED and await self._has_no_bucket():
-                trouble = StoreTrouble.NO_BUCKET
+            if trouble in VAGUE:
+                trouble, reason = await self._cause_by_listing() or (trouble, reason)
             raise self._failure(f"Could not {doing} in {self.url}.", trouble, reason) from None
 
-    async def _has_no_bucket(self) -> bool:
-        """Some servers deny access when the bucket does not exist."""
+    async def _cause_by_listing(self) -> tuple[StoreTrouble, str] | None:
+        """Ask for a listing, whose refusal has a code, and return it if it explains others."""
         try:
             await self._look(self._store)
         except self._errors as error:
-            return judge(error)[0] is StoreTrouble.NO_BUCKET
-        return False
+            trouble, reason = judge(error)
+            if trouble in OF_ALL_REQUESTS:
+                return trouble, reason
+        return None
 
     async def _look(self, store: Any) -> None:
         async for _ in self._obstore.list(store, chunk_size=1):
             break
 
     def _failure(self, what: str, trouble: StoreTrouble, reason: str) -> EtcdpilotError:
-        bucket, remedy = f"{self.provider.bucket_word} {self.bucket}", REACHABLE
+        bucket = f"{self.provider.bucket_word} {self.bucket}"
         match trouble:
             case StoreTrouble.TAKEN:
                 why = "The name is already used, and existing backups are never overwritten."
@@ -389,14 +463,9 @@ class ObjectStore(SnapshotStore):
                 reason, remedy = f"The {bucket} is in another region: {reason}", REGION
             case StoreTrouble.CHANGED:
                 reason, remedy = "The file was replaced while it was read.", "Run this again."
-            case StoreTrouble.TOO_SLOW:
-                reason = f"The store does not answer, or the transfer has stalled: {reason}"
-            case StoreTrouble.NEEDS_CHECKSUM | StoreTrouble.NOT_IMPLEMENTED:
-                reason, remedy = f"The store does not accept the request: {reason}", ""
-            case StoreTrouble.THROTTLED | StoreTrouble.OTHER:
-                pass
             case _:
-                assert_never(trouble)
+                lead, remedy = EXPLANATIONS.get(trouble, ("", REACHABLE))
+                reason = lead + reason
         return StoreFailed(self.url, what, why=reason, remedy=remedy)
 
 
@@ -404,17 +473,47 @@ KEYS = "Check the access key and its secret. They need"
 ROLE = "No keys are set, so a role was used. It needs"
 PERMISSIONS = "permission to list, read, write and delete files in"
 REGION = "Set `region` beside `store` in the cluster file, or set AWS_REGION."
+SETTINGS = "Check the URL of the store, its endpoint, its region and its credentials."
 CONNECTION = "Check the store and the connection to it, then run this again."
 REACHABLE = "Run this again when the store answers. Incomplete files do not count as backups."
+NOT_ACCEPTED = "The store does not accept the request: "
+# What stands before the store's own words, and the remedy.
+EXPLANATIONS = {
+    StoreTrouble.TOO_SLOW: ("The store does not answer, or the transfer has stalled: ", REACHABLE),
+    StoreTrouble.THROTTLED: ("The store is busy: ", REACHABLE),
+    StoreTrouble.UNAVAILABLE: ("The store is busy or unavailable: ", REACHABLE),
+    StoreTrouble.NEEDS_CHECKSUM: (NOT_ACCEPTED, ""),
+    StoreTrouble.NOT_IMPLEMENTED: (NOT_ACCEPTED, ""),
+    StoreTrouble.BAD_REQUEST: (NOT_ACCEPTED, SETTINGS),
+    StoreTrouble.WRONG_CLOCK: (
+        "The clocks of this machine and the store differ: ",
+        "Synchronize this machine's clock with NTP, or else that of the store.",
+    ),
+    StoreTrouble.EXPIRED: (
+        "The temporary credentials have expired: ",
+        "Renew them. A timer needs a role, or keys that do not expire.",
+    ),
+    StoreTrouble.FULL: ("The store is full: ", "Free space there, or raise its quota."),
+}
 
 
 def _require_web_address(endpoint: str, url: str) -> None:
     scheme, _, rest = endpoint.partition("://")
-    if endpoint and (scheme.lower() not in ("http", "https") or not rest or " " in rest):
+    if endpoint and (scheme.lower() not in ("http", "https") or not _is_address(rest)):
         raise SpecError(
             f"The endpoint of {url} is not a URL: {endpoint.rpartition('@')[2]!r}.",
             remedy="Write it as https://HOST:PORT, in the cluster file or in the variable that sets it.",
         )
+
+
+def _is_address(text: str) -> bool:
+    """Check what follows the scheme, because obstore crashes with an invalid URL."""
+    try:
+        parts = urlsplit(f"//{text}")
+        has_host = bool(parts.hostname) and parts.port != 0
+    except ValueError:
+        return False
+    return has_host and text.isascii() and set(text).isdisjoint(' "<>\\^`{|}')
 
 
 def _obstore() -> Any:

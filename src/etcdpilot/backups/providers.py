@@ -5,13 +5,16 @@ from __future__ import annotations
 
 import configparser
 import json
+import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
 from enum import Enum
 from pathlib import Path
 from typing import Any
+from urllib.parse import urlsplit
 
 from etcdpilot.files.misplaced_secrets import require_paths_in
+from etcdpilot.model.addresses import is_address
 from etcdpilot.model.errors import SpecError
 
 Environment = Mapping[str, str]
@@ -65,6 +68,50 @@ class Provider:
     parse_credentials: Callable[[str], ObjectStoreOptions]
 
 
+# These become parts of URLs. All others only have to fit into a header.
+NAMES = ("region", "account_name", "bucket")
+
+
+def checked_access(
+    provider: Provider, bucket: str, options: ObjectStoreOptions, environment: Environment
+) -> StoreAccess:
+    """Return the settings for this bucket. Raise SpecError for one that cannot be sent.
+
+    White space around a variable is dropped: a secret from `echo` or a file ends with a line break.
+    """
+    stripped = {name: value.strip() for name, value in environment.items()}
+    access = provider.access(options, stripped)
+    for key, value in (access.config | {"bucket": bucket}).items():
+        forbidden = r"[^A-Za-z0-9_.:$-]" if key in NAMES else r"[\x00-\x1f\x7f]"
+        if isinstance(value, str) and key != "service_account_key" and re.search(forbidden, value):
+            variables = (
+                x for x in provider.secrets + provider.settings if stripped.get(x) == value
+            )
+            name = next(variables, f"The {key.replace('_', ' ')} of the store")
+            raise SpecError(
+                f"{name} contains a line break, or another character that it cannot have.",
+                remedy="Set it again, to the value alone.",
+            )
+    is_virtual = stripped.get(VIRTUAL_HOSTS, "").lower() in ("true", "1", "on", "yes", "y")
+    if provider is AMAZON and is_virtual and access.endpoint:
+        return replace(access, config=access.config | _virtual_host(access.endpoint, bucket))
+    return access
+
+
+def _virtual_host(endpoint: str, bucket: str) -> dict[str, Any]:
+    """Put the bucket before the host name, as the AWS tools do. obstore expects it to be there."""
+    try:
+        parts = urlsplit(endpoint)
+    except ValueError:  # connecting reports it
+        return {}
+    host = parts.hostname or ""
+    if f"{host}.".startswith(f"{bucket}.") or bucket in parts.path.split("/"):
+        return {}
+    if host == "localhost" or is_address(host):  # they have no subdomains
+        return {"virtual_hosted_style_request": False}
+    return {"aws_endpoint_url_s3": endpoint.replace("://", f"://{bucket}.", 1)}
+
+
 def _first_set(environment: Environment, *names: str) -> str:
     return next((environment[name] for name in names if environment.get(name)), "")
 
@@ -74,11 +121,19 @@ def _given(**config: Any) -> dict[str, Any]:
 
 
 KEY_ID, SECRET_KEY = "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"
+VIRTUAL_HOSTS = "AWS_VIRTUAL_HOSTED_STYLE_REQUEST"
 
 
 def _amazon_access(options: ObjectStoreOptions, environment: Environment) -> StoreAccess:
     token_files = ("AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")
     require_paths_in(environment, ("AWS_CA_BUNDLE", *token_files))
+    if not options.access_key_id and environment.get(KEY_ID) and environment.get(SECRET_KEY):
+        options = replace(
+            options,
+            access_key_id=environment[KEY_ID],
+            secret_access_key=environment[SECRET_KEY],
+            session_token=environment.get("AWS_SESSION_TOKEN", ""),
+        )
     endpoint = options.endpoint or _first_set(
         environment, "AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"
     )
@@ -113,7 +168,7 @@ def _amazon_source(
     def are_set(*names: str) -> bool:
         return all(environment.get(name) for name in names)
 
-    if options.access_key_id or are_set(KEY_ID, SECRET_KEY):
+    if options.access_key_id:
         return CredentialSource.KEYS, ""
     if KEY_ID in environment or SECRET_KEY in environment:
         missing = SECRET_KEY if are_set(KEY_ID) else KEY_ID
@@ -151,7 +206,11 @@ GOOGLE_FILES = ("GOOGLE_APPLICATION_CREDENTIALS", "GOOGLE_SERVICE_ACCOUNT")
 def _google_access(options: ObjectStoreOptions, environment: Environment) -> StoreAccess:
     require_paths_in(environment, GOOGLE_FILES)
     endpoint = (options.endpoint or environment.get("GOOGLE_BASE_URL", "")).rstrip("/")
-    config = _given(base_url=endpoint, service_account_key=options.service_account)
+    config = _given(
+        base_url=endpoint,
+        service_account_key=options.service_account,
+        bearer_token=environment.get("GOOGLE_BEARER_TOKEN"),
+    )
     has_keys = options.service_account or _first_set(environment, *GOOGLE_KEYS, *GOOGLE_FILES)
     source = CredentialSource.KEYS if has_keys else CredentialSource.MACHINE_ROLE
     return StoreAccess(config, endpoint, source)
@@ -189,7 +248,8 @@ def _azure_access(options: ObjectStoreOptions, environment: Environment) -> Stor
         account_name=account,
         endpoint=endpoint,
         account_key=key,
-        sas_key=signature,
+        sas_key=signature or environment.get("AZURE_STORAGE_SAS_TOKEN"),
+        client_secret=environment.get("AZURE_CLIENT_SECRET"),
         credential_type="access_key" if key else "sas_token" if signature else "",
     )
     source = CredentialSource.MACHINE_ROLE
@@ -239,7 +299,7 @@ AMAZON = Provider(
     (KEY_ID, SECRET_KEY, "AWS_SESSION_TOKEN"),
     (
         *("AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT", "AWS_CA_BUNDLE"),
-        *("AWS_REGION", "AWS_DEFAULT_REGION", "AWS_VIRTUAL_HOSTED_STYLE_REQUEST"),
+        *("AWS_REGION", "AWS_DEFAULT_REGION", VIRTUAL_HOSTS),
         *("AWS_CHECKSUM_ALGORITHM", "AWS_SERVER_SIDE_ENCRYPTION", "AWS_SSE_KMS_KEY_ID"),
         *("AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN", "AWS_ROLE_SESSION_NAME"),
         *("AWS_STS_ENDPOINT", "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"),

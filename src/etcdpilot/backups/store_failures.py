@@ -18,15 +18,40 @@ class StoreTrouble(Enum):
     NOT_IMPLEMENTED = "not implemented"
     TOO_SLOW = "too slow"
     THROTTLED = "throttled"  # Google allows one write of an object each second
-    OTHER = "other"  # mostly: no connection
+    UNAVAILABLE = "unavailable"  # the store or its gateway answers with an error of its own
+    DROPPED = "dropped"  # it accepts the connection, and ends it without an answer
+    NOT_LISTENING = "not listening"
+    WRONG_CLOCK = "wrong clock"
+    EXPIRED = "expired"  # temporary credentials
+    FULL = "full"
+    BAD_REQUEST = "bad request"
+    OTHER = "other"  # such as an unknown host name or certificate
 
 
-PASSING = (StoreTrouble.TOO_SLOW, StoreTrouble.THROTTLED, StoreTrouble.OTHER)
+BUSY = (StoreTrouble.THROTTLED, StoreTrouble.UNAVAILABLE, StoreTrouble.DROPPED)
+PASSING = (*BUSY, StoreTrouble.NOT_LISTENING, StoreTrouble.TOO_SLOW, StoreTrouble.OTHER)
+# The answer to HEAD has no body, and some servers deny access to a bucket that does not exist.
+VAGUE = (StoreTrouble.REFUSED, StoreTrouble.BAD_REQUEST)
+OF_ALL_REQUESTS = (
+    StoreTrouble.NO_BUCKET,
+    StoreTrouble.OTHER_REGION,
+    StoreTrouble.WRONG_CLOCK,
+    StoreTrouble.EXPIRED,
+)
 
 BY_CODE = {
     **dict.fromkeys(("NoSuchBucket", "ContainerNotFound"), StoreTrouble.NO_BUCKET),
     **dict.fromkeys(
-        ("PermanentRedirect", "AuthorizationHeaderMalformed"), StoreTrouble.OTHER_REGION
+        (
+            *("PermanentRedirect", "AuthorizationHeaderMalformed", "IncorrectEndpoint"),
+            *("IllegalLocationConstraintException", "InvalidRegion", "InvalidRegionName"),
+        ),
+        StoreTrouble.OTHER_REGION,
+    ),
+    **dict.fromkeys(("RequestTimeTooSkewed", "RequestExpired"), StoreTrouble.WRONG_CLOCK),
+    **dict.fromkeys(("ExpiredToken", "TokenRefreshRequired"), StoreTrouble.EXPIRED),
+    **dict.fromkeys(
+        ("QuotaExceeded", "XMinioStorageFull", "XMinioAdminBucketQuotaExceeded"), StoreTrouble.FULL
     ),
     **dict.fromkeys(
         (
@@ -37,7 +62,7 @@ BY_CODE = {
     ),
     **dict.fromkeys(
         (
-            *("AccessDenied", "SignatureDoesNotMatch", "InvalidAccessKeyId", "ExpiredToken"),
+            *("AccessDenied", "SignatureDoesNotMatch", "InvalidAccessKeyId"),
             *("InvalidToken", "AuthenticationRequired", "AuthenticationFailed"),
             *("AuthorizationFailure", "AuthorizationPermissionMismatch"),
         ),
@@ -58,7 +83,7 @@ BY_CLASS = {
 BY_TEXT = (
     (re.compile(r"\bTokenRequest\b|token request"), StoreTrouble.NO_TOKEN),
     (re.compile(r"<Message>[^<]*Content-MD5[^<]* required"), StoreTrouble.NEEDS_CHECKSUM),
-    (re.compile(r"status code: 429\b|<Code>(SlowDown|ServerBusy)<"), StoreTrouble.THROTTLED),
+    (re.compile(r"(code:|HTTP Error) 429\b|<Code>(SlowDown|ServerBusy)<"), StoreTrouble.THROTTLED),
     (re.compile(r"status code: 501\b"), StoreTrouble.NOT_IMPLEMENTED),
     (re.compile(r"\bblob is immutable\b"), StoreTrouble.LOCKED),
     (re.compile(r"code: 40[13]\b"), StoreTrouble.REFUSED),
@@ -67,18 +92,25 @@ BY_TEXT = (
         re.compile(r"\bTimedOut\b|\bkind: Timeout\b|<Code>RequestTimeout</Code>"),
         StoreTrouble.TOO_SLOW,
     ),
+    (re.compile(r"code: 507\b"), StoreTrouble.FULL),
+    (re.compile(r"(code:|HTTP Error) (5\d\d|408)\b|>InternalError<"), StoreTrouble.UNAVAILABLE),
+    (re.compile(r"code: 400\b"), StoreTrouble.BAD_REQUEST),
+    (re.compile(r"Connection ?[Rr]eset|BrokenPipe|IncompleteMessage"), StoreTrouble.DROPPED),
+    (re.compile(r"Connection ?[Rr]efused"), StoreTrouble.NOT_LISTENING),
 )
+AZURE_CLOCK = "Request date header too old"  # its code is that of a wrong key
 
 CODE = re.compile(r"(?:<Code>|\(code: )(\w+)")
 MESSAGE = re.compile(r"<Message>([^<\n]+)")
 SYSTEM = re.compile(r'message: "([^"]+)"')  # from the operating system
 STATUS = re.compile(r"non-2xx status code: (\d{3}[^:]*)")
-TRIES = re.compile(r"after (\d+) retries")
 
 
 def judge(error: Exception) -> tuple[StoreTrouble, str]:
     """The kind of failure, and a sentence with the reason."""
     text = str(error)
+    if AZURE_CLOCK in text:
+        return StoreTrouble.WRONG_CLOCK, f"{AZURE_CLOCK}."
     by_text = (trouble for pattern, trouble in BY_TEXT if pattern.search(text))
     kind = BY_CODE.get(_first(CODE, text)) or BY_CLASS.get(type(error).__name__)
     kind = kind or next(by_text, StoreTrouble.OTHER)
@@ -89,8 +121,7 @@ def _reason(text: str) -> str:
     reason = _first(MESSAGE, text) or _first(SYSTEM, text) or _first(STATUS, text)
     if not reason:
         reason = text.partition("\n")[0].rpartition(" - ")[2].strip()
-    tries = _first(TRIES, text)
-    return f"{reason.rstrip('.')} (after {tries} retries)." if tries else f"{reason.rstrip('.')}."
+    return f"{reason.rstrip('.')}."
 
 
 def _first(pattern: re.Pattern[str], text: str) -> str:

@@ -9,7 +9,14 @@ import click
 from etcdpilot.console.advice import say
 from etcdpilot.console.cluster_queries import find_diagnosis
 from etcdpilot.console.groups import flag, renamed_option
-from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.invocation import (
+    ENDPOINTS,
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
+    without_waiting_for_stores,
+)
 from etcdpilot.model.errors import SpecError
 
 
@@ -35,6 +42,7 @@ from etcdpilot.model.errors import SpecError
     "cannot be decoded. Writes and deletes one key. Can take minutes.",
 )
 @shared(ENDPOINTS)
+@without_waiting_for_stores
 def doctor(
     call: Invocation, watch: bool, report: Path | None, compare_data: bool, deep: bool
 ) -> None:

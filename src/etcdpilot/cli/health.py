@@ -7,11 +7,19 @@ import click
 from etcdpilot.console import documents
 from etcdpilot.console import status as looks
 from etcdpilot.console.cluster_queries import look_at_health, run_check
-from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.invocation import (
+    ENDPOINTS,
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
+    without_waiting_for_stores,
+)
 
 
 @click.command(hidden=True)  # `doctor --deep` does this too
 @shared(FILE, OUTPUT, ENDPOINTS)
+@without_waiting_for_stores
 def health(call: Invocation) -> None:
     """Test reading and writing, and compare the data of all members. Exits with 1 if a test fails.
 

@@ -10,13 +10,21 @@ from etcdpilot.console import status as looks
 from etcdpilot.console.advice import say
 from etcdpilot.console.cluster_queries import judge_status, run_check
 from etcdpilot.console.endpoints import AnyCluster
-from etcdpilot.console.invocation import ENDPOINTS, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.invocation import (
+    ENDPOINTS,
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
+    without_waiting_for_stores,
+)
 from etcdpilot.model.reports.status import Status
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 
 @click.command()
 @shared(FILE, OUTPUT, ENDPOINTS)
+@without_waiting_for_stores
 def status(call: Invocation) -> None:
     """Show the state of every member. If something is wrong, also the first finding of `doctor`.
     Exits with 1 if the cluster is not healthy. Changes nothing."""

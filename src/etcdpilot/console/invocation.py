@@ -268,3 +268,16 @@ DIFF = flag(
     help="Show the reason for every step, and what changes in every file.",
 )
 CHANGES = together(YES, EVENTS, DIFF)
+
+
+def without_waiting_for_stores(command: Callback) -> Callback:
+    """Let a diagnosis report a busy store at once, also that of a shared state."""
+
+    @functools.wraps(command)
+    def wrapped(call: Invocation, /, **given: Any) -> Any:
+        from etcdpilot.state.store_patience import store_patience
+
+        with store_patience(waits=False):
+            return command(call, **given)
+
+    return wrapped

@@ -7,6 +7,10 @@ class StoreSilent(HostFailed):
     """A write may or may not have happened. Trying again may help."""
 
 
+class StoreBusy(StoreSilent):
+    """The store is there, but cannot serve the request now."""
+
+
 class WriteConflict(HostFailed):
     """The condition of a write was false: somebody else has written since it was read."""
 

@@ -100,7 +100,7 @@ class RecordVault:
             sight, age = self._sight, lease.CLOCK.seconds() - self._seen_at
             limit = AVOIDED_SECONDS if sight and is_unreachable(sight) else REMEMBERED_SECONDS
             if sight is None or (self._own is None and age > limit):
-                sight = self._remember(self.vault.look(in_a_hurry=True))
+                sight = self._remember(self.vault.look(in_a_hurry=True, waits=True))
             return sight
 
     def _remember(self, sight: VaultSight) -> VaultSight:
@@ -135,12 +135,13 @@ class RecordVault:
         _ = self.vault.identities
         with ExitStack() as held:
             held.enter_context(self.folder.locked(holder, now))
+            owner, root = owner_of(holder), self.folder.root
             try:
-                held.enter_context(self.lease.held(owner_of(holder), self.folder.root))
+                self.vault.patiently(lambda: held.enter_context(self.lease.held(owner, root)))
             except (HostFailed, SpecError) as error:
                 raise problems.unreachable(error) from None
             with self._changing:
-                sight = self._remember(self.vault.look())
+                sight = self._remember(self.vault.look(waits=True))
                 by, command = self.places.author(str(holder["user"])), str(holder["doing"])
                 self._own = StateVersion(0, secrets.token_hex(4), now, by, command)
                 self._failed = None

@@ -6,7 +6,8 @@ This decides whether to believe them. `shared_store.py` makes records of them.
 import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from functools import cached_property, lru_cache
+from functools import cached_property, lru_cache, partial
+from typing import TypeVar
 
 from etcdpilot.libs.envelope.keys import AgeIdentity
 from etcdpilot.libs.envelope.streams import NotOpened, WrongKey
@@ -14,6 +15,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import HostFailed, SpecError
 from etcdpilot.model.reports.shared_state import StateVersion
 from etcdpilot.model.spec.shared_state import SharedStateSpec
+from etcdpilot.model.store_errors import StoreBusy
 from etcdpilot.state import shared_problems as problems
 from etcdpilot.state.last_copy import LocalCopy
 from etcdpilot.state.records import IDENTITY
@@ -29,10 +31,13 @@ from etcdpilot.state.shared_document import (
 from etcdpilot.state.shared_problems import StateFault, StateProblem
 from etcdpilot.state.shelf import ShelfFile, StateShelf, overwrite
 from etcdpilot.state.store import RecordCopies
+from etcdpilot.state.store_patience import BusyWait
 
 BEGUN = "sharing-begun"  # a local file, while the cluster file may name a state that is missing
 PRESENT, VERSIONS = "state.age", "versions"
 KEPT_NAME = re.compile(r"([0-9]{8})-[0-9a-f]{8}\.age")
+
+Answer = TypeVar("Answer")
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,13 +81,17 @@ class Vault:
         """The first of these public keys to which the user has the private one, or nothing."""
         return next((each for each in recipients if opens(each, self.identities)), "")
 
-    def look(self, *, in_a_hurry: bool = False) -> VaultSight:
+    def look(self, *, in_a_hurry: bool = False, waits: bool = False) -> VaultSight:
         """A state without a problem becomes the last copy. That is read first: a later one, which
-        another process keeps meanwhile, would make the store seem rolled back."""
+        another process keeps meanwhile, would make the store seem rolled back.
+
+        `waits`: for a busy store. `in_a_hurry` overrides that if there is a last copy."""
         _ = self.identities
         copy = self.local.read()
+        hurries = in_a_hurry and copy is not None
         try:
-            sight = self._look(copy, in_a_hurry=in_a_hurry and copy is not None)
+            looking = partial(self._look, copy, in_a_hurry=hurries)
+            sight = self.patiently(looking) if waits and not hurries else looking()
             if sight.problem and sight.problem.fault is StateFault.ROLLED_BACK:
                 sight = self._look(copy, in_a_hurry=False)  # a command has just kept a version
         except (HostFailed, SpecError) as error:  # SpecError: there are no credentials
@@ -90,6 +99,16 @@ class Vault:
         if sight.file and sight.stored and not sight.problem:
             self.local.keep(sight.file.content, sight.stored)
         return sight
+
+    def patiently(self, attempt: Callable[[], Answer]) -> Answer:
+        """Repeat this while the store is busy. It blocks, so the locks on hosts would expire."""
+        wait = BusyWait(self.shelf.url)
+        while True:
+            try:
+                return attempt()
+            except StoreBusy:
+                if not wait.sleep():
+                    raise
 
     def _look(self, copy: SharedDocument | None, *, in_a_hurry: bool) -> VaultSight:
         url, file = self.shelf.url, self.shelf.fetch(PRESENT, in_a_hurry=in_a_hurry)

@@ -95,8 +95,9 @@ class ProxyWithByteLimit:
 
 @needs_s3
 async def test_a_connection_cut_in_the_middle_of_an_upload_leaves_no_backup(
-    s3: S3Server, big: Path
+    s3: S3Server, big: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    monkeypatch.setattr("etcdpilot.state.store_patience.PATIENCE_SECONDS", 1)
     async with ProxyWithByteLimit(s3.endpoint, BIG // 2) as endpoint:
         cut = s3.store("backups", "cut-upload", endpoint=endpoint)
         with pytest.raises(StoreFailed):

@@ -13,6 +13,7 @@ from etcdpilot.backups.stream.chains import BrokenChain, Chains
 from etcdpilot.backups.stream.segments import Segment, SegmentHead, packed
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.stream import StreamGap
+from etcdpilot.state.store_patience import store_patience
 
 Result = TypeVar("Result")
 FIRST_PAUSE, LONGEST_PAUSE = 0.05, 2.0
@@ -104,7 +105,8 @@ class ChainWriter:
         """If the first store fails, write to the second. That may still lack the last segments."""
         first, *others = StorePair.of(self.chains.store).stores
         try:
-            await first.put(name, content)
+            with store_patience(waits=not others):
+                await first.put(name, content)
             self._recent.append((name, content))
         except StoreFailed:
             if not others:

@@ -6,11 +6,18 @@ from datetime import UTC, datetime
 import click
 
 from etcdpilot.console import maintenance as texts
-from etcdpilot.console.invocation import FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.invocation import (
+    FILE,
+    OUTPUT,
+    Invocation,
+    shared,
+    without_waiting_for_stores,
+)
 
 
 @click.command()
 @shared(FILE, OUTPUT)
+@without_waiting_for_stores
 def status(call: Invocation) -> None:
     """Show what was done, what failed, what is proposed, and what is due next. Exits with 1 if
     something needs a person."""

@@ -26,6 +26,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import CLIENT_CA, OPERATOR_CERTIFICATE
 from etcdpilot.state.runs import FOLDER as RUNS
 from etcdpilot.state.runs import read_run
+from etcdpilot.state.store_patience import store_deadline
 from etcdpilot.workflows.change.status import status_of_cluster
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.status_verdict import with_running_change
@@ -370,7 +371,7 @@ class WatchedCluster:
         from etcdpilot.backups.verification import backups
 
         try:
-            async with asyncio.timeout(LONGEST_LOOK * 3):
+            async with store_deadline(LONGEST_LOOK * 3, waits=False):
                 self.backups = await backups(store := self.store(), self.name)
             self.writer.remember(x for each in self.backups.backups for x in of_backup(each))
             self.store_warnings = store.pair.warnings if store.pair else ()

@@ -1,6 +1,5 @@
 """Restore a whole cluster, from a snapshot or from the data of the members that are left."""
 
-import asyncio
 from collections.abc import Callable, Iterator
 from contextlib import AsyncExitStack, contextmanager, suppress
 from dataclasses import dataclass, field, replace
@@ -55,6 +54,7 @@ from etcdpilot.state.restores import (
     note_restore,
     unfinished,
 )
+from etcdpilot.state.store_patience import store_deadline
 from etcdpilot.workflows.backup import restore_plans
 from etcdpilot.workflows.backup.given_up import given_up_by
 from etcdpilot.workflows.backup.losses import (
@@ -142,8 +142,9 @@ class SnapshotRestore:
         wanted, root, terms = context.wanted, context.state.root, snapshot.terms
         # If it is not from the store, a dead one must not prolong the outage.
         is_file = Path(snapshot.name).exists() or split_name(snapshot.name) is not None
+        seconds = STORE_SECONDS if is_file else LISTING_SECONDS
         try:
-            async with asyncio.timeout(STORE_SECONDS if is_file else LISTING_SECONDS):
+            async with store_deadline(seconds, waits=not is_file):
                 store = store_of(wanted, root, self.options.store)
                 stored, _ = await chains_in(store, wanted.name, root).judged()
         except (EtcdpilotError, TimeoutError) as error:
@@ -153,7 +154,8 @@ class SnapshotRestore:
         if self.options.store is not None:  # the stores that it leaves out may have more
             with suppress(EtcdpilotError, TimeoutError):
                 chains = chains_in(store_of(wanted, root), wanted.name, root)
-                in_own, _ = await asyncio.wait_for(chains.judged(), STORE_SECONDS)
+                async with store_deadline(STORE_SECONDS, waits=False):
+                    in_own, _ = await chains.judged()
                 stored = in_own if store.url in {each.url for each in in_own.by_store} else stored
         named = {x.store.rstrip("/") for x in wanted.backup.stores} if wanted.backup else set()
         is_left_out = self.options.store and named - {"", *(x.url for x in stored.by_store)}
@@ -194,7 +196,7 @@ class BestBackupRestore(SnapshotRestore):
     async def plan(self, context: ClusterContext) -> Plan:
         if self.snapshot is None:
             hosts = (await restore_plans.look_at_cluster(context)).observed.reachable
-            stored = await stored_copies(context, hosts)
+            stored = await stored_copies(context, hosts, waits=True)
             self.unread = tuple(f"Not used: {x}. {why}" for x, why in stored.unexamined.items())
             ranked = stored.ranked(context.identity.cluster_id) if context.identity.formed else []
             if best := next((each.name for each in ranked if each.name in stored.openers), ""):
@@ -335,7 +337,9 @@ class QuorumRecovery:
         is_decided = logs is not None and logs.history and not logs.given_up
         named = self.member or (logs.history[0] if logs and is_decided else None)
         gathering.base, gathering.named = self.base, named
-        gathering.find_stored = partial(stored_copies, context, inputs.observed.reachable)
+        gathering.find_stored = partial(
+            stored_copies, context, inputs.observed.reachable, waits=True
+        )
         async for doing in gathering.gather():
             self.report(doing)
         if earlier is not None:

@@ -65,6 +65,7 @@ from etcdpilot.planning.repair.source import SourceCandidates, SourceDecision
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.places import RECOVERY
 from etcdpilot.state.restores import keep_fetched, recovery_folder
+from etcdpilot.state.store_patience import store_patience
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.stored_copies import StoredCopies
 
@@ -196,7 +197,8 @@ class SurvivorCollector:
         """Read the stored copies of the members' lineage, until one fits and no gap is left."""
         if self.find_stored is not None:
             yield "looking for backups"
-            self.stored = await self.find_stored()
+            with store_patience(waits=not self.found or self.has_gaps):
+                self.stored = await self.find_stored()
         if (base := self.base) is not None:
             await self.stored.add_file(base.name, lambda: nullcontext(base))
             async for doing in self.try_base(base, tuple(self.incomplete)):

@@ -1,6 +1,5 @@
 """Keeps an encrypted copy of the state next to backups, for a machine that takes over."""
 
-import asyncio
 import re
 from contextlib import suppress
 from hashlib import sha256
@@ -13,6 +12,7 @@ from etcdpilot.backups.verification import backups
 from etcdpilot.libs.snapshot.origins import StateLabel
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.errors import Busy, EtcdpilotError, SpecError
+from etcdpilot.model.next_step import RESTORES
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.store_errors import StateUnavailable
 from etcdpilot.observing.clock import SystemClock
@@ -20,6 +20,7 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.lock import locked
 from etcdpilot.state.records import COPIED_FOR, REHEARSAL
 from etcdpilot.state.sealed_copy import seal_state
+from etcdpilot.state.store_patience import store_deadline
 from etcdpilot.workflows.change.cluster_lock import tell_on_stderr
 from etcdpilot.workflows.context.backup_stores import open_with_login
 
@@ -58,7 +59,7 @@ async def renew_state_copy(wanted: ClusterSpec, state: StateFolder) -> None:
             store = open_with_login(place, wanted, state.root)
             if store.url in state.read(REHEARSAL):
                 continue
-            async with asyncio.timeout(STORE_SECONDS):
+            async with store_deadline(STORE_SECONDS, waits=state.command not in RESTORES):
                 stored = await backups(store, wanted.name)
                 if own := list(filter(stored.attribution.own.owns, stored.manifests)):
                     copy = seal_state(state, public)

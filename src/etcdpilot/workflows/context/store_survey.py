@@ -1,6 +1,5 @@
 """Looks for the backups of a cluster that does not exist, because it may have been lost."""
 
-import asyncio
 import copy
 import os
 from collections.abc import Sequence
@@ -20,9 +19,10 @@ from etcdpilot.model.spec.backups import BackupSpec, StoreSpec
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.shared_state import KEYS_VARIABLE
 from etcdpilot.state.sealed_copy import needs_passphrase
+from etcdpilot.state.store_patience import store_deadline
 from etcdpilot.workflows.context.backup_stores import open_with_login, store_of
 
-GLANCE_SECONDS = 4.0
+GLANCE_SECONDS = 4.0  # for advice, which does not wait for a busy store
 
 
 @dataclass
@@ -49,7 +49,8 @@ class StoreSurvey:
         with suppress(EtcdpilotError, TimeoutError):
             if self.stores:
                 chains = chains_without_state(self.stores, self.wanted.name)
-                return NewestData.of(*await asyncio.wait_for(chains.own(), scaled(seconds))).words
+                async with store_deadline(scaled(seconds), waits=seconds > GLANCE_SECONDS):
+                    return NewestData.of(*await chains.own()).words
         is_recorded = self.stores and self.wanted.backup and self.wanted.backup.stream
         return ("--at", "latest") if is_recorded else ("latest",)
 
@@ -91,7 +92,8 @@ async def survey_stores(
         try:
             with suppress(NotThere):
                 store = store_of(wanted, root, url) if url else open_with_login(place, wanted, root)
-                await asyncio.wait_for(survey.look_into(store, place), scaled(seconds))
+                async with store_deadline(scaled(seconds), waits=seconds > GLANCE_SECONDS):
+                    await survey.look_into(store, place)
         except (EtcdpilotError, TimeoutError) as error:
             why = error.what if isinstance(error, EtcdpilotError) else "It does not answer."
             survey.unknown.append(f"It is unknown whether {place.store} has backups. {why}")

@@ -3,7 +3,6 @@ snapshot files. Each is described by its cluster ID and its revision, never by i
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, suppress
 from dataclasses import dataclass, field
@@ -31,6 +30,7 @@ from etcdpilot.model.reports.starts import ListedFile
 from etcdpilot.observing.starts.data_files import SnapshotHead, head_at, head_in
 from etcdpilot.rendering.schedule import on_members
 from etcdpilot.state.records import FORMER, RECORDING
+from etcdpilot.state.store_patience import store_deadline
 from etcdpilot.workflows.context.backup_stores import keyring_of, store_of
 from etcdpilot.workflows.context.recorded_changes import chains_in
 
@@ -130,14 +130,21 @@ class StoredCopies:
 
 
 async def stored_copies(
-    context: ClusterContext, hosts: Iterable[str], seconds: float = LISTING_SECONDS
+    context: ClusterContext,
+    hosts: Iterable[str],
+    seconds: float = LISTING_SECONDS,
+    *,
+    waits: bool = False,
 ) -> StoredCopies:
-    """List those of a cluster with a cluster file. `hosts`: the members whose hosts answer."""
+    """List those of a cluster with a cluster file. `hosts`: the members whose hosts answer.
+
+    `waits`: for a busy store, because the caller needs a backup.
+    """
     wanted, state = context.wanted, context.state
     former = (each.cluster_id for each in reversed(state.read(FORMER)))
     stored = StoredCopies(tuple(filter(None, (context.identity.cluster_id, *former))))
     with stored.examining("the backup store"):
-        async with asyncio.timeout(seconds):
+        async with store_deadline(seconds, waits=waits):
             await stored.add_stores(context)
     noted, listed = state.read(RECORDING), stored.copies.get(RECORDED)
     if noted.revision > ((listed and listed.revision) or 0):

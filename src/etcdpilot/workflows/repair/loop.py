@@ -44,6 +44,7 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.model.reports.way_back import by_restore
 from etcdpilot.state.records import GIVEN_UP
+from etcdpilot.state.store_patience import store_patience
 from etcdpilot.workflows.context.external import open_endpoints
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
@@ -112,7 +113,8 @@ class RepairLoop:
         report = self.run.report
         try:
             for _ in range(MOST_ROUNDS):
-                with self.run.user.select(report.cluster_file) as cluster:
+                patience = store_patience(waits=self.run.backup is not None)
+                with patience, self.run.user.select(report.cluster_file) as cluster:
                     if self.is_done_after_round(cluster):
                         return
         except Refused as refusal:

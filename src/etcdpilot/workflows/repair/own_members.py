@@ -31,6 +31,7 @@ from etcdpilot.planning.commands.restore import restore_plan
 from etcdpilot.planning.commands.space import Worth, is_worth_it
 from etcdpilot.planning.repair.cures import is_mild
 from etcdpilot.state.runs import runs
+from etcdpilot.state.store_patience import store_patience
 from etcdpilot.workflows.backup import restore
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions, staying
 from etcdpilot.workflows.change.edited_file import read_and_edit
@@ -210,6 +211,7 @@ class OwnMembers:
             no_plan = "A dry run cannot list the steps, because planning them copies the data."
             return run.user.tell(f"{str(repair.label).rstrip(':.')}.\n{no_plan}", "")
         async with AsyncExitStack() as files:
+            files.enter_context(store_patience(waits=command.verb in RESTORES))
             change = await self.change_for(repair, run, files)
             change = run.as_repair(self.limited(change, repair), repair)
             if run.dry_run:

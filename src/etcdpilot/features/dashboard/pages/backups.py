@@ -32,6 +32,7 @@ from etcdpilot.features.dashboard.pieces import (
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.units import plural, size
+from etcdpilot.state.store_patience import store_patience
 
 if TYPE_CHECKING:
     from etcdpilot.backups.stream.chains import Chain
@@ -139,7 +140,8 @@ async def recorded_chains(visit: Visit) -> list[Chain] | EtcdpilotError | None:
     async def find_out() -> list[Chain]:
         from etcdpilot.workflows.context.recorded_changes import chains_in
 
-        _, chains = await chains_in(cluster.store(), cluster.name, cluster.root).own()
+        with store_patience(waits=False):
+            _, chains = await chains_in(cluster.store(), cluster.name, cluster.root).own()
         return chains
 
     if cluster.root is None:
