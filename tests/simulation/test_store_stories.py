@@ -440,3 +440,29 @@ def test_the_state_is_taken_from_a_store_that_has_no_manifest(life):
     lose_hosts_and_state(life)
     assert restore_target(life, latest_backup(life, STORES))
     assert life.site.ca_key == key
+
+
+def test_a_rehearsal_works_with_an_imported_export_and_leaves_production_alone(life):
+    export = life.hosts.home / "export"
+    life.must(f"state export {export}")
+    del life.site.backup["recovery-key"]
+    with forks.at_spare_site(life) as production:
+        assert forks.restore_beside(life, production, "--rehearse", export=export), life.story
+        assert life.site.ca_key == production.ca_key
+        assert life.run("backup save").code != 0
+        life.must("destroy --yes-i-mean prod")
+    assert "--only-host" not in life.story
+    assert life.keys() == life.site.timeline.keys
+
+
+@pytest.mark.parametrize("use", ["", "backup save", "pki rotate-ca --yes"])
+def test_the_state_that_manages_production_never_becomes_a_rehearsal(life, use):
+    export = life.hosts.home / f"export of {use}".replace(" ", "-")
+    life.must(f"state export {export}")
+    if use:
+        losses.forget_state(life)
+    life.must(f"state import {export}")
+    life.must(use or "status")
+    life.site.settings |= life.hosts.settings(life.spare_site)
+    life.site.write_file()
+    assert "A rehearsal needs" in life.run("restore latest --rehearse --yes-i-mean prod").err

@@ -30,13 +30,15 @@ def at_spare_site(life):
     life.site = first
 
 
-def restore_beside(life, first, *options):
+def restore_beside(life, first, *options, export=None):
     """Use a copy of the first cluster file, with another host. Returns whether it has worked."""
     site = life.site
     destroy(life)
     site.settings = copy.deepcopy(first.settings) | life.hosts.settings(site)
     site.write_file()
     site.timeline, site.credentials = first.timeline, first.credentials
+    if export:
+        life.must(f"state import {export}")
     target = newest_data(life, STORES)
     words = ["restore", *target.words.split(), *losses.lineage_option(life).split(), *options]
     site.is_clone = bool(target.item) and Restore(life, target, is_clone=True).carry_out(words)

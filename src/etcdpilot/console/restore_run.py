@@ -93,13 +93,15 @@ class RestoreRun:
         replaces = may_replace and asyncio.run(
             lost_site.has_only_old_export(cluster, url, ask_keys)
         )
-        if is_lost or replaces:
-            keys = () if self.options.without_state else ask_keys()
+        is_imported = rehearse and asyncio.run(lost_site.has_import_for_empty_hosts(cluster))
+        if is_lost or replaces or is_imported:
+            needs_copy = (is_lost or replaces) and not self.options.without_state
+            keys = ask_keys() if needs_copy else ()
             again = self.command.plus("{} {}", key_options(), ["--rehearse"] if rehearse else [])
             decide = partial(believes, is_trusted=is_trusted)
             request = StateRequest(keys, replace(again, again=True), decide, tell, self.word)
             site = asyncio.run(lost_site.find_site_state(cluster, request, url, replaces=replaces))
-            site.read_only = read_only
+            site.read_only, site.forgets_hosts = read_only, is_imported
             if site.changes_state:
                 self.site = site
                 self.assumed.enter_context(site.assumed())

@@ -10,6 +10,7 @@ The first line and the salt are authenticated, too.
 from __future__ import annotations
 
 import base64
+import hashlib
 import json
 from collections.abc import Iterable
 from contextlib import suppress
@@ -25,8 +26,17 @@ from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.paused import note_paused, paused_programs
 from etcdpilot.state.places import RecordPlaces
 from etcdpilot.state.record_types import Family, file_record
-from etcdpilot.state.records import CONTROLLER, EXPORTED, FORMER, IDENTITY, IMPORTING
-from etcdpilot.state.restores import token_hash
+from etcdpilot.state.records import (
+    CONTROLLER,
+    EXPORTED,
+    FORMER,
+    FRESH_IMPORT,
+    GENERATION,
+    IDENTITY,
+    IMPORTING,
+    KNOWN_STORES,
+)
+from etcdpilot.state.restores import token_hash, unfinished
 from etcdpilot.state.store import unused_folder
 
 MAGIC = b"etcdpilot state 1\n"
@@ -180,6 +190,23 @@ def import_state(
         note_paused(state, program)
     state.note(IMPORTING, then)
     return aside
+
+
+def version_digest(records: dict[str, bytes]) -> str:
+    """Return a digest that differs after each change of the cluster."""
+    versioned = (records.get(each.name, b"") for each in (IDENTITY, GENERATION, CONTROLLER))
+    return hashlib.sha256(b"".join(versioned)).hexdigest()
+
+
+def is_unused_import(state: StateFolder) -> bool:
+    """Tell whether this is only a copy of an export, with which nothing was changed or saved.
+
+    Such a state may become that of a rehearsal. The one that manages production must not.
+    """
+    has_saved = bool(state.read(KNOWN_STORES)) or any(state.backups.glob("*"))
+    if has_saved or unfinished(state):
+        return False
+    return state.read(FRESH_IMPORT) == version_digest(exported_records(state))
 
 
 def set_aside(state: LockedState, found: dict[str, bytes]) -> Path | None:

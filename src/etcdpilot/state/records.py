@@ -262,6 +262,8 @@ SIZES = Note[tuple[tuple[float, int], ...]](
 )
 # An import replaces OPERATIONS, so it is noted here. So is the take-over that follows it.
 IMPORTING = Note[OpenOperation | None]("importing.json", OpenOperation, None, if_damaged=None)
+# The digest of an export that was imported into an empty state: see `is_unused_import`.
+FRESH_IMPORT = Note("fresh-import.json", str, "", if_damaged=None)
 # Where members have been, the oldest first. Their data was set aside there.
 FORMER_MACHINES = Note[MachineDocuments](
     "former-machines.json", MachineDocuments, (), if_damaged=None

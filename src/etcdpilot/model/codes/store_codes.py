@@ -77,7 +77,7 @@ STORE_CODES: dict[str, Explanation] = {
     ),
     "BAK-021": Explanation(
         "A rehearsal would touch the real cluster",
-        "The hosts or the state have a cluster, or the cluster file has `state` or `consumers`.",
+        "The hosts have a cluster, the state is in use, or the cluster file has `state` or `consumers`.",
         "The restore would replace that cluster's data, or reconfigure its clients.",
         "Rehearse with a copy of the cluster file in a new directory, with spare hosts.",
     ),

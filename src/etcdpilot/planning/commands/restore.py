@@ -488,8 +488,9 @@ def earlier_host_warnings(wanted: ClusterSpec) -> Iterator[Advice]:
         if old.host not in hosts:
             yield (
                 f"{old.name} was on {old.host}. etcdpilot does not stop its old etcd there, also not later. If a "
-                "quorum of the old members runs, it accepts writes that this cluster never gets. If that is "
-                "another machine, free it when it is back:\n      "
+                "quorum of the old members runs, it accepts writes that this cluster never gets. For a rehearsal, "
+                "leave that host alone, and use --rehearse in a new directory. Only if this cluster replaces the old one, "
+                "and that is another machine, free it when it is back:\n      "
                 + Command("destroy --only-host {}", old.host)
             )
 

@@ -9,15 +9,16 @@ from etcdpilot.backups.interface import SnapshotStore
 from etcdpilot.backups.lineage import timeline_of
 from etcdpilot.backups.state_labels import has_former_cas, label_of, successors
 from etcdpilot.backups.store_urls import open_store
-from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.advice import Advice, Command, Remedy, mention
 from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
 from etcdpilot.model.reports.backups import FORK_ADVICE
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.export import exported_records, import_state
+from etcdpilot.state.export import exported_records, import_state, is_unused_import
 from etcdpilot.state.lock import locked
 from etcdpilot.state.places import LAST_COPY_FILE
-from etcdpilot.state.records import FORMER, IMPORTING, REHEARSAL
+from etcdpilot.state.record_types import file_record
+from etcdpilot.state.records import ABOUT_HOSTS, FORMER, GENERATION, IMPORTING, REHEARSAL
 from etcdpilot.state.restores import is_founding, unfinished
 from etcdpilot.state.schedules import expects_backups
 from etcdpilot.state.store import standing_in
@@ -32,6 +33,7 @@ from etcdpilot.workflows.state.stored_states import (
     StateRequest,
     copy_for_lost_site,
     opened_states,
+    without_hosts,
 )
 from etcdpilot.workflows.state.take_over import has_lost_shared_state
 
@@ -56,6 +58,13 @@ async def is_site_lost(cluster: SelectedCluster) -> bool:
     """Tell whether the state is lost, and no host shows a member."""
     state = StateFolder(cluster.state)
     if not has_lost_shared_state(state) and knows_cluster(state):
+        return False
+    return not await take_over.cluster_ids_on_hosts(cluster.wanted)
+
+
+async def has_import_for_empty_hosts(cluster: SelectedCluster) -> bool:
+    """Tell whether the state is an export that was only imported, and no host shows a member."""
+    if not is_unused_import(StateFolder(cluster.state)):
         return False
     return not await take_over.cluster_ids_on_hosts(cluster.wanted)
 
@@ -93,6 +102,7 @@ class SiteState:
     name: str = ""  # of the copy in the store; empty if none is used
     records: dict[str, bytes] = field(default_factory=dict, repr=False)
     read_only: tuple[str, ...] = ()  # the URLs of the stores, for a rehearsal
+    forgets_hosts: bool = False  # those of an imported export are production's
 
     @property
     def rehearsal(self) -> dict[str, bytes]:
@@ -108,6 +118,8 @@ class SiteState:
         """Let a plan see the state as it will be."""
         state = StateFolder(self.cluster.state)
         records = self.records or (exported_records(state) if knows_cluster(state) else {})
+        if self.forgets_hosts:
+            records = without_hosts(records)
         files = COPIED if self.cluster.wanted.tls.issuer.provided_files else ()
         return standing_in(state.root, records | self.rehearsal, files)
 
@@ -120,6 +132,11 @@ class SiteState:
                 records, words = self.records | self.rehearsal, map(str, self.request.again.words)
                 import_state(state, cluster.wanted.name, records, self.name, tuple(words))
                 tell(f"The state from {self.name} is in {cluster.places.whole} now.")
+            elif self.forgets_hosts:
+                kept = without_hosts(exported_records(state))
+                # The generation is last: until it changes, the same command comes here again.
+                for name in (*sorted(ABOUT_HOSTS), GENERATION.name):
+                    state.write(file_record(name), kept.get(name))
 
 
 async def find_site_state(
@@ -165,12 +182,14 @@ async def stores_of_rehearsal(cluster: SelectedCluster, url: str | None) -> tupl
     wanted = cluster.wanted
     if is_rehearsal(cluster):
         return StateFolder(cluster.state).read(REHEARSAL)
-    if wanted.state is not None or wanted.consumers or not await is_site_lost(cluster):
+    is_shared = wanted.state is not None or wanted.consumers
+    if is_shared or not (await is_site_lost(cluster) or await has_import_for_empty_hosts(cluster)):
         raise Refused(
-            "A rehearsal needs empty hosts, no state, and no `state` or `consumers` in the cluster file.",
+            "A rehearsal needs empty hosts, no state that is in use, and no `state` or `consumers` in the cluster file.",
             why="Otherwise it would change the real cluster or its clients. Nothing was changed.",
             remedy=Remedy(
                 "Copy the cluster file into a new directory, give it spare hosts, and repeat this there.",
+                f"Without a recovery key, first run {mention('state import FILE')} there.",
                 "To test only the data, on this machine:",
                 Command("backup drill"),
             ),

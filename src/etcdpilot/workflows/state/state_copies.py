@@ -11,8 +11,10 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.inputs import DECRYPTION_KEY, STATE_EXPORT
 from etcdpilot.state import sealed_copy
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.export import export_state, import_state, opened_export
+from etcdpilot.state.export import export_state, import_state, opened_export, version_digest
 from etcdpilot.state.lock import locked
+from etcdpilot.state.record_types import file_record
+from etcdpilot.state.records import FRESH_IMPORT, IDENTITY
 from etcdpilot.workflows.context.dry_run import end_if_dry
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster, need_credentials
 
@@ -53,6 +55,8 @@ def import_from(chosen: SelectedCluster, source: str, passphrase: Callable[[], s
     files = opened_export(sealed, passphrase(), source)
     end_if_dry(f"Would import {source} into {chosen.places.whole}.")
     with locked(StateFolder(chosen.state), "state import", datetime.now(UTC)) as state:
+        if state.read(file_record(IDENTITY.name)) is None:
+            state.note(FRESH_IMPORT, version_digest(files))
         return import_state(state, chosen.wanted.name, files, source)
 
 
