@@ -57,6 +57,8 @@ SIMULATED = {
     "member update": ("member update etcd-2 192.0.2.12",),
     "migrate": ("migrate --to 192.0.2.10 --to 192.0.2.11 --to 192.0.2.13",),
     "pki client": ("pki client web --out {home}/web",),
+    "pki delivered": ("pki client web --out {home}/web", "pki delivered web"),
+    "pki forget": ("pki client web --out {home}/web", "pki forget web"),
     "pki import": ("!request_certificates", "pki request", "!sign", "pki import {signed}"),
     "pki renew": ("pki renew",),
     "pki request": ("!request_certificates", "pki request etcd-0"),

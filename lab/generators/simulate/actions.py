@@ -109,8 +109,8 @@ def arguments_of(user, command, pick):
             if option:
                 user.type(f"pki request {name}")
             return shlex.join(site.signed_files)
-        case "pki client":
-            return f"web --out {site.home}/client-{user.world.number()}"
+        case "pki client":  # nobody uses or delivers it, so it must outlast the sequence
+            return f"web --days 3000 --out {site.home}/client-{user.world.number()}"
         case "upkeep run" if option % 2:  # a host is replaced in the third run without it
             for _ in range(2):
                 user.type("upkeep run --only repair")

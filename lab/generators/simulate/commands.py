@@ -63,6 +63,7 @@ LEFT_OUT = {
         *("backup show", "backup diff", "backup verify", "confd", "discovery"),
         *("pki bundle", "pki check", "pki gencert", "pki info", "pki print-defaults", "pki sign"),
     ),
+    "it changes only which certificates of clients are watched": ("pki delivered", "pki forget"),
     "it changes only signatures in the stores": ("backup sign",),
     "it reads and writes keys like any client": ("kv", "ctl", "check perf"),
     "it runs programs on this machine or measures real hosts": (

@@ -19,7 +19,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.given import KEY_IS_OUTSIDE, Signer
 from etcdpilot.model.spec.users import ROOT
 from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation
-from etcdpilot.rendering.certificate_files import client_authority, peer_certificate
+from etcdpilot.rendering.certificate_files import client_authority, peer_authority, peer_certificate
 from etcdpilot.state.directory import KeptPair, LockedState, StateFolder
 from etcdpilot.state.passphrases import ca_passphrase, is_sealed
 from etcdpilot.state.records import AUTHORITIES
@@ -59,6 +59,23 @@ def issuing(name: str, pair: KeptPair, wanted: ClusterSpec) -> Issue:
             "Or, if no other change is waiting, change to the new CA: " + Command("pki rotate-ca"),
         ),
     ).with_facts(setting="tls.signer", ca=name)
+
+
+def is_signing(wanted: ClusterSpec, state: StateFolder) -> bool:
+    """Tell whether the cluster file names the CAs that sign now, with their keys where they are."""
+    from etcdpilot.pki.certificate_parser import read_certificate
+
+    names = {client_authority(wanted), peer_authority(wanted)}
+    for name in names.union(state.authorities()):
+        pair, signer = state.authority(name), wanted.tls.issuer.signer_of(name)
+        if pair is None or name not in names:
+            return False
+        if (pair.key == KEY_IS_OUTSIDE) != bool(signer and signer.command):
+            return False
+        own = read_certificate(pair.certificate.encode()).public_key
+        if signer and own != read_certificate(chain_of(signer)).public_key:
+            return False
+    return True
 
 
 def opened(pair: KeptPair) -> bytes | None:

@@ -1,6 +1,5 @@
 """Writes the files of client certificates, and keeps their authorities up to date."""
 
-import errno
 import os
 import stat
 from collections.abc import Sequence
@@ -10,16 +9,13 @@ from pathlib import Path
 from etcdpilot.files.atomic_writes import Owner, write_private
 from etcdpilot.files.permissions import find_weakness, make_directory, opened_directory
 from etcdpilot.libs.durable_files import sync
-from etcdpilot.model.errors import SpecError
-from etcdpilot.model.spec.certificates import CertificateFacts
 from etcdpilot.model.state.recorded_state import IssuedClient
+from etcdpilot.observing.certificates.client_files import look_at_client, read_regular
 from etcdpilot.rendering.consumer_trust import certificates_of_others, known_of
 from etcdpilot.state.clients import issued_clients
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import CLIENT_CA
 from etcdpilot.state.rotation import all_authorities
-
-LARGEST = 1 << 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,11 +76,10 @@ def follow_trust(state: StateFolder) -> None:
     trusted = state.pem(CLIENT_CA).encode()
     known = authorities_ever(state)
     for client in issued_clients(state):
-        certificate = Path(client.directory) / f"{client.name}.crt"
-        path = certificate.with_name("ca.crt")
+        path = Path(client.directory) / "ca.crt"
         try:
             there = read_regular(path)
-            issued = issued_certificate(client, certificate) is not None
+            issued = look_at_client(client, state).facts is not None
             if there != trusted and issued and set(blocks(there)) <= known:
                 file = NewFile(path.name, trusted, 0o644)
                 write_files(path.parent, [file], None, owner_of(client))
@@ -132,33 +127,6 @@ def blocks(certificates: bytes) -> tuple[bytes, ...]:
     return tuple(
         each.strip() for each in certificates.split(b"-----END CERTIFICATE-----") if each.strip()
     )
-
-
-def issued_certificate(client: IssuedClient | None, path: Path) -> CertificateFacts | None:
-    """The certificate at `path`, if it was issued to this client, now or before an interrupted
-    renewal.
-
-    It may be one of another client: certificates are public, and the client's program may be able
-    to replace files.
-    """
-    from etcdpilot.pki.certificate_parser import read_certificate
-
-    try:
-        found = read_certificate(read_regular(path))
-    except (OSError, SpecError):
-        return None
-    if client is None or found.fingerprint not in (client.fingerprint, client.replaces):
-        return None
-    return found
-
-
-def read_regular(path: Path) -> bytes:
-    """Read a small file. OSError for a pipe or a device, which might never end."""
-    handle = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
-    with os.fdopen(handle, "rb") as file:
-        if not stat.S_ISREG(os.fstat(handle).st_mode):
-            raise OSError(errno.EINVAL, "This is not a regular file", str(path))
-        return file.read(LARGEST)
 
 
 def owner_of(client: IssuedClient | None) -> Owner | None:

@@ -13,20 +13,24 @@ from typing import TYPE_CHECKING
 from etcdpilot.applying.certificates import issuer_of
 from etcdpilot.applying.client_files import (
     NewFile,
-    issued_certificate,
     make_directory_for,
     other_authorities,
     owner_of,
     write_files,
 )
-from etcdpilot.model.advice import Command
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.certificates import CertificateFacts, CertificateSpec, KeyKind
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.recorded_state import IssuedClient
+from etcdpilot.observing.certificates.client_files import (
+    SeenClient,
+    look_at_client,
+    look_at_clients,
+)
 from etcdpilot.pki.client_options import ClientOptions
 from etcdpilot.rendering.certificate_files import client_authority
-from etcdpilot.state.clients import issued_clients, issued_to, note_client
+from etcdpilot.state.clients import issued_to, note_client, reserve_place
 from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.records import CLIENT_CA
 
@@ -39,57 +43,80 @@ if TYPE_CHECKING:
 def issue_client(
     wanted: ClusterSpec, state: LockedState, options: ClientOptions, now: datetime
 ) -> IssuedClient:
-    """Record the certificate, then write three files, the key first."""
+    """Write three files, and then record the certificate. The one that it replaces stays on record
+    until the new one is delivered."""
     from etcdpilot.pki.certificate_parser import read_certificate
 
-    before = issued_to(state, options.name, options.directory)
+    record = issued_to(state, options.name, options.directory)
+    before = look_at_client(record, state) if record else None
     require_free(options, before)
     options = with_kept_subject(options, before)
-    owner = options.owner or owner_of(before)
-    replaced = issued_certificate(before, options.certificate)
     others = kept_authorities(options, state, renews=before is not None)
     issued = signer(wanted, state)(specification(wanted, options), now)
-    facts = read_certificate(issued.certificate_pem)
+    client = record_of(read_certificate(issued.certificate_pem), options, before)
+    if record is None or not record.is_written:
+        reserve_place(state, client)
+    files = (
+        NewFile(options.key.name, issued.key_pem, options.key_mode),
+        NewFile(options.trusted.name, state.pem(CLIENT_CA).encode() + others, 0o644),
+        NewFile(options.certificate.name, issued.certificate_pem, 0o644),
+    )
+    try:
+        make_directory_for(options.directory, options.owner)
+        write_files(options.directory, files, options.owner, owner_of(client))
+    except OSError as error:
+        raise not_written(client, error) from error
+    return note_client(state, client)
+
+
+def record_of(
+    facts: CertificateFacts, options: ClientOptions, before: SeenClient | None
+) -> IssuedClient:
+    """Make the record of a new certificate. Files that were moved away were not used in place."""
+    owner = options.owner or owner_of(before.record if before else None)
+    in_place = options.in_place
+    if in_place is None:
+        in_place = before is not None and before.record.in_place and before.facts is not None
     client = IssuedClient(
         name=options.name,
         common_name=facts.common_name,
+        organisation=options.organisation,
         fingerprint=facts.fingerprint,
         authority_key_id=facts.authority_key_id or "",
         not_before=facts.not_before.isoformat(),
         not_after=facts.not_after.isoformat(),
         directory=str(options.directory.absolute()),
         owner=(owner.user, owner.group) if owner else None,
-        replaces=replaced.fingerprint if replaced else "",
         announced=options.announced,
         machine=socket.gethostname(),
+        in_place=in_place,
     )
-    note_client(state, client)
-    try:
-        make_directory_for(options.directory, options.owner)
-        files = (
-            NewFile(options.key.name, issued.key_pem, 0o600),
-            NewFile(options.trusted.name, state.pem(CLIENT_CA).encode() + others, 0o644),
-            NewFile(options.certificate.name, issued.certificate_pem, 0o644),
+    if before is None or not before.record.is_written or options.in_place:
+        return client
+    return client.after(before.record.former if in_place else before.record.copies)
+
+
+def not_written(client: IssuedClient, error: OSError) -> SpecError:
+    remedy = Remedy("Make the directory writable, and issue the certificate:", client.renewal)
+    if error.errno == errno.EPERM:
+        remedy = Remedy(
+            "Only root can write files for another user. Run this as root, or choose your own user with --owner:",
+            client.renewal,
         )
-        write_files(options.directory, files, options.owner, owner)
-    except OSError as error:
-        remedy = ""
-        if error.errno == errno.EPERM:
-            remedy = "Only root can write files for another user. Run this as root, or choose your own user with --owner."
-        raise SpecError(
-            f"{error.filename} cannot be written.", why=f"{error.strerror}.", remedy=remedy
-        ) from error
-    return client
+    elif error.errno == errno.EROFS:
+        remedy = Remedy(
+            "A timer can write only to directories that it knew when it was installed. Install it again:",
+            Command("upkeep install"),
+            "If the file system itself is read-only, correct that, and run:",
+            client.renewal,
+        )
+    what = f"The files of {client.name} cannot be written to {client.directory}."
+    return SpecError(what, why=f"{error.strerror}.", remedy=remedy)
 
 
 def clients_here(state: StateFolder) -> tuple[tuple[IssuedClient, CertificateFacts], ...]:
     """Clients whose certificates are still where they were written, with what is in them."""
-    found = []
-    for client in issued_clients(state):
-        facts = issued_certificate(client, Path(client.directory) / f"{client.name}.crt")
-        if facts is not None:
-            found.append((client, facts))
-    return tuple(found)
+    return tuple((each.record, each.facts) for each in look_at_clients(state) if each.facts)
 
 
 async def renew_clients(step: RenewClients, context: StepContext) -> None:
@@ -104,6 +131,7 @@ async def renew_clients(step: RenewClients, context: StepContext) -> None:
     signer = context.recorded.authority(name)
     signing = signer.facts.subject_key_id if signer else None
     ends_of_authorities = {each.facts.not_after for each in context.recorded.trusted(name)}
+    failures = []
     for client, facts in clients_here(context.state):
         if (client.name, client.directory) not in step.clients:
             continue
@@ -112,27 +140,33 @@ async def renew_clients(step: RenewClients, context: StepContext) -> None:
             client.name,
             facts.common_name,
             Path(client.directory),
-            organisation=tuple(part for part in facts.subject if part[0] != "CN"),
+            organisation=client.organisation,
             lifetime=None if facts.not_after in ends_of_authorities else lifetime,
             names_user=bool(facts.common_name),
             announced=client.announced and facts.authority_key_id == signing,
         )
         now = context.clock.now()
-        await asyncio.to_thread(issue_client, context.wanted, context.state, options, now)
+        try:
+            await asyncio.to_thread(issue_client, context.wanted, context.state, options, now)
+        except SpecError as error:  # one directory must not keep the others from being renewed
+            failures.append(error)
+    if failures:
+        raise failures[0]
 
 
-def with_kept_subject(options: ClientOptions, before: IssuedClient | None) -> ClientOptions:
-    """Add the common name: that of the certificate that is renewed, or else the name of the
-    files."""
-    if options.common_name:
-        return options
-    if not options.names_user:
-        return replace(options, organisation=options.organisation or (("O", options.name),))
-    facts = issued_certificate(before, options.certificate)
-    if facts is None:
-        return replace(options, common_name=options.name)
-    organisation = options.organisation or tuple(part for part in facts.subject if part[0] != "CN")
-    return replace(options, common_name=facts.common_name, organisation=organisation)
+def with_kept_subject(options: ClientOptions, before: SeenClient | None) -> ClientOptions:
+    """Complete the subject from the certificate that is renewed, or else from the name of the
+    files. The record stands in for a certificate that was moved away."""
+    is_renewal = before is not None and (before.facts or not options.certificate.exists())
+    kept = before.record if before and is_renewal else None
+    common_name, organisation = options.common_name, options.organisation
+    if options.names_user and not common_name:
+        common_name = kept.common_name if kept else options.name
+    if kept and kept.common_name == common_name:
+        organisation = organisation or kept.organisation
+    if not common_name:
+        organisation = organisation or (("O", options.name),)
+    return replace(options, common_name=common_name, organisation=organisation)
 
 
 def specification(wanted: ClusterSpec, options: ClientOptions) -> CertificateSpec:
@@ -185,12 +219,12 @@ def kept_authorities(options: ClientOptions, state: StateFolder, *, renews: bool
     return b""
 
 
-def require_free(options: ClientOptions, before: IssuedClient | None) -> None:
+def require_free(options: ClientOptions, before: SeenClient | None) -> None:
     """Only files that etcdpilot has issued are overwritten, which renews them."""
     if before is not None and not options.certificate.exists():
         return  # an interrupted run has written only the key
     there = [path for path in (options.certificate, options.key) if path.exists()]
-    if not there or options.force or issued_certificate(before, options.certificate):
+    if not there or options.force or (before and before.facts):
         return
     raise Refused(
         f"{there[0]} already exists.",

@@ -4,7 +4,7 @@ are the same in every clone, so they show which file is the older one."""
 import hashlib
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 
 import yaml
@@ -31,6 +31,23 @@ def settings_of(text: str) -> Settings:
 def with_settings(text: str, settings: Settings) -> str:
     """Return a cluster file with these settings. Hidden values can only come from `text`."""
     return yaml.safe_dump(rebuilt("", read_tree(text).value, settings), sort_keys=False)
+
+
+def with_sections(text: str, source: str, keys: Iterable[str]) -> str:
+    """Return `text` with these sections, such as `tls.signer`, as `source` has or lacks them."""
+    tree, other = read_tree(text).value, read_tree(source).value
+    for key in keys:
+        tree = grafted(tree, other, key.split("."))
+    return yaml.safe_dump(tree, sort_keys=False)
+
+
+def grafted(tree: Value, source: Value, path: list[str]) -> Value:
+    if not path:
+        return source
+    own = dict(tree) if isinstance(tree, dict) else {}
+    other = source.get(path[0]) if isinstance(source, dict) else None
+    own[path[0]] = grafted(own.get(path[0]), other, path[1:])
+    return {name: value for name, value in own.items() if value is not None} or None
 
 
 def rebuilt(key: str, value: Value, settings: Settings) -> Value:

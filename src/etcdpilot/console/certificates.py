@@ -92,13 +92,16 @@ def state_of(row: CertificateRow) -> str:
         return " ".join(dict.fromkeys(finding.rule for finding in row.findings))
     if False in (row.key_matches, row.trusted, row.shown):
         return "problem"
+    if row.facts is None and row.place != "issued":
+        return "?"
     is_shown = row.purpose in ("server", "peer") and not (row.facts and row.facts.is_ca)
     return "?" if is_shown and row.shown is None else "ok"
 
 
 def finding_lines(finding: Finding) -> Iterator[str]:
     yield click.style(clean(str(finding)), fg="red" if finding.severity.rank < 2 else "yellow")
-    yield from (f"    {clean(shown(part))}" for part in (finding.why, finding.remedy) if part)
+    for part in filter(None, (finding.why, finding.remedy)):
+        yield from (f"    {clean(line)}" for line in shown(part).splitlines())
 
 
 def report_document(report: CertificateReport, cluster: Selection | None = None) -> dict[str, Any]:

@@ -9,7 +9,13 @@ from etcdpilot.console.text import clean, mark, wrapped
 from etcdpilot.model.units import time_text
 from etcdpilot.state.journal import ABOUT_STATE, JournalEntry
 
-SINGLE_ENTRIES = {"client": "pki client", ABOUT_STATE: "state"}  # the command, by the run
+# The command, by the run.
+SINGLE_ENTRIES = {
+    "client": "pki client",
+    "delivered": "pki delivered",
+    "forget": "pki forget",
+    ABOUT_STATE: "state",
+}
 
 
 def journal_line(start: JournalEntry, end: JournalEntry | None) -> str:

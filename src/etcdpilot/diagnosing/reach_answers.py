@@ -13,6 +13,7 @@ from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.certificate_rows import ISSUED
 from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.health_answers import HealthAnswer, Reply, against
 from etcdpilot.model.reports.port_access import PortAccess, PortReach
@@ -134,9 +135,8 @@ def restart_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
         return HealthAnswer.no("a service is not enabled, so a reboot leaves it down", disabled)
     if not (evidence.hosts or evidence.installed):
         return HealthAnswer.not_checked("files and volumes cannot be read through endpoints")
-    if fault := next(
-        (x for x in findings if x.severity.is_bad and x.rule.startswith(OF_FILES)), None
-    ):
+    errors = (x for x in findings if x.severity.is_bad and x.where != ISSUED)
+    if fault := next((x for x in errors if x.rule.startswith(OF_FILES)), None):
         return HealthAnswer.not_checked(f"first correct {fault.rule}")
     return weakest({x.name: next_start_of(x, evidence) for x in evidence.members if x.is_voter})
 

@@ -13,6 +13,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice
 from etcdpilot.model.facts import DRIFT
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.reports.certificate_rows import notice_period
 from etcdpilot.model.spec.certificates import (
     CLIENT_AUTH,
     EXTENDED_USAGES,
@@ -45,6 +46,7 @@ class CertificateContext:
     key: str | None = None  # `public_key` of the key in the file next to it
     key_mode: int | None = None  # permission bits of the key's file
     key_is_installed: bool = False  # by somebody else, who also chooses its mode
+    needs_person: bool = False  # for its renewal, so a short life is announced earlier
 
     def finding(
         self, rule: str, severity: Severity, what: str, why: str, remedy: Advice
@@ -96,7 +98,7 @@ def lifetime(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> 
         why = f"The clock shows {time_text(now)}, so every handshake is refused."
         cure = "Correct the clock. If it is right, issue the certificate again"
         yield use.blocker("TLS-001", what, why, issue_again(use.issuer, cure))
-    elif is_fresh(leaf, now):
+    elif is_fresh(leaf, now, needs_person=use.needs_person):
         return  # also of a short life: it is not time to renew it yet
     elif severity := _urgency(leaf.not_after - now):
         why = ""
@@ -104,16 +106,19 @@ def lifetime(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> 
             # etcd starts with an expired certificate, and open connections continue, so a cluster
             # may look healthy until its next restart.
             why = "New connections are refused. Open connections continue until the next restart."
-        ending = use.finding("TLS-001", severity, _end(leaf, now), why, issue_again(use.issuer))
+        ending = use.finding(
+            "TLS-001", severity, end_text(leaf.not_after, now), why, issue_again(use.issuer)
+        )
         yield replace(ending, stops=leaf.not_after <= now)
 
 
-def is_fresh(facts: CertificateFacts, now: datetime) -> bool:
-    return facts.not_after - now >= (facts.not_after - facts.not_before) / 3
+def is_fresh(facts: CertificateFacts, now: datetime, *, needs_person: bool = False) -> bool:
+    whole = facts.not_after - facts.not_before
+    return facts.not_after - now >= (notice_period(whole) if needs_person else whole / 3)
 
 
-def _end(certificate: CertificateFacts, now: datetime) -> str:
-    days, end = certificate.days_left(now), time_text(certificate.not_after)
+def end_text(ends: datetime, now: datetime) -> str:
+    days, end = (ends - now).days, time_text(ends)
     return f"expired on {end}" if days < 0 else f"expires in {days} days, on {end}"
 
 
@@ -243,13 +248,14 @@ def _link(
         expired = use.blocker("TLS-001", "has an expired CA", why, remedy)
         yield replace(expired, severity=Severity.CRITICAL)
     elif signed.not_after - issuer.not_after > timedelta(days=1):  # not just issued a bit later
-        yield use.finding(
+        cut_short = use.finding(
             "TLS-015",
             Severity.WARNING,
             f"is valid until {time_text(signed.not_after)}, but its CA only until {time_text(issuer.not_after)}",
             "It is rejected when its CA has expired.",
             replace_authority(use.issuer, expired=False),
         )
+        yield replace(cut_short, deadline=issuer.not_after)
 
 
 def subject(leaf: CertificateFacts, use: CertificateContext, now: datetime) -> Iterator[Finding]:
@@ -324,12 +330,12 @@ def authority_lifetime(
     remedy = replace_authority(use.issuer, expired=days < 0)
     if days < 0:
         why = "All certificates that it signed are rejected."
-        expired = use.blocker("TLS-002", _end(authority, now), why, remedy)
+        expired = use.blocker("TLS-002", end_text(authority.not_after, now), why, remedy)
         yield replace(expired, severity=Severity.CRITICAL)
     elif days < 365 and not (use.issuer is IssuedBy.USER and is_fresh(authority, now)):
         severity = Severity.ERROR if days < 90 else Severity.WARNING
         why = "All certificates that it signed expire with it."
-        yield use.finding("TLS-002", severity, _end(authority, now), why, remedy)
+        yield use.finding("TLS-002", severity, end_text(authority.not_after, now), why, remedy)
 
 
 def authority_usages(

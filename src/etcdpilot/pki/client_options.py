@@ -25,6 +25,8 @@ class ClientOptions:
     owner: Owner | None = None
     names_user: bool = True  # False: without a common name, which etcd refuses over HTTP
     announced: bool = True
+    in_place: bool | None = None  # whether the client reads these very files; None: as before
+    key_mode: int = 0o600  # of a new key file
 
     @property
     def certificate(self) -> Path:

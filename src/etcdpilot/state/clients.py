@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path
 
@@ -13,13 +14,14 @@ from etcdpilot.state.records import CLIENTS
 
 def issued_clients(state: StateFolder) -> tuple[IssuedClient, ...]:
     """By name, the newest one last. A program may have one in several places, for its hosts."""
-    newest = {place_of(each): each for each in state.read(CLIENTS)}
+    newest = {place_of(each): each for each in state.read(CLIENTS) if each.is_written}
     return tuple(sorted(newest.values(), key=lambda each: each.name))
 
 
 def issued_to(state: StateFolder, name: str, directory: Path) -> IssuedClient | None:
+    """Find the record of this place, also if its files were never completely written."""
     place = (name, os.path.realpath(directory))
-    return next((each for each in issued_clients(state) if place_of(each) == place), None)
+    return next((each for each in reversed(state.read(CLIENTS)) if place_of(each) == place), None)
 
 
 def place_of(client: IssuedClient) -> tuple[str, str]:
@@ -28,31 +30,41 @@ def place_of(client: IssuedClient) -> tuple[str, str]:
 
 
 def forget_clients(state: LockedState, fingerprints: frozenset[str]) -> None:
-    """The clients with these certificates are renewed in another way from now on."""
+    """Drop the clients that may use these certificates: they are retired, or are consumers now."""
     clients = issued_clients(state)
-    kept = [each for each in clients if each.fingerprint not in fingerprints]
+    kept = [each for each in clients if fingerprints.isdisjoint(x.fingerprint for x in each.copies)]
     if len(kept) < len(clients):
         state.write(CLIENTS, tuple(kept))
 
 
-def note_announced(state: LockedState) -> None:
-    """The user was told to use the certificates that a rotation has renewed."""
-    clients = issued_clients(state)
-    if not all(each.announced for each in clients):
-        state.write(CLIENTS, tuple(replace(each, announced=True) for each in clients))
+def note_clients(state: LockedState, changed: Iterable[IssuedClient]) -> None:
+    """Replace the records of these clients."""
+    by_place = {place_of(each): each for each in changed}
+    before = issued_clients(state)
+    after = tuple(by_place.get(place_of(each), each) for each in before)
+    if after != before:
+        state.write(CLIENTS, after)
 
 
-def note_client(state: LockedState, client: IssuedClient) -> None:
-    """It replaces one with the same name in the same directory, or whose files are gone. Only the
-    machine that has written them can see that."""
+def reserve_place(state: LockedState, client: IssuedClient) -> None:
+    """Claim the place of a new client, so that files of an interrupted run count as ours."""
+    state.write(CLIENTS, (*issued_clients(state), replace(client, is_written=False)))
+
+
+def note_client(state: LockedState, client: IssuedClient) -> IssuedClient:
+    """Record a certificate whose files are written, and return its record.
+
+    It also succeeds those of the same name whose files are gone, and which may still be in use.
+    Only the machine that has written them can see that.
+    """
 
     def is_gone(other: IssuedClient) -> bool:
         is_here = other.machine == client.machine if other.machine else not state.places.is_shared
-        return is_here and not Path(other.directory, f"{other.name}.crt").exists()
+        return is_here and not Path(other.paths[0]).exists()
 
-    others = [
-        each
-        for each in issued_clients(state)
-        if each.name != client.name or not (each.directory == client.directory or is_gone(each))
-    ]
-    state.write(CLIENTS, (*others, client))
+    others = [each for each in issued_clients(state) if place_of(each) != place_of(client)]
+    gone = [each for each in others if each.name == client.name and is_gone(each)]
+    inherited = [copy for each in gone for copy in each.copies]
+    client = client.after((*inherited, *client.former))
+    state.write(CLIENTS, (*(each for each in others if each not in gone), client))
+    return client

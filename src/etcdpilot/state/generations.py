@@ -31,6 +31,8 @@ LEFT_OUT = (
 )
 # Not a record: each clone has its own, also if the state is shared.
 HAD_HERE = "applied-here.json"
+# No record either: it names commands, which must come neither from a host nor from an import.
+KEPT_FILE = "file-applied-here.json"
 
 
 def digests_of_parts(state: StateFolder) -> dict[str, str]:
@@ -66,3 +68,18 @@ def files_had(state: StateFolder) -> dict[str, str]:
 def key_of(state: StateFolder, file: str) -> str:
     """It stays the same if the whole clone is moved."""
     return os.path.relpath(Path(file).resolve(), state.root.resolve())
+
+
+def kept_file(state: StateFolder, applied: AppliedFile) -> str | None:
+    """Return what this clone has kept of the applied cluster file, unless that is outdated."""
+    with suppress(OSError, ValueError, TypeError, KeyError):
+        kept = json.loads((state.root / KEPT_FILE).read_bytes())
+        if kept["digest"] == applied.digest:
+            return str(kept["text"])
+    return None
+
+
+def keep_file(state: StateFolder, applied: AppliedFile, text: str) -> None:
+    content = json.dumps({"digest": applied.digest, "text": text})
+    with suppress(OSError):  # most of it can be rebuilt from the generation
+        write_private(state.root / KEPT_FILE, content.encode())

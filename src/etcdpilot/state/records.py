@@ -98,6 +98,14 @@ class TimerRuns:
 
 
 @dataclass(frozen=True, slots=True)
+class SeenCertificate:
+    path: str
+    purpose: str
+    not_before: datetime
+    not_after: datetime
+
+
+@dataclass(frozen=True, slots=True)
 class SigningKey:
     """For the manifests of backups. Those from before `made_at` cannot be signed."""
 
@@ -271,6 +279,10 @@ FORMER_MACHINES = Note[MachineDocuments](
 # What a repair has given up, until its summary is printed.
 UNSHOWN_COPIES = Note[tuple[GivenUpCopy, ...]](
     "unshown-copies.json", tuple[GivenUpCopy, ...], (), if_damaged=None
+)
+# For each member and consumer, the first certificate to expire, as `upkeep run` last saw it.
+SEEN_CERTIFICATES = Note[Mapping[str, SeenCertificate]](
+    "seen-certificates.json", dict[str, SeenCertificate], {}, if_damaged=None
 )
 # The newest segment of `backup stream`.
 RECORDING = Note("recording.json", Recording, Recording(), if_damaged=None)

@@ -115,7 +115,7 @@ def test_requests_go_only_to_members_of_this_cluster_but_need_no_state_directory
     assert steps_of(PLANNERS[command](replace(inputs, recorded=replace(another, formed=False))))
 
 
-@pytest.mark.parametrize("command", ["restart", "renew", "rotate", "schedule", "unschedule"])
+@pytest.mark.parametrize("command", ["restart", "rotate", "schedule", "unschedule"])
 def test_a_host_that_a_step_needs_must_be_reachable(command):
     simulated = running()
     simulated.hosts["etcd-1"].reachable = False

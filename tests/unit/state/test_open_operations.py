@@ -105,6 +105,7 @@ def test_the_ways_out_of_an_emergency_are_not_refused(operation: OpenOperation):
 def test_no_other_command_starts_members_that_a_restore_or_destroy_has_stopped(operation):
     allowed = {name for name in TABLE if not operation_refusals(name, "prod", [operation])}
     harmless = {"down", "destroy", "pki client", "pki request", "pki import"}
+    harmless |= {"pki delivered", "pki forget"}
     harmless |= {"state import", "state take-over", "state share", "state revert", "state remove"}
     assert allowed - harmless <= {"restore", "recover quorum", "recover data", "pki rescue"}
     assert operation.kind is not OperationKind.DESTROY or allowed == harmless

@@ -282,7 +282,7 @@ def test_certificates_are_renewed_without_a_restart_while_a_member_is_down() -> 
     plan = due_renewals_plan(simulated.inputs())
     assert not plan.refusals
     written = [each.step for each in plan.steps if isinstance(each.step, WriteFiles)]
-    assert [name for step in written for name, _ in step.files] == ["etcd-0", "etcd-1"]
+    assert [step.members for step in written] == [("etcd-0", "etcd-1"), ("etcd-2",)]
     for each in plan.steps:
         simulated.do(each.step)
     assert not due_renewals_plan(simulated.inputs()).steps

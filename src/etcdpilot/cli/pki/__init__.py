@@ -3,7 +3,18 @@ features/cfssl/."""
 
 import click
 
-from etcdpilot.cli.pki import check, client, import_, renew, request, rescue, rotate_ca, status
+from etcdpilot.cli.pki import (
+    check,
+    client,
+    delivered,
+    forget,
+    import_,
+    renew,
+    request,
+    rescue,
+    rotate_ca,
+    status,
+)
 from etcdpilot.console.groups import Verbs
 
 
@@ -12,6 +23,8 @@ from etcdpilot.console.groups import Verbs
     commands=[
         check.check,
         client.client,
+        delivered.delivered,
+        forget.forget,
         import_.import_,
         renew.renew,
         request.request,

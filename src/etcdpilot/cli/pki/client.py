@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -61,6 +62,11 @@ PARTS = ("C", "ST", "L", "O", "OU")
     type=click.IntRange(1, 36500),
     help="How long the certificate is valid.  [default: as long as those of members]",
 )
+@flag(
+    "--in-place",
+    help="The client reads these very files and reloads them, so a renewal needs no confirmation.  [default: as before]",
+)
+@flag("--copied", help="Take back --in-place: the client has a copy of the files.")
 @flag("--force", help="Replace files even if this command has not issued them.")
 def client(
     call: Invocation,
@@ -71,12 +77,15 @@ def client(
     owner: str | None,
     subject: tuple[str, ...],
     days: int | None,
+    in_place: bool,
+    copied: bool,
     force: bool,
 ) -> None:
     """Issue a client certificate for an application: NAME.crt, NAME.key, and ca.crt, which it must
     trust.
 
     Run the command again to renew the files. Files that are replaced keep their owner and mode.
+    The former certificate is watched until `pki delivered` says that the client has the new one.
     """
     from etcdpilot.files.atomic_writes import find_owner
     from etcdpilot.pki.client_options import ClientOptions
@@ -89,12 +98,16 @@ def client(
         )
     if cn and without_user:
         raise click.UsageError("--cn and --without-user cannot be used together.")
+    if in_place and copied:
+        raise click.UsageError("--in-place and --copied cannot be used together.")
     chosen = call.select_cluster()
     lifetime = timedelta(days=days) if days else None
     belongs_to = find_owner(owner) if owner else None
     options = ClientOptions(
         name, cn, out, tuple(map(part, subject)), lifetime, force, belongs_to, not without_user
     )
+    if in_place or copied:
+        options = replace(options, in_place=in_place)
     issued = certificates.issue_client(chosen, options)
     call.print_report(as_document(issued, options), as_text(issued, options, chosen.wanted))
 
@@ -110,6 +123,8 @@ def part(text: str) -> tuple[str, str]:
 
 
 def as_text(issued: IssuedClient, options: ClientOptions, wanted: ClusterSpec) -> Remedy:
+    from etcdpilot.workflows.pki.deliveries import delivery_steps
+
     get = Command("kv get KEY --endpoints {}", ",".join(wanted.client_urls))
     get = get.plus(
         "--cacert {} --cert {} --key {}", options.trusted, options.certificate, options.key
@@ -120,6 +135,7 @@ def as_text(issued: IssuedClient, options: ClientOptions, wanted: ClusterSpec) -
     return Remedy(
         f"{mark(True)} Certificate for {clean(issued.common_name or issued.name)}{user}, "
         f"valid until {issued.not_after[:10]}: {clean(files)}",
+        delivery_steps([issued]) if issued.former else "",
         access if wanted.auth is None else "",
         "Read a key with it:",
         get,
@@ -133,5 +149,5 @@ def as_document(issued: IssuedClient, options: ClientOptions) -> dict[str, objec
         "certificate": str(options.certificate),
         "key": str(options.key),
         "ca": str(options.trusted),
-        **fields_of(issued, "not_before", "not_after", "fingerprint"),
+        **fields_of(issued, "not_before", "not_after", "fingerprint", "in_place"),
     }

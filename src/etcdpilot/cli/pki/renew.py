@@ -12,6 +12,7 @@ from etcdpilot.console.dialog import Terminal, confirm_steps
 from etcdpilot.console.endpoints import execute_on
 from etcdpilot.console.invocation import CHANGES, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import wrapped
+from etcdpilot.model.advice import Advice
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.pki.certificates import Renewed
@@ -40,13 +41,13 @@ def renew(call: Invocation) -> None:
 def renewed_text(renewed: Renewed) -> str:
     """How long the new certificates are valid, which programs must load theirs again, and which
     were not renewed because their files are not here."""
-    from etcdpilot.workflows.pki.certificates import RESTART, with_new_certificates
+    from etcdpilot.workflows.pki.deliveries import RESTART, delivery_steps
 
-    lines = []
+    lines: list[Advice] = []
     if renewed.valid_until is not None:
         lines.append(f"The new certificates are valid until {renewed.valid_until:%Y-%m-%d}.")
     if renewed.clients:
-        lines += [*with_new_certificates(renewed.clients), *RESTART]
+        lines += [delivery_steps(renewed.clients), RESTART]
     if others := renewed.left_out:
         lines += [
             "These certificates were not renewed, because their files are not where etcdpilot wrote them. To renew "

@@ -90,7 +90,7 @@ def next_phase(ready: str, *, asks: bool) -> Remedy:
 
 def rotated_text(progress: RotationProgress, *, asks: bool) -> str:
     """What the phase that was reached means for clients, and what to do next."""
-    from etcdpilot.workflows.pki.certificates import RESTART, with_new_certificates
+    from etcdpilot.workflows.pki.deliveries import RESTART, delivery_steps
 
     behind = progress.behind
     match progress.phase:
@@ -99,19 +99,19 @@ def rotated_text(progress: RotationProgress, *, asks: bool) -> str:
                 "Phase 1 of 3 is done: every member trusts the old and the new CA. The old one still signs.",
                 f"Every client must also trust both. Give it this file: {progress.ca_file}",
                 *map(trust_line, progress.trust),
-                *RESTART,
+                RESTART,
                 next_phase("your clients have it", asks=asks),
             ]
         case RotationPhase.ISSUING:
             new = [each.client for each in progress.trust if each.client not in behind]
             text_lines = [
                 "Phase 2 of 3 is done: every member shows a certificate of the new CA. The old one is still trusted.",
-                *(with_new_certificates(new) if new else []),
+                *([delivery_steps(new)] if new else []),
                 *(["Issue new certificates for these clients:"] if behind else []),
                 *(Remedy(client.renewal) for client in behind),
                 "If other clients use the cluster, issue new certificates for them too:",
                 Remedy(Command("pki client NAME --out DIR")),
-                *RESTART,
+                RESTART,
                 next_phase("your clients have new certificates", asks=asks),
             ]
         case None:

@@ -2,12 +2,14 @@
 
 import os
 import pwd
+import stat
 from datetime import UTC, datetime
 from pathlib import Path
 
-from etcdpilot.applying.client_files import issued_certificate
 from etcdpilot.features.monitor.scrape_config import ClientFiles
 from etcdpilot.files.atomic_writes import Owner, find_owner
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.observing.certificates.client_files import look_at_client
 from etcdpilot.pki.client_options import ClientOptions
 from etcdpilot.planning.checks.certificates import is_running_out
 from etcdpilot.state.clients import issued_clients, issued_to
@@ -19,7 +21,9 @@ NAME = "prometheus"  # of the certificate, and of the user that Debian's package
 HOME = Path("/etc/prometheus")
 
 
-def client_files(chosen: SelectedCluster, directory: Path | None, owner: str | None) -> ClientFiles:
+def client_files(
+    chosen: SelectedCluster, directory: Path | None, owner: str | None, *, in_place: bool = False
+) -> ClientFiles:
     """Issue the certificate, unless there is one that is valid for long enough.
 
     With certificates that somebody else makes, it is the one that etcdpilot itself uses.
@@ -33,26 +37,60 @@ def client_files(chosen: SelectedCluster, directory: Path | None, owner: str | N
         directory = Path(before.directory)
     if directory is None:
         directory, owner = usual_place(chosen, owner)
-    before = issued_to(state, NAME, directory)
+        in_place = in_place or directory.is_relative_to(HOME)
     options = ClientOptions(
         NAME,
         "",
         directory.absolute(),
         owner=find_owner(owner) if owner else None,
         names_user=False,  # so it is not a user of etcd, whatever rights are given later
+        in_place=in_place or None,
+        key_mode=0o640 if is_for_group(directory) else 0o600,
     )
-    facts = issued_certificate(before, options.certificate)
-    kept = facts is not None and not is_running_out(facts, datetime.now(UTC))
-    if not kept or not belongs_to(options.key, options.owner):
+    if not is_usable(options, state):
         issue_client(chosen, options)
     return ClientFiles(str(options.trusted), str(options.certificate), str(options.key))
 
 
+def is_usable(options: ClientOptions, state: StateFolder) -> bool:
+    record = issued_to(state, NAME, options.directory)
+    if record is None or not record.is_written or (options.in_place and not record.in_place):
+        return False
+    facts = look_at_client(record, state).facts
+    is_valid = facts is not None and not is_running_out(facts, datetime.now(UTC))
+    return is_valid and belongs_to(options.key, options.owner)
+
+
 def usual_place(chosen: SelectedCluster, owner: str | None) -> tuple[Path, str | None]:
     """Where Prometheus can read it, if it is installed here and this user may write there."""
+    usual = HOME / f"etcd-{chosen.wanted.name}"
     if os.geteuid() == 0 and HOME.is_dir() and is_user(NAME):
-        return HOME / f"etcd-{chosen.wanted.name}", owner or NAME
+        return usual, owner or NAME
+    if is_for_group(usual) and os.access(usual, os.W_OK):
+        return usual, owner
     return chosen.state / NAME, owner
+
+
+def is_for_group(directory: Path) -> bool:
+    """Tell whether it has the mode 2750: it gives new files to its group, which may only read."""
+    return os.access(directory, os.X_OK) and stat.S_IMODE(directory.stat().st_mode) == 0o2750
+
+
+def access_warning(chosen: SelectedCluster, files: ClientFiles) -> Advice:
+    """Say how Prometheus gets files that lie in the private state directory, if they do."""
+    directory = Path(files.key).parent
+    if not directory.is_relative_to(chosen.state.absolute()):
+        return ""
+    private = f"Only you can read the certificate in {directory}."
+    if chosen.wanted.tls.issuer.copies_operator:
+        return f"{private} Get one for Prometheus from your CA, and correct the paths."
+    usual = HOME / f"etcd-{chosen.wanted.name}"
+    return Remedy(
+        f"{private} For Prometheus on another machine, copy its files, and correct the paths. For one on this machine:",
+        Command.shell("sudo install -d -m 2750 -o {} -g {} {}", os.geteuid(), NAME, usual),
+        Command("pki forget {}", NAME).option("--out", directory),
+        Command("monitor scrape --in-place", again=True).option("--certificates", usual),
+    )
 
 
 def is_user(name: str) -> bool:

@@ -18,6 +18,7 @@ from etcdpilot.console.endpoints import (
 )
 from etcdpilot.console.groups import Verbs, flag, renamed_option
 from etcdpilot.console.invocation import DRY_RUN, ENDPOINTS_ONLY, FILE, OUTPUT, Invocation, shared
+from etcdpilot.console.text import wrapped
 from etcdpilot.model.advice import Command
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
@@ -57,13 +58,18 @@ with_export = flag(
     "--certificates",
     type=click.Path(file_okay=False, path_type=Path),
     metavar="DIR",
-    help="Directory for the client certificate of Prometheus.  [default: below /etc/prometheus if you are root and "
-    "Prometheus is installed here, else in the state directory]",
+    help="Directory for the client certificate of Prometheus.  [default: /etc/prometheus/etcd-NAME if you are root and "
+    "Prometheus is installed here, or if that is yours with mode 2750, else in the state directory]",
 )
 @click.option(
     "--owner",
     metavar="USER[:GROUP]",
     help="User who will own the certificate.  [default: the user prometheus if DIR is below /etc/prometheus, else you]",
+)
+@flag(
+    "--in-place",
+    help="Prometheus reads the certificate in DIR, so a renewal needs no confirmation.  [default: as before; yes "
+    "in the default directory below /etc/prometheus]",
 )
 def scrape(
     call: Invocation,
@@ -71,6 +77,7 @@ def scrape(
     export_address: str,
     certificates: Path | None,
     owner: str | None,
+    in_place: bool,
 ) -> None:
     """Print the scrape configuration for Prometheus.
 
@@ -78,7 +85,7 @@ def scrape(
     from etcdpilot.features.monitor.scrape_config import as_yaml, scrape_document
 
     chosen, cluster = monitored_cluster(call)
-    files = files_for(chosen, cluster, certificates, owner)
+    files = files_for(chosen, cluster, certificates, owner, in_place=in_place)
     scrape = (
         Command("monitor scrape").option("--certificates", certificates).option("--owner", owner)
     )
@@ -187,16 +194,24 @@ def monitored_cluster(call: Invocation) -> tuple[AnyCluster, MonitoredCluster]:
 
 
 def files_for(
-    chosen: AnyCluster, cluster: MonitoredCluster, certificates: Path | None, owner: str | None
+    chosen: AnyCluster,
+    cluster: MonitoredCluster,
+    certificates: Path | None,
+    owner: str | None,
+    *,
+    in_place: bool,
 ) -> ClientFiles:
     from etcdpilot.features.monitor.scrape_config import ClientFiles
 
     if not any(target.secure for target in cluster.targets):
         return ClientFiles()
     if isinstance(chosen, SelectedCluster):
-        from etcdpilot.features.monitor.client_certificate import client_files
+        from etcdpilot.features.monitor.client_certificate import access_warning, client_files
 
-        return client_files(chosen, certificates, owner)
+        files = client_files(chosen, certificates, owner, in_place=in_place)
+        if warning := access_warning(chosen, files):
+            click.echo(wrapped("! ", warning, err=True), err=True)
+        return files
     if chosen.in_pods and not chosen.cacert:
         warn(
             "Prometheus needs these certificates as files. Name them with --cacert, --cert and --key."

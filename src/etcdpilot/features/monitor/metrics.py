@@ -113,15 +113,17 @@ def of_members(look: ClusterLook) -> Iterator[GaugeMetricFamily]:
 
 
 def of_certificates(look: ClusterLook) -> Iterator[GaugeMetricFamily]:
+    """Give each file its earliest date: it may have two CAs, or a client its former content."""
+    ends: dict[tuple[str, ...], float] = {}
+    for row in look.certificates:
+        if row.not_after is not None:
+            labels, end = (row.place, row.purpose.strip(), row.path), row.not_after.timestamp()
+            ends[labels] = min(end, ends.get(labels, end))
     yield Gauges(look).many(
         "certificate_expires_timestamp_seconds",
-        "When each certificate expires.",
+        "When each certificate expires. For a client, the former one counts until the new one is delivered.",
         ("member", "purpose", "path"),
-        {
-            (row.place, row.purpose.strip(), row.path): row.not_after.timestamp()
-            for row in look.certificates
-            if row.not_after is not None
-        },
+        ends,
     )
 
 

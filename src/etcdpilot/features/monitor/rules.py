@@ -378,7 +378,7 @@ def export_alerts(cluster: MonitoredCluster, known: tuple[str, ...]) -> Iterator
         ),
         (
             "EtcdCertificateExpires",
-            ("TLS-001", "TLS-002"),
+            ("TLS-001", "TLS-002", "TLS-022"),
             5 * MINUTE,
             "Afterwards every new connection is refused, and members that restart do not come back.",
         ),

@@ -315,6 +315,13 @@ FINDINGS: dict[str, Explanation] = {
         "Have the CA of the serving members sign its certificates, give it their CA file, and restart it.",
         does=(Act.RESTART,),
     ),
+    "TLS-022": Explanation(
+        "A renewed client certificate is not known to be delivered",
+        "The files of `etcdpilot pki client NAME` were renewed, and nobody has confirmed that the client uses them.",
+        "A client that has a copy of the former certificate is locked out when that expires.",
+        "Copy the three files to the client, then run `etcdpilot pki delivered NAME`. Add `--in-place` if the client "
+        "reads them where they were written. For a retired client: `etcdpilot pki forget NAME`.",
+    ),
     "DNS-001": Explanation(
         "A DNS record is missing or wrong",
         "The SRV or address records that the members need for their first start do not match the cluster file.",

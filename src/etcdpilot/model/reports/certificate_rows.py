@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 from etcdpilot.libs.values import dataclass
@@ -15,11 +15,21 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.state.rotation import Rotation
 
 LIFETIME, AUTHORITY_LIFETIME = "TLS-001", "TLS-002"
+UNDELIVERED = "TLS-022"
+ISSUED = "issued"  # the place of the certificates of `pki client`
+SOON = timedelta(days=30)
+NOTICE = timedelta(days=16)  # two weeks for a person, and two days for a message to be sent
 UnseenCertificate = tuple[str, str]  # the place, and why it could not be checked
 
 
 def is_of_expiry(finding: Finding) -> bool:
-    return finding.rule in (LIFETIME, AUTHORITY_LIFETIME)
+    return finding.rule in (LIFETIME, AUTHORITY_LIFETIME, UNDELIVERED)
+
+
+def notice_period(lifetime: timedelta) -> timedelta:
+    """Say how long before its end a certificate is due, if a person must replace it: a third of
+    its lifetime, or up to half of a short one."""
+    return max(lifetime / 3, min(lifetime / 2, NOTICE))
 
 
 def is_blocking(finding: Finding) -> bool:
@@ -41,7 +51,7 @@ class CertificateRow:
     trusted: bool | None = None  # whether its chain leads to an authority of this cluster
     shown: bool | None = None  # whether the listener shows this one
     findings: tuple[Finding, ...] = ()
-    age: str = ""  # of an authority during a rotation: old or new
+    age: str = ""  # old or new for a CA during a rotation; former or last seen for a leaf
     title: str = ""  # for the beginning of a sentence, if that is not its path
 
     @property

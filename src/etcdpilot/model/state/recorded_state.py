@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime
 from typing import TYPE_CHECKING
@@ -17,6 +18,8 @@ if TYPE_CHECKING:
     from etcdpilot.model.state.restore_record import Former, ReplacedCluster, Restore
     from etcdpilot.model.state.rollout import Rollout
 
+MOST_FORMER = 8  # certificates of one client
+
 
 @dataclass(frozen=True, slots=True)
 class AuthorityKept:
@@ -27,6 +30,17 @@ class AuthorityKept:
     facts: CertificateFacts
     sealed: bool = False  # its key is encrypted with a passphrase
     is_outside: bool = False  # only an outside signer has its key
+
+
+@dataclass(frozen=True, slots=True)
+class ClientCopy:
+    """A certificate that a client may use."""
+
+    fingerprint: str
+    authority_key_id: str
+    not_before: datetime
+    not_after: datetime
+    is_estimate: bool = False  # an earlier release has replaced it, and kept no dates
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,9 +58,66 @@ class IssuedClient:
     not_after: str
     directory: str
     owner: tuple[int, int] | None = None  # user and group of the files, if others were named
-    replaces: str = ""  # fingerprint of the certificate that is there until the new one is written
+    replaces: str = ""  # fingerprint of the certificate before it; only earlier releases wrote it
     announced: bool = True  # False until the user knows that a rotation has renewed it
     machine: str = ""  # the host name of the one that has `directory`; earlier releases wrote none
+    organisation: tuple[tuple[str, str], ...] = ()  # the subject without the common name
+    in_place: bool = False  # the client reads the files in `directory`, so writing delivers them
+    former: tuple[ClientCopy, ...] = ()  # until a later one is delivered; the oldest first
+    is_written: bool = True  # False until its first files exist
+
+    @property
+    def newest(self) -> ClientCopy:
+        begins, ends = map(datetime.fromisoformat, (self.not_before, self.not_after))
+        return ClientCopy(self.fingerprint, self.authority_key_id, begins, ends)
+
+    @property
+    def copies(self) -> tuple[ClientCopy, ...]:
+        """Return all certificates that the client may use, the oldest first."""
+        return (*self.former, self.newest)
+
+    @property
+    def paths(self) -> tuple[str, str, str]:
+        """Return the paths of its certificate, its key and its CAs."""
+        stem = f"{self.directory}/{self.name}"
+        return f"{stem}.crt", f"{stem}.key", f"{self.directory}/ca.crt"
+
+    def label(self, copy: ClientCopy) -> str:
+        """Name one of its certificates, for the list of open problems."""
+        return f"{self.name} {copy.fingerprint[:8]}"
+
+    def with_certificate(self, facts: CertificateFacts) -> IssuedClient:
+        return replace(
+            self,
+            common_name=facts.common_name,
+            organisation=tuple(part for part in facts.subject if part[0] != "CN"),
+            fingerprint=facts.fingerprint,
+            authority_key_id=facts.authority_key_id or "",
+            not_before=facts.not_before.isoformat(),
+            not_after=facts.not_after.isoformat(),
+            replaces="",
+        )
+
+    def after(self, former: Sequence[ClientCopy]) -> IssuedClient:
+        """Watch these certificates too. Of too many, keep the first to expire and the latest."""
+        if len(former) > MOST_FORMER:
+            older, latest = former[: 1 - MOST_FORMER], former[1 - MOST_FORMER :]
+            former = (min(older, key=lambda each: each.not_after), *latest)
+        return replace(self, former=tuple(former))
+
+    @property
+    def delivery(self) -> Command:
+        """Return the command that says that the client uses whichever certificate is newest."""
+        return Command("pki delivered {}", self.name).option("--out", self.directory)
+
+    @property
+    def confirmation(self) -> Command:
+        """Return the command that says that it uses this certificate, and no later one."""
+        return self.delivery.option("--fingerprint", self.fingerprint[:12])
+
+    @property
+    def retirement(self) -> Command:
+        return Command("pki forget {}", self.name).option("--out", self.directory)
 
     @property
     def renewal(self) -> Command:

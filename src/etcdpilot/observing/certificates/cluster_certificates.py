@@ -14,21 +14,29 @@ from etcdpilot.etcd.dialer import opening_seconds
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.advice import Advice, Remedy
 from etcdpilot.model.errors import SpecError
-from etcdpilot.model.facts import BAD_CERTIFICATE, DRIFT, EXPIRED_CA, LOCKED_OUT, Prescription
+from etcdpilot.model.facts import (
+    AGING_CA,
+    BAD_CERTIFICATE,
+    DRIFT,
+    EXPIRED_CA,
+    LOCKED_OUT,
+    Prescription,
+)
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Absent, Known, Unknown, known_values
 from etcdpilot.model.reports.certificate_rows import (
     LIFETIME,
+    SOON,
     CertificateReport,
     CertificateRow,
     is_blocking,
+    notice_period,
 )
 from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.consumers import ConsumerSpec
 from etcdpilot.model.state.observation import HostObservation
-from etcdpilot.model.state.recorded_state import AuthorityKept, IssuedClient, RecordedState
-from etcdpilot.model.state.rotation import RotationPhase
+from etcdpilot.model.state.recorded_state import AuthorityKept, RecordedState
 from etcdpilot.model.state.used_certificates import UsedCertificate
 from etcdpilot.observing.certificates.certificates_here import THIS_MACHINE, of_consumers_here
 from etcdpilot.observing.certificates.consumer_certificates import (
@@ -48,12 +56,11 @@ from etcdpilot.observing.members.membership import membership
 from etcdpilot.observing.probes.handshake import HandshakeTarget, served_chain
 from etcdpilot.observing.probes.served_certificates import PORTS
 from etcdpilot.pki.certificate_parser import chain_or_nothing, key_matches, read_certificate
-from etcdpilot.pki.checks import CertificateContext
-from etcdpilot.pki.remedies import issue_again, issue_by
+from etcdpilot.pki.checks import CertificateContext, end_text
+from etcdpilot.pki.remedies import issue_again
 from etcdpilot.rendering.certificate_files import certificate_files, client_authority
-from etcdpilot.state.clients import issued_clients
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.records import CLIENT_CA
+from etcdpilot.state.records import CLIENT_CA, SEEN_CERTIFICATES
 
 CONTROLLER = "controller"
 BESIDE = "also trusted during the rotation"
@@ -84,7 +91,9 @@ async def look_at_certificates(
             collected += collect_host(wanted.member(name), host.value, inputs)
         else:
             collected.append((name, host.why))
-        if isinstance(host, Unknown) or isinstance(host.value.original, Unknown):
+        if isinstance(host, Unknown):
+            collected += collect_absent(name, inputs)
+        elif isinstance(host.value.original, Unknown):
             collected += collect_shown(name, inputs)
     for consumer, file in zip(consumers, of_consumers, strict=True):
         collected += collect_listed_consumer(consumer, file, inputs)
@@ -92,6 +101,8 @@ async def look_at_certificates(
         collected += await collect_unlisted_consumers(looked, hosts, trusted, inputs)
     report = judge_certificates(wanted.name, collected, now)
     rows = await with_working_remedies(report.rows, looked, connection, inputs)
+    if wanted.tls.issuer.signers and recorded.rotation is None:
+        rows = [replace(x, findings=tuple(map(with_new_signer, x.findings))) for x in rows]
     return replace(report, rows=with_ages(rows), rotation=recorded.rotation)
 
 
@@ -105,11 +116,43 @@ def collect_shown(member: str, inputs: CertificateInput) -> Iterator[CollectedCe
             yield replace(leaf, shown=True, title=title, rules=(LIFETIME,))
 
 
+def collect_absent(member: str, inputs: CertificateInput) -> list[CollectedCertificate]:
+    """Collect what is known of a member whose host is unreachable, and so gets no renewal."""
+    remedy = once_reachable(member, inputs)
+    shown = [
+        replace(each, use=replace(each.use, needs_person=True), amend=lambda x: x.reworded(remedy))
+        for each in collect_shown(member, inputs)
+        if each.use
+    ]
+    return shown or list(collect_last_seen(member, inputs))
+
+
+def collect_last_seen(place: str, inputs: CertificateInput) -> Iterator[CollectedCertificate]:
+    """Collect the date that `upkeep run` has noted. It may be outdated, so it is only a warning."""
+    seen = inputs.state.read(SEEN_CERTIFICATES).get(place)
+    if seen is None or not inputs.wanted.encrypted:
+        return
+    row = CollectedCertificate(place, seen.path, seen.purpose, "", None, seen.not_after)
+    if seen.not_after - inputs.now < min(SOON, notice_period(seen.not_after - seen.not_before)):
+        what = end_text(seen.not_after, inputs.now)
+        why = "This is the date that was last seen. The file can be neither read nor renewed now."
+        remedy = once_reachable(place, inputs)
+        row = replace(row, findings=(Finding.warning(LIFETIME, place, what, why, remedy),))
+    yield replace(row, age="last seen")
+
+
+def once_reachable(place: str, inputs: CertificateInput) -> Remedy:
+    renewal = issue_again(inputs.issuer, "Then renew the certificate")
+    return Remedy(
+        f"First make the {inputs.wanted.abilities.machine} of {place} reachable.", renewal
+    )
+
+
 def collect_listed_consumer(
     consumer: ConsumerSpec, file: UsedCertificate | Unknown, inputs: CertificateInput
 ) -> list[Collected]:
     if isinstance(file, Unknown):
-        return [(consumer.title, file.why)]
+        return [(consumer.title, file.why), *collect_last_seen(consumer.title, inputs)]
     remedy = issue_again(inputs.issuer, ailment=DRIFT) if inputs.wanted.issues_certificates else ""
     return list(collect_used(consumer.title, (file,), remedy=remedy))
 
@@ -173,6 +216,14 @@ async def with_working_remedies(
     return [replace(row, findings=tuple(map(working, row.findings))) for row in rows]
 
 
+def with_new_signer(finding: Finding) -> Finding:
+    """Add the step without which a rotation is refused, if the CA comes from `tls.signer`."""
+    if finding.facts.ailment not in (AGING_CA, EXPIRED_CA):
+        return finding
+    first = "First get a new CA, and name it as tls.signer in the cluster file."
+    return finding.reworded(Remedy(first, finding.remedy))
+
+
 def is_vital(row: CertificateRow) -> bool:
     """Not the old CA of a rotation, and not the certificate of a client."""
     return row.used_by != BESIDE and any(map(is_blocking, row.findings))
@@ -205,8 +256,10 @@ def collect_controller(inputs: CertificateInput) -> Iterator[CollectedCertificat
         yield collect_authority(kept, BESIDE, other, inputs)
     if inputs.recorded.operator is not None and not inputs.wanted.tls.issuer.renews_on_hosts:
         yield collect_operator(inputs.recorded.operator, inputs)
-    for client in issued_clients(inputs.state):
-        yield collect_client(client, inputs)
+    if inputs.recorded.clients:
+        from etcdpilot.observing.certificates.issued_clients import collect_clients
+
+        yield from collect_clients(inputs)
 
 
 def collect_authority(
@@ -226,6 +279,7 @@ def collect_operator(facts: CertificateFacts, inputs: CertificateInput) -> Colle
     use = CertificateContext(
         f"{CONTROLLER} client.crt", inputs.issuer, Purpose.CLIENT, chain=way_up
     )
+    use = replace(use, needs_person=inputs.needs_person)
     own = CollectedCertificate(
         CONTROLLER, "client.crt", "operator", "etcdpilot itself", facts, use=use
     )
@@ -238,43 +292,6 @@ def operator_key_matches(inputs: CertificateInput) -> bool:
         return pair is not None and key_matches(pair.key.encode(), pair.certificate.encode())
     except SpecError:
         return False
-
-
-def collect_client(client: IssuedClient, inputs: CertificateInput) -> CollectedCertificate:
-    """Collect the record of a certificate that etcdpilot issued for a client."""
-    signers = {
-        kept.facts.subject_key_id: kept
-        for kept in inputs.recorded.trusted(client_authority(inputs.wanted))
-    }
-    signer = signers.get(client.authority_key_id)
-    findings = tuple(client_findings(client, signer, inputs))
-    path = f"{client.directory}/{client.name}.crt"
-    issued = CollectedCertificate("issued", path, f"client {client.common_name}", "a client", None)
-    ends = datetime.fromisoformat(client.not_after)
-    return replace(issued, ends=ends, trusted=bool(signer), findings=findings)
-
-
-def client_findings(
-    client: IssuedClient, signer: AuthorityKept | None, inputs: CertificateInput
-) -> Iterator[Finding]:
-    where = f"client {client.name}"
-    remedy = issue_by(inputs.issuer, "Issue it again", client.renewal)
-    ends = datetime.fromisoformat(client.not_after)
-    left = (ends - inputs.now).days
-    rotation = inputs.recorded.rotation
-    if signer is None:
-        what = "was signed by a CA that members no longer trust"
-        yield Finding.warning("TLS-010", where, what, "Members reject it.", remedy)
-    elif (
-        rotation
-        and rotation.phase is RotationPhase.ISSUING
-        and signer not in inputs.recorded.authorities
-    ):
-        why = "Members will reject it after the next phase of the rotation."
-        yield Finding.warning("TLS-010", where, "was signed by the old CA", why, remedy)
-    elif left < 30:
-        what = "expired" if left < 0 else f"expires in {left} days,"
-        yield Finding.warning("TLS-001", where, f"{what} on {ends:%Y-%m-%d}", "", remedy)
 
 
 async def look_at_listeners(

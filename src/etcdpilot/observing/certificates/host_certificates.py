@@ -24,6 +24,7 @@ from etcdpilot.model.spec.files import (
     LeafKey,
     ProvidedFile,
 )
+from etcdpilot.model.spec.given import secret_of
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.state.used_certificates import UsedCertificate
@@ -59,6 +60,12 @@ class CertificateInput:
         if self.wanted.tls.issuer.renews_on_hosts:
             return IssuedBy.KUBEADM
         return IssuedBy.of(self.wanted.tls.issuer.issues_here)
+
+    @property
+    def needs_person(self) -> bool:
+        """Tell whether new certificates reach the members only when a person applies them."""
+        given = self.wanted.tls.issuer.provided_files
+        return given is not None and not secret_of(given.client_ca)
 
     def trusted(self, name: str) -> bytes:
         return "".join(each.certificate for each in self.recorded.trusted(name)).encode()
@@ -186,6 +193,7 @@ def collect_file(
         addresses=() if purpose is Purpose.CLIENT else tuple(dict.fromkeys(map(host_part, urls))),
         chain=chain_or_nothing(there.text.encode(), trusted),
         key="another" if matches is False else None,
+        needs_person=inputs.needs_person,
         key_mode=key.mode if key else None,
         key_is_installed=not inputs.wanted.tls.issuer.installs_files,
     )

@@ -6,6 +6,7 @@ until a member restarts.
 """
 
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
 from etcdpilot.model.advice import Advice, Command, Remedy
@@ -37,7 +38,7 @@ def renewals_first(changes: Files, inputs: PlanningInput) -> tuple[Files, Files]
     observed = inputs.observed
     renewed, rest = {}, {}
     for name, files in changes.items():
-        renewed[name] = renewals(files, name, inputs) if is_voting(name, observed) else ()
+        renewed[name] = replaceable_files(files, name, inputs) if is_voting(name, observed) else ()
         rest[name] = without(files, renewed[name])
     return with_files(renewed), with_files(rest)
 
@@ -57,7 +58,7 @@ def renewals_of_leaving(inputs: PlanningInput) -> Files:
     wanted, hosts = inputs.wanted, inputs.observed.reachable
     leaving = (inputs.observed.membership.voters - wanted.names) & hosts.keys()
     files = {
-        name: renewals(inputs.files[name], name, inputs)
+        name: replaceable_files(inputs.files[name], name, inputs)
         for name in sorted(leaving)
         if not is_untouched(wanted, hosts[name])
         and any(is_ending(facts, inputs.now) for _, facts in hosts[name].certificates)
@@ -65,7 +66,9 @@ def renewals_of_leaving(inputs: PlanningInput) -> Files:
     return with_files(files)
 
 
-def renewals(files: tuple[FileSpec, ...], name: str, inputs: PlanningInput) -> tuple[FileSpec, ...]:
+def replaceable_files(
+    files: tuple[FileSpec, ...], name: str, inputs: PlanningInput
+) -> tuple[FileSpec, ...]:
     """Certificates that can replace the present ones at once. One for another address is written
     when its member restarts."""
     host = inputs.observed.reachable[name]
@@ -90,6 +93,39 @@ def can_replace(file: FileSpec, host: HostObservation, now: datetime) -> bool:
     if is_running_out(there, now):
         return set(there.hosts) <= set(spec.hosts)
     return set(there.hosts) == set(spec.hosts)
+
+
+def with_present_names(file: FileSpec, host: HostObservation, recorded: RecordedState) -> FileSpec:
+    """Give a certificate the names of the one on the host. Other names wait for `apply`.
+
+    Only a certificate that we have issued, with its key, counts: a host must not choose its names.
+    """
+    there = host.certificate(file.path)
+    if there is None or not isinstance(file.content, LeafCertificate):
+        return file
+    key_hash = dict(recorded.key_hashes).get(there.fingerprint)
+    if not any(each.sha256 == key_hash for each in host.files):
+        return file
+    if set(there.extended_usages) != set(file.content.spec.extended_usages):
+        return file
+    spec = replace(
+        file.content.spec,
+        common_name=there.common_name,
+        dns_names=there.dns_names,
+        ip_addresses=there.ip_addresses,
+    )
+    return replace(file, content=LeafCertificate(spec))
+
+
+def awaits_renewal(name: str, inputs: PlanningInput) -> bool:
+    """Tell whether a member that does not vote has certificates that near their end, on a host
+    that can take new ones. A wrong clock there must not stop the renewal of the others."""
+    host = inputs.observed.reachable.get(name)
+    if host is None or name not in inputs.wanted.names:
+        return False
+    if dict(clocks(inputs.observed)).get(name, inputs.now) < inputs.now - TOLERANCE:
+        return False
+    return any(is_running_out(x, inputs.now) for _, x in host.certificates if not x.is_ca)
 
 
 def is_voting(name: str, observed: Observation) -> bool:

@@ -70,7 +70,7 @@ TABLE: dict[str, tuple[Admission, ...]] = {
 # They write records, but change no member, and an import may be the way out of a damaged record.
 ALWAYS_ALLOWED = (
     *("pki client", "pki request", "pki import", "state import", "state take-over"),
-    *("state share", "state revert", "state remove"),
+    *("state share", "state revert", "state remove", "pki delivered", "pki forget"),
 )
 TABLE |= dict.fromkeys(ALWAYS_ALLOWED, (ALLOW,) * len(TABLE["down"]))
 

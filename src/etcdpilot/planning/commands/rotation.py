@@ -16,6 +16,7 @@ from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
+from etcdpilot.model.reports.certificate_rows import notice_period
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.files import AuthorityBundle, FileSpec, LeafCertificate, LeafKey
@@ -24,17 +25,25 @@ from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation, IssueOperatorCertificate
 from etcdpilot.model.steps.consumer_steps import RenewClients, UpdateConsumer
 from etcdpilot.model.steps.step_facts import Trait
-from etcdpilot.model.steps.steps import SaveSnapshot, Step, WriteFiles
+from etcdpilot.model.steps.steps import SaveSnapshot, StartMembers, Step, WriteFiles
 from etcdpilot.model.units import time_text
 from etcdpilot.planning.checks.adopted import is_as_found, not_taken_over
-from etcdpilot.planning.checks.certificates import authority_names, authority_steps
-from etcdpilot.planning.checks.files import all_changes
+from etcdpilot.planning.checks.certificates import authority_names, operator_due
+from etcdpilot.planning.checks.files import differing
 from etcdpilot.planning.checks.general_checks import NOTHING_TO_DO, plan_of
-from etcdpilot.planning.checks.lifetimes import ABOUT_TO_EXPIRE, renewals_first, untrusted_refusals
-from etcdpilot.planning.checks.ownership import unreachable_refusals
+from etcdpilot.planning.checks.lifetimes import (
+    ABOUT_TO_EXPIRE,
+    awaits_renewal,
+    is_voting,
+    replaceable_files,
+    untrusted_refusals,
+    with_present_names,
+)
+from etcdpilot.planning.checks.ownership import unreachable_refusals, unseen_warnings
 from etcdpilot.planning.checks.signers import no_other_signer
 from etcdpilot.planning.commands.apply import plan as apply_plan
 from etcdpilot.planning.converge.consumers import (
+    reachable,
     stranded_consumers,
     unreachable_consumers,
     updates_due,
@@ -67,7 +76,7 @@ CLIENTS_FOLLOW = {
 
 
 def renewal_plan(inputs: PlanningInput, clients: Clients = ()) -> Plan:
-    """Renew all certificates of the members, of etcdpilot, and of `clients`, without restarts."""
+    """Renew the certificates on all reachable hosts, of etcdpilot, and of `clients`."""
     if has_last_certificates(inputs):
         return last_renewal_plan(inputs, last_program_renewals(inputs), everything=True)
     wanted = inputs.wanted
@@ -75,16 +84,27 @@ def renewal_plan(inputs: PlanningInput, clients: Clients = ()) -> Plan:
     if rest.refusals:
         return rest
     recorded = replace(inputs.recorded, rotation=None)
-    if refusal := other_change_refusal(rest, wanted, recorded) or as_found_refusal(inputs):
+    edits = without_starts(rest)
+    if refusal := other_change_refusal(edits, wanted, recorded) or as_found_refusal(inputs):
         return plan_of(inputs, refusals=[refusal], warnings=rest.warnings)
-    leaves = {member.name: files_of_kind(inputs, member.name, *LEAF) for member in wanted.members}
+    reached = [member.name for member, _ in inputs.observed.with_hosts(wanted.members)]
+    leaves = {name: files_of_kind(inputs, name, *LEAF) for name in reached}
     steps: tuple[Step, ...] = (
         IssueOperatorCertificate(ASKED),
         WriteFiles(tuple(leaves.items()), because=ASKED),
         *updates_of_phase(inputs, leaves=True, because=ASKED),
         *renewals(clients),
     )
-    return planned(inputs, steps)
+    return plan_of(inputs, steps, warnings=unseen_warnings(inputs))
+
+
+def without_starts(rest: Plan) -> Plan:
+    """Leave out the start of a minority. It is no edit of the cluster file, and the member may be
+    silent only because its certificates have expired."""
+    if rest.continues or not rest.start.quorum.holds:
+        return rest
+    steps = tuple(each for each in rest.steps if not isinstance(each.step, StartMembers))
+    return replace(rest, steps=steps)
 
 
 def without_learners_of_others(inputs: PlanningInput) -> PlanningInput:
@@ -110,11 +130,12 @@ def renewals(clients: Clients) -> Iterator[RenewClients]:
 
 
 def due_renewals_plan(inputs: PlanningInput, clients: Clients = ()) -> Plan:
-    """Renew only certificates that are about to expire, without restarts. `clients`: those with
-    such certificates.
+    """Renew only certificates that are about to expire, without restarts. `clients`: those whose
+    files are on this machine.
 
     Other differences from the cluster file stay for `apply`. They do not prevent a renewal, and
-    neither does a member that is down.
+    neither does a member that is down. Its files come last, because its host may be too broken to
+    take them, unless the consumers need it for a quorum.
     """
     if has_last_certificates(inputs) and inputs.wanted.tls.issuer.issues_here:
         return last_renewal_plan(inputs, last_program_renewals(inputs))
@@ -122,22 +143,50 @@ def due_renewals_plan(inputs: PlanningInput, clients: Clients = ()) -> Plan:
         return plan_of(inputs, without=NOTHING_TO_DO)
     if reasons := tuple(untrusted_refusals(inputs)):
         return plan_of(inputs, refusals=reasons)
-    leaves = {name: files_of_kind(inputs, name, *LEAF) for name in inputs.files}
-    changes = all_changes(inputs, leaves)
-    renewed, _ = renewals_first(changes, inputs)
-    steps: list[Step] = [each for each in authority_steps(inputs) if is_of_certificates(each)]
+    observed = inputs.observed
+    voters = [name for name in inputs.files if is_voting(name, observed)]
+    others = [name for name in inputs.files if name not in voters and awaits_renewal(name, inputs)]
+    steps: list[Step] = []
+    if why := operator_due(inputs):
+        steps.append(IssueOperatorCertificate(why))
+    steps += member_renewals(voters, inputs)
+    due = tuple(client for client in clients if is_client_due(client, inputs))
+    of_clients = (*program_renewals(inputs), *renewals(due))
+    if observed.membership.quorum.holds:
+        return plan_of(inputs, (*steps, *of_clients, *member_renewals(others, inputs)))
+    return plan_of(inputs, (*steps, *member_renewals(others, inputs), *of_clients))
+
+
+def member_renewals(names: list[str], inputs: PlanningInput) -> Iterator[WriteFiles]:
+    """Replace the due certificates of these members by new ones for the same names."""
+    renewed = {}
+    for name in names:
+        host = inputs.observed.reachable[name]
+        wanted = files_of_kind(inputs, name, *LEAF)
+        leaves = tuple(with_present_names(file, host, inputs.recorded) for file in wanted)
+        due = differing(leaves, host, inputs.recorded, inputs.now)
+        if files := replaceable_files(due, name, inputs):
+            renewed[name] = files
     if renewed:
-        steps.append(WriteFiles(tuple(renewed.items()), because=ABOUT_TO_EXPIRE))
-    steps += program_renewals(inputs)
-    steps += renewals(clients)
-    return plan_of(inputs, steps)
+        yield WriteFiles(tuple(renewed.items()), because=ABOUT_TO_EXPIRE)
+
+
+def is_client_due(client: IssuedClient, inputs: PlanningInput) -> bool:
+    """Tell whether its certificate nears its end, and a new one would last longer. If it ends with
+    its CA, a renewal would only ask a person for a useless copy."""
+    newest = client.newest
+    signer = inputs.recorded.authority(client_authority(inputs.wanted))
+    if signer is None or signer.facts.not_after <= newest.not_after:
+        return False
+    return newest.not_after - inputs.now < notice_period(newest.not_after - newest.not_before)
 
 
 def program_renewals(inputs: PlanningInput) -> Iterator[UpdateConsumer]:
     """Only new certificates, and the rest of an interrupted update. New settings wait for
     `apply`, which knows when they are safe."""
+    certified = {each.title for each, seen in reachable(inputs) if seen.certificates}
     for update in updates_due(inputs):
-        if leaves := leaves_of(update.files):
+        if update.consumer in certified and (leaves := leaves_of(update.files)):
             because = "its certificate is about to expire"
             yield replace(without_settings(update, inputs), files=leaves, because=because)
         elif not update.files and not update.urls:

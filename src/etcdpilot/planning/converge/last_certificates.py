@@ -16,7 +16,7 @@ from etcdpilot.model.steps.steps import Step, WriteFiles
 from etcdpilot.planning.checks.certificates import authority_names, ends, operator_due
 from etcdpilot.planning.checks.files import all_changes, with_files
 from etcdpilot.planning.checks.general_checks import plan_of
-from etcdpilot.planning.checks.lifetimes import is_ending, renewals
+from etcdpilot.planning.checks.lifetimes import is_ending, replaceable_files
 from etcdpilot.platforms.member_files import last_certificates
 
 STILL_NEEDED = "members use TLS until all of them have changed to http"
@@ -61,7 +61,7 @@ def renewal_steps(inputs: PlanningInput, *, everything: bool = False) -> Iterato
 def replaceable(inputs: PlanningInput) -> Files:
     """The certificates whose successors would have the same names, with their keys."""
     files = last_certificates(inputs.wanted, inputs.observed)
-    return with_files({name: renewals(each, name, inputs) for name, each in files.items()})
+    return with_files({name: replaceable_files(each, name, inputs) for name, each in files.items()})
 
 
 def expiring(inputs: PlanningInput) -> Iterator[str]:

@@ -86,6 +86,22 @@ def goal_settings(
     return with_values(ran, {x.key: x.after for x in differences(ran, file) if counts(x)})
 
 
+def without_pending_edits(file: Settings, applied: Settings) -> Settings:
+    """Return the applied settings, with the means of the `file` to get at hosts and stores."""
+
+    def is_means(edit: SettingChange) -> bool:
+        key = edit.key
+        if entry := ENTRY.match(key):
+            place = (entry[0], f"{entry[0]}.host")
+            return bool(MEANS.match(key)) and all(file.get(x) == applied.get(x) for x in place)
+        if RELEASE.match(key):
+            return file.get(VERSION) == applied.get(VERSION)
+        is_moved_file = key.endswith("password-file") and None not in (edit.before, edit.after)
+        return bool(MEANS.match(key)) or is_moved_file
+
+    return with_values(applied, {x.key: x.after for x in differences(applied, file) if is_means(x)})
+
+
 def last_run_settings(applied: AppliedFile, inputs: PlanningInput) -> Settings:
     """Take back a release or an option that has reached no member, or was rolled back."""
     unreached = {each.key: each.after for each in unreached_settings(inputs)}

@@ -28,7 +28,7 @@ class EditedFile:
     wanted: ClusterSpec
     warnings: tuple[Problem, ...]
     wanted_before: ClusterSpec
-    on_disk: str  # differs from `before` if a repair leaves edits out
+    on_disk: str  # differs from `before` if a repair or the maintenance leaves edits out
 
     @property
     def differs(self) -> bool:
@@ -59,8 +59,13 @@ async def read_and_edit(path: Path, state: StateFolder, change: Change) -> Edite
     """
     on_disk = read_text(path)
     before = change.basis or on_disk
+    wanted, warnings = cluster_file.interpret(before, path)
+    if change.leaves_edits:
+        from etcdpilot.workflows.change.applied_file import as_applied
+
+        wanted = as_applied(wanted, state)
+        before = wanted.file.text if wanted.file else before
     text = before
-    wanted, warnings = cluster_file.interpret(text, path)
     wanted_before = wanted
     if wanted.abilities.follows_manager:
         from etcdpilot.planning.commands.kubeadm import left_to_manager

@@ -52,6 +52,7 @@ class StageGenerations:
     context: LockedContext
     on_hosts: HostGenerations
     files: tuple[FileText, ...]
+    needs_steps: bool = False  # without a step, the stage says nothing about `files`
     has_begun: bool = False
     # The parts of the state as the copy in the backups should have them.
     copied: dict[str, str] = field(default_factory=dict)
@@ -59,6 +60,8 @@ class StageGenerations:
     @property
     def applied_files(self) -> tuple[FileText, ...]:
         """`up` leaves the changes of the cluster file to `apply`."""
+        if self.needs_steps and not self.has_begun:
+            return ()
         return self.files if self.context.waiting is None else ()
 
     async def begin(self) -> None:
@@ -128,6 +131,10 @@ class StageGenerations:
         if parent is None:
             return
         state.write(GENERATION, parent)
+        if files and applied is not None and applied != before:
+            from etcdpilot.workflows.change.applied_file import keep_applied
+
+            keep_applied(state, applied, files[-1].text)
         if applied is not None and context.wanted.file is not None:
             # No person has seen an edit of `upkeep`. If it vanishes, that is an accident.
             is_unseen = is_finished and context.automatic and applied.made.command == UPKEEP

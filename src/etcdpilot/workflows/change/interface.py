@@ -104,6 +104,7 @@ class Change:
     consent: Consent = NO_CONSENT
     effort: Effort = Effort.BRIEF  # for comparing the members before one of them is copied
     basis: str | None = None  # the text to plan from, in place of that of the cluster file
+    leaves_edits: bool = False  # it plans from the cluster file as that was last applied
     rejoining: tuple[str, ...] = ()  # members that later changes add, after this one's removal
     repair_id: str = ""  # of the `repair` that it is a part of
 

@@ -104,8 +104,17 @@ async def check_generations(stage: Stage, file: EditedFile) -> StageGenerations:
     current = await require_current(stage.context, file.users_file)
     applies_file = stage.change.goal is Goal.MATCH_FILE or file.differs
     applies_file |= stage.change.command in RESTORES
+    if not applies_file and reissues_all(stage):
+        return StageGenerations(stage.context, current, (after,), needs_steps=True)
     applied_files = (before, after) if applies_file else ()
     return StageGenerations(stage.context, current, applied_files)
+
+
+def reissues_all(stage: Stage) -> bool:
+    """Tell whether it rolls out the key type, lifetime and signer of the file. These commands
+    refuse any other edit, and later renewals must not take theirs back."""
+    is_reissue = stage.change.command in ("pki renew", "pki rotate-ca")
+    return is_reissue and stage.context.wanted.issues_certificates
 
 
 async def write_agreed(context: LockedContext, file: EditedFile, plan: Plan) -> None:

@@ -18,6 +18,7 @@ from etcdpilot.observing.certificates.certificates_here import (
     given,
     of_consumers_here,
 )
+from etcdpilot.state.records import CLIENTS
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig
@@ -41,11 +42,19 @@ async def of_cluster(status: Status, context: ClusterContext) -> tuple[Status, b
     soon = min(SOON, wanted.tls.leaf_lifetime / 3) if is_own else SOON
     if any_runs_out(files, now) or members_give_cause(status, now + soon):
         return status, True
+    if clients_give_cause(context, now):
+        return status, True
     if not wanted.consumers or were_checked_recently(context, now):
         return status, False
     found = await asyncio.gather(*map(of_consumer, wanted.consumers))
     seen = [each for each in found if not isinstance(each, Unknown)]
     return replace(status, has_unseen_consumers=len(seen) < len(found)), any_runs_out(seen, now)
+
+
+def clients_give_cause(context: ClusterContext, now: datetime) -> bool:
+    """Tell whether a certificate of `pki client` that may be in use is about to expire."""
+    copies = (copy for client in context.state.read(CLIENTS) for copy in client.copies)
+    return any(x.not_after - now < min(SOON, (x.not_after - x.not_before) / 3) for x in copies)
 
 
 def were_checked_recently(context: ClusterContext, now: datetime) -> bool:

@@ -16,15 +16,16 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.recorded_state import IssuedClient
 from etcdpilot.model.state.rotation import PHASES, RotationPhase
+from etcdpilot.observing.certificates.client_files import look_at_clients
 from etcdpilot.observing.recorded_state import remember
 from etcdpilot.planning.commands.rotation import clients_of_old_authority, rotation_plan
-from etcdpilot.state.clients import issued_clients, note_announced
-from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.clients import note_clients
+from etcdpilot.state.directory import LockedState, StateFolder
 from etcdpilot.state.records import RETIRED_AUTHORITIES
 from etcdpilot.workflows.change import planning_input
 from etcdpilot.workflows.change.interface import Change, ChangeOutcome, Goal
 from etcdpilot.workflows.context.cluster_context import ClusterContext, LockedContext
-from etcdpilot.workflows.pki.certificates import RESTART, with_new_certificates
+from etcdpilot.workflows.pki.deliveries import RESTART, back_up_clients, delivery_steps
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,26 +76,26 @@ class CaRotation:
 
         async def then(context: LockedContext, outcome: ChangeOutcome) -> Change | None:
             if number + 1 < len(self.phases):
-                return self.stage(number + 1) if self.goes_on(context, outcome) else None
-            note_announced(context.state)
+                return self.stage(number + 1) if await self.goes_on(context, outcome) else None
+            await note_announced(context)
             self.tell(progress_of(context.wanted, context.state, context.clock.now()), asks=False)
             return None
 
-        return Change("pki rotate-ca", plan=plan, goal=Goal.KEEP_HEALTHY, then=then)
+        def record(context: LockedContext) -> None:
+            if self.asks and self.show is not None and self.phases[number] is RotationPhase.DONE:
+                note_answer(context.state)
+
+        return Change("pki rotate-ca", plan=plan, record=record, goal=Goal.KEEP_HEALTHY, then=then)
 
     async def plan_up_to(self, context: ClusterContext, phase: RotationPhase) -> Plan:
         """The plan up to a phase, or the rest of an interrupted one."""
         inputs = await planning_input.look_at_whole_cluster(context)
-        # The record is written first. After an interruption, the old certificate may be left.
-        clients = tuple(
-            replace(client, authority_key_id=facts.authority_key_id or "")
-            for client, facts in clients_here(context.state)
-        )
+        clients = tuple(client for client, _ in clients_here(context.state))
         return rotation_plan(
             inputs, phase, clients, again=self.again, allow_client_lockout=self.allow_client_lockout
         )
 
-    def goes_on(self, context: LockedContext, outcome: ChangeOutcome) -> bool:
+    async def goes_on(self, context: LockedContext, outcome: ChangeOutcome) -> bool:
         """Between two stages. Raises Refused once after certificates of clients were renewed
         without a question: the last phase makes members reject the old ones."""
         progress = progress_of(context.wanted, context.state, context.clock.now())
@@ -102,18 +103,37 @@ class CaRotation:
         if self.asks:
             if outcome.steps:
                 self.tell(progress, asks=not is_blocked)
-                note_announced(context.state)
+                await note_announced(context)
             return not (outcome.steps and is_blocked)
         is_next = progress.phase is RotationPhase.ISSUING and not is_blocked
-        renewed = tuple(each for each in issued_clients(context.state) if not each.announced)
+        renewed = tuple(each for each in present_clients(context.state) if not each.announced)
         if is_next and renewed and not self.allow_client_lockout:
-            note_announced(context.state)
+            await note_announced(context)
             raise clients_not_ready(renewed)
         return True
 
     def tell(self, progress: RotationProgress, *, asks: bool) -> None:
         if self.show is not None:
             self.show(progress, asks)
+
+
+def present_clients(state: StateFolder) -> tuple[IssuedClient, ...]:
+    return tuple(each.record for each in look_at_clients(state))
+
+
+async def note_announced(context: LockedContext) -> None:
+    """Record that the user was told to use the certificates that the rotation has renewed."""
+    if renewed := [each for each in present_clients(context.state) if not each.announced]:
+        note_clients(context.state, (replace(each, announced=True) for each in renewed))
+        await back_up_clients(context.wanted, context.state)
+
+
+def note_answer(state: LockedState) -> None:
+    """Record the yes to the question before the last phase: all clients use their new
+    certificates. `--yes` skips that question, and so confirms no delivery."""
+    rotation = state.rotation()
+    if rotation is not None and rotation.phase is RotationPhase.ISSUING:
+        note_clients(state, (replace(each, former=()) for each in present_clients(state)))
 
 
 def phase_of(root: Path) -> RotationPhase | None:
@@ -127,7 +147,7 @@ def progress_of(wanted: ClusterSpec, state: StateFolder, now: datetime) -> Rotat
     behind: tuple[IssuedClient, ...] = ()
     if identity is not None and phase is RotationPhase.ISSUING:
         recorded = remember(state, identity)
-        behind = clients_of_old_authority(wanted, recorded, recorded.clients, now)
+        behind = clients_of_old_authority(wanted, recorded, present_clients(state), now)
     retired = state.places.of(RETIRED_AUTHORITIES.folder)
     return RotationProgress(phase, state.client_ca, retired, trust_of_clients(state), behind)
 
@@ -141,7 +161,7 @@ def trust_of_clients(state: StateFolder) -> tuple[ClientTrust, ...]:
             client, path, client not in outdated, bool(other_authorities(path, state))
         )
 
-    return tuple(map(trust, issued_clients(state)))
+    return tuple(map(trust, present_clients(state)))
 
 
 def clients_not_ready(clients: tuple[IssuedClient, ...]) -> Refused:
@@ -149,7 +169,8 @@ def clients_not_ready(clients: tuple[IssuedClient, ...]) -> Refused:
     return Refused(
         f"The rotation is not complete: {names} must use the new certificate first.",
         why="In the last phase, members begin to reject the old one. Until then, they accept both.",
-        remedy="\n".join([*with_new_certificates(clients), *RESTART])
-        + Remedy("\nThen finish it:", Command("pki rotate-ca --yes")),
+        remedy=Remedy(
+            delivery_steps(clients), RESTART, "Then finish it:", Command("pki rotate-ca --yes")
+        ),
         code="REF-027",
     )

@@ -159,7 +159,8 @@ def why_needed(pair: tuple[bytes, bytes] | None, spec: CertificateSpec, now: dat
     facts = read_certificate(pair[0])
     if missing := sorted(set(spec.hosts) - set(facts.hosts)):
         return f"its certificate does not cover {', '.join(missing)}"
-    ending = next(lifetime(facts, CertificateContext("", IssuedBy.REQUEST), now), None)
+    use = CertificateContext("", IssuedBy.REQUEST, needs_person=True)
+    ending = next(lifetime(facts, use, now), None)
     return f"its certificate {ending.what}" if ending else ""
 
 

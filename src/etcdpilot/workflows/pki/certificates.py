@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import LeftUnhealthy
+from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.recorded_state import operator, remember
@@ -62,7 +65,6 @@ async def renew(context: ClusterContext, *, everything: bool = False) -> Plan:
     """Plan to issue the leaves again that are about to expire, or `everything`. Nothing else
     changes, and no member restarts."""
     from etcdpilot.applying.clients import clients_here
-    from etcdpilot.planning.checks.certificates import is_running_out
     from etcdpilot.planning.commands.rotation import due_renewals_plan, renewal_plan
 
     if context.wanted.tls.issuer.renews_on_hosts:
@@ -70,8 +72,7 @@ async def renew(context: ClusterContext, *, everything: bool = False) -> Plan:
 
         inputs = await planning_input.look_at_whole_cluster(context)
         return renewal_on_nodes_plan(inputs, everything=everything)
-    now, here = context.clock.now(), clients_here(context.state)
-    clients = tuple(client for client, facts in here if everything or is_running_out(facts, now))
+    clients = tuple(client for client, _ in clients_here(context.state))
     planner = renewal_plan if everything else due_renewals_plan
     return planner(await planning_input.look_at_whole_cluster(context), clients)
 
@@ -144,36 +145,22 @@ def has_run_without_tls(wanted: ClusterSpec, state: StateFolder) -> bool:
 
 
 def issue_client(chosen: SelectedCluster, options: ClientOptions) -> IssuedClient:
-    """Issue a certificate for a client. No host is changed, so the hosts are not locked."""
+    """Issue a certificate for a client."""
     from etcdpilot.applying import clients
     from etcdpilot.applying.certificates import make_missing
     from etcdpilot.planning.checks.certificates import authority_names
-    from etcdpilot.state.journal import Journal
-    from etcdpilot.state.lock import locked, user
+    from etcdpilot.workflows.pki.deliveries import changing_clients, write_journal
 
     wanted, clock = chosen.wanted, SystemClock()
     need_credentials(chosen, "pki client")
     end_if_dry(f"Would write {options.certificate}, {options.key} and {options.trusted}.")
-    with locked(StateFolder(chosen.state), "pki client", clock.now()) as held:
+    with changing_clients(chosen, "pki client") as held:
         if has_run_without_tls(wanted, held):
             make_missing(authority_names(wanted), wanted, held, clock.now())
         issued = clients.issue_client(wanted, held, options, clock.now())
         words = f"issue a client certificate {options.name} for {issued.common_name}, {issued.fingerprint}"
-        Journal(held, run="client", by=held.places.author(user())).write("done", words, clock.now())
+        write_journal(held, "client", words)
     return issued
-
-
-def with_new_certificates(clients: Sequence[IssuedClient]) -> list[str]:
-    return [
-        "New certificates were written into these directories. If a client runs on another machine, copy its files there:",
-        *(f"    {client.name}: {client.directory}" for client in clients),
-    ]
-
-
-RESTART = (
-    "Patroni reads its certificate files again by itself. Restart kube-apiserver, flannel, CoreDNS, and other programs that "
-    "read them only when they start.",
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -203,4 +190,18 @@ def renewal(show: Callable[[Renewed], None] = lambda renewed: None) -> Change:
         own = operator(context.state)
         show(Renewed(own.not_after if own else None, new, others))
 
-    return Change("pki renew", plan=plan, goal=Goal.KEEP_HEALTHY, then=compare)
+    return Change("pki renew", plan, goal=Goal.KEEP_HEALTHY, then=compare, shortfall=left_out_hosts)
+
+
+async def left_out_hosts(context: ClusterContext) -> LeftUnhealthy | None:
+    """Report the members that a renewal of all certificates has not reached."""
+    from etcdpilot.model.steps.steps import WriteFiles
+
+    renewed = (step.certified for step in context.done if isinstance(step, WriteFiles))
+    absent = tuple(sorted(context.wanted.names.difference(*renewed)))
+    if not absent or not context.wanted.issues_certificates:
+        return None
+    return LeftUnhealthy(
+        f"The certificates of {listed(absent)} were not renewed, because the host is unreachable.",
+        remedy=Remedy("Once it is reachable:", Command("pki renew")),
+    )

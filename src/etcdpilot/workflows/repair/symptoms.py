@@ -13,7 +13,7 @@ from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.next_step import ManualTask
 from etcdpilot.model.repair_picture import Cure, Move, Seat
-from etcdpilot.model.reports.certificate_rows import is_blocking
+from etcdpilot.model.reports.certificate_rows import ISSUED, is_blocking
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.starts import StartFault
@@ -32,12 +32,18 @@ INTERRUPTED = Finding("TOOL-001", Severity.ERROR, "cluster", "A repair was inter
 
 def faults_in(diagnosis: Diagnosis) -> list[Finding]:
     """Return the errors that a repair may cure, or must wait for."""
-    return [each for each in diagnosis.findings if each.severity.is_bad and not each.denies]
+    return [
+        each for each in diagnosis.findings if each.severity.is_bad and not is_beside_members(each)
+    ]
 
 
 def denials_in(diagnosis: Diagnosis) -> list[Finding]:
     """Return the errors of members that work, such as a closed client port. A person cures them."""
-    return [each for each in diagnosis.findings if each.severity.is_bad and each.denies]
+    return [each for each in diagnosis.findings if each.severity.is_bad and is_beside_members(each)]
+
+
+def is_beside_members(finding: Finding) -> bool:
+    return finding.denies is not None or finding.where == ISSUED
 
 
 def cluster_symptoms(diagnosis: Diagnosis, members: Iterable[MemberSymptoms]) -> ClusterSymptoms:

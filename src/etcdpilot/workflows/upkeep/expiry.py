@@ -1,37 +1,121 @@
-"""What the task `certificates` reports, after it has renewed what it can."""
+"""The task `certificates`: renews what it can, and reports what a person must renew or deliver."""
 
+from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import Busy, EtcdpilotError, NotInCharge, Outdated
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.certificate_rows import (
+    ISSUED,
     LIFETIME,
+    UNDELIVERED,
     CertificateReport,
     CertificateRow,
     is_of_expiry,
 )
-from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult, Trouble
+from etcdpilot.model.reports.maintenance import Outcome, SkippedCheck, Task, TaskResult, Trouble
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange
+from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
 from etcdpilot.planning.checks.certificates import is_running_out
 from etcdpilot.planning.checks.lifetimes import TOLERANCE
+from etcdpilot.state.records import SEEN_CERTIFICATES, SeenCertificate
+from etcdpilot.workflows.pki import certificates
+from etcdpilot.workflows.upkeep.unattended import (
+    MaintainedCluster,
+    Postponed,
+    Proposed,
+    change_unattended,
+)
+
+
+async def renew_certificates(cluster: MaintainedCluster) -> TaskResult:
+    """Renew what is due, and then check all certificates, also if the renewal has failed."""
+    cluster, began = cluster.without_edits(), cluster.clock.now()
+    try:
+        renewed = await renew_own_certificates(cluster)
+    except (Busy, NotInCharge, Outdated, Postponed, Proposed):
+        raise  # the task `doctor` watches the dates meanwhile
+    except EtcdpilotError as error:
+        with suppress(EtcdpilotError):
+            result = certificates_result(cluster.wanted, await look(cluster), [], began)
+            troubles = (Trouble.of_error(Task.CERTIFICATES.value, error), *result.troubles)
+            return replace(result, outcome=Outcome.FAILED, text=error.what, troubles=troubles)
+        raise
+    return certificates_result(cluster.wanted, await look(cluster), renewed, began)
+
+
+async def renew_own_certificates(cluster: MaintainedCluster) -> list[str]:
+    """Those of members, of etcdpilot, of consumers, and of clients whose files are on this machine.
+    Returns what was done."""
+    wanted, renewed = cluster.wanted, []
+    # With `mode: off`, members use certificates until all of them have changed to http.
+    may_have_some = wanted.encrypted or bool(cluster.state.authorities())
+    can_renew = wanted.tls.issuer.issues_here or wanted.tls.issuer.renews_on_hosts
+    if not (wanted.has_hosts and can_renew and may_have_some):
+        return []
+    for _ in range(2):
+        outcome, steps = await change_unattended(cluster, AutomaticChange(Action.CERTIFICATES))
+        renewed += steps
+        # With an expired certificate, etcdpilot could not see the members the first time.
+        if not any(isinstance(each.step, IssueOperatorCertificate) for each in outcome.last.steps):
+            break
+    return renewed
+
+
+async def look(cluster: MaintainedCluster) -> CertificateReport:
+    """Check all certificates, and note their dates for the time when a host does not answer."""
+    async with cluster.opened() as context:
+        report = await certificates.report(context)
+    if cluster.wanted.has_hosts:
+        before = cluster.state.read(SEEN_CERTIFICATES)
+        if (seen := first_to_expire(report, before)) != before:
+            cluster.state.note(SEEN_CERTIFICATES, seen)
+    return report
+
+
+def first_to_expire(
+    report: CertificateReport, before: Mapping[str, SeenCertificate]
+) -> dict[str, SeenCertificate]:
+    """Choose one leaf for each place. A place that could not be checked keeps the one it had."""
+    seen: dict[str, SeenCertificate] = {}
+    for row in report.rows:
+        facts, earlier = row.facts, seen.get(row.place)
+        if facts and not facts.is_ca and (earlier is None or facts.not_after < earlier.not_after):
+            seen[row.place] = SeenCertificate(
+                row.path, row.purpose, facts.not_before, facts.not_after
+            )
+    return {place: before[place] for place, _ in report.unseen if place in before} | seen
 
 
 def certificates_result(
     wanted: ClusterSpec, report: CertificateReport, renewed: list[str], began: datetime
 ) -> TaskResult:
-    """It fails for each certificate that is about to expire and was not renewed. A CA that has
-    months left, and a certificate that was handed to a client, are only mentioned."""
-    rows = tuple(
-        row for row in report.rows if was_due(row, began) and not (renewed and is_new(row, began))
+    """Report each certificate that is about to expire and was not renewed, or not delivered. A CA
+    that has months left, and a client that has weeks, are warnings."""
+    rows = report.rows
+    if wanted.tls.issuer.issues_here or wanted.tls.issuer.renews_on_hosts:
+        rows = tuple(x for x in rows if was_due(x, began) and not (renewed and is_new(x, began)))
+    findings = replace(report, rows=rows).findings
+    ending = [x for x in findings if is_of_expiry(x) and x.severity is not Severity.INFO]
+    troubles = (*map(trouble_of, ending), *unreached_consumers(wanted, report))
+    outcome = Outcome.FAILED if any(x.severity.is_bad for x in troubles) else Outcome.DONE
+    unchecked = tuple(SkippedCheck(place) for place, _ in report.unseen)
+    return TaskResult(
+        Task.CERTIFICATES, outcome, summary(report, renewed, ending), troubles, unchecked
     )
-    ending = [each for each in replace(report, rows=rows).findings if is_of_expiry(each)]
-    troubles = [as_error(Trouble.of(each)) for each in ending if needs_person(each)]
-    troubles += unreached_consumers(wanted, report)
+
+
+def summary(report: CertificateReport, renewed: list[str], ending: list[Finding]) -> str:
     parts = list(dict.fromkeys(renewed))
-    if ending:
-        parts.append(f"expired or about to expire, and not renewed: {places(ending)}")
+    if not_renewed := [each for each in ending if each.rule != UNDELIVERED]:
+        parts.append(f"expired or about to expire, and not renewed: {places(not_renewed)}")
+    if len(not_renewed) < len(ending):
+        parts.append("renewed files must be copied to clients")
     if not report.rows and not report.unseen:
         parts.append("this cluster has none")
     elif not parts and report.rows:
@@ -39,13 +123,15 @@ def certificates_result(
             "those that could be checked are valid" if report.unseen else "none is about to expire"
         )
     parts += (f"not checked: {place} ({why.rstrip('.')})" for place, why in report.unseen)
-    outcome = Outcome.FAILED if troubles else Outcome.DONE
-    return TaskResult(Task.CERTIFICATES, outcome, "; ".join(parts), tuple(troubles))
+    return "; ".join(parts)
 
 
-def as_error(trouble: Trouble) -> Trouble:
-    """Make an error of a renewal that has not happened, however much time is left."""
-    return trouble if trouble.severity.is_bad else replace(trouble, severity=Severity.ERROR)
+def trouble_of(finding: Finding) -> Trouble:
+    """Make an error of a renewal that has not happened on a host, however much time is left."""
+    is_missed = finding.rule == LIFETIME and finding.where != ISSUED
+    if is_missed and not finding.severity.is_bad:
+        finding = replace(finding, severity=Severity.ERROR)
+    return Trouble.of(finding)
 
 
 def was_due(row: CertificateRow, began: datetime) -> bool:
@@ -62,12 +148,8 @@ def is_new(row: CertificateRow, began: datetime) -> bool:
     return began.replace(microsecond=0) - TOLERANCE <= row.facts.not_before <= began
 
 
-def needs_person(finding: Finding) -> bool:
-    return finding.severity.is_bad or (finding.rule == LIFETIME and finding.where != "issued")
-
-
 def places(findings: list[Finding]) -> str:
-    names = {"controller": "this machine", "issued": "clients"}
+    names = {"controller": "this machine", ISSUED: "clients"}
     return "those of " + listed(
         tuple(dict.fromkeys(names.get(each.where, each.where) for each in findings))
     )

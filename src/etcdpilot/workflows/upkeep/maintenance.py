@@ -20,7 +20,6 @@ from etcdpilot.model.reports.health import ProofOf
 from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult, Trouble
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange
-from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
 from etcdpilot.planning.commands.maintenance import due_tasks, intervals
 from etcdpilot.state.last_backup import predates_restore
 from etcdpilot.state.schedules import note_scheduled_run
@@ -29,7 +28,7 @@ from etcdpilot.workflows.change.status import health_of_cluster
 from etcdpilot.workflows.context.backup_stores import store_of
 from etcdpilot.workflows.context.dry_run import IS_DRY_RUN, DryRunEnded
 from etcdpilot.workflows.doctor.past_data import note_losses
-from etcdpilot.workflows.upkeep.expiry import certificates_result
+from etcdpilot.workflows.upkeep.expiry import renew_certificates
 from etcdpilot.workflows.upkeep.notifications import notify
 from etcdpilot.workflows.upkeep.repairs import repair_problems
 from etcdpilot.workflows.upkeep.unattended import (
@@ -97,34 +96,6 @@ def failed(task: Task, error: EtcdpilotError) -> TaskResult:
 
 def done(task: Task, text: Advice) -> TaskResult:
     return TaskResult(task, Outcome.DONE, text)
-
-
-async def renew_certificates(cluster: MaintainedCluster) -> TaskResult:
-    """Then it checks all certificates, also those that others have issued."""
-    from etcdpilot.workflows.pki.certificates import report
-
-    began = cluster.clock.now()
-    renewed = await renew_own_certificates(cluster)
-    async with cluster.opened() as context:
-        return certificates_result(cluster.wanted, await report(context), renewed, began)
-
-
-async def renew_own_certificates(cluster: MaintainedCluster) -> list[str]:
-    """Those of members, of etcdpilot, of consumers, and of clients whose files are on this machine.
-    Returns what was done."""
-    wanted, renewed = cluster.wanted, []
-    # With `mode: off`, members use certificates until all of them have changed to http.
-    may_have_some = wanted.encrypted or bool(cluster.state.authorities())
-    can_renew = wanted.tls.issuer.issues_here or wanted.tls.issuer.renews_on_hosts
-    if not (wanted.has_hosts and can_renew and may_have_some):
-        return []
-    for _ in range(2):
-        outcome, steps = await change_unattended(cluster, AutomaticChange(Action.CERTIFICATES))
-        renewed += steps
-        # With an expired certificate, etcdpilot could not see the members the first time.
-        if not any(isinstance(each.step, IssueOperatorCertificate) for each in outcome.last.steps):
-            break
-    return renewed
 
 
 async def back_up(cluster: MaintainedCluster) -> TaskResult:

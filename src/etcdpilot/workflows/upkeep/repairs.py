@@ -6,6 +6,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Busy, EtcdpilotError, HostFailed, LeftUnhealthy, NotInCharge
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult, Trouble
+from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange, ChangeHistory
 from etcdpilot.observing.members.evidence import others_reach
 from etcdpilot.planning.commands.repairs import changes_to_make, find_problems, free_spares
@@ -55,12 +56,15 @@ async def repair_problems(cluster: MaintainedCluster) -> TaskResult:
 
 async def look_for_problems(cluster: MaintainedCluster) -> tuple[ChangeHistory, bool]:
     """Record what is wrong now, and drop outdated proposals. Also tell if there is a quorum."""
-    async with cluster.opened() as context:
+    applied = cluster.without_edits()
+    moved = moved_members(applied.wanted, cluster.wanted)
+    async with applied.opened() as context:
         inputs = await planning_input.look(context)
         found = [
             problem
             for problem in find_problems(inputs)
             if problem.member not in dict(recorded_stops(context.state))
+            if problem.action is not Action.REPLACE or problem.member not in moved
             if problem.action is not Action.REPLACE
             or not await others_reach(context.connection, problem.member, problem.member_id)
         ]
@@ -72,6 +76,12 @@ async def look_for_problems(cluster: MaintainedCluster) -> tuple[ChangeHistory, 
         if proposal.change.action.is_repair and proposal.change.key not in keys:
             drop_proposal(cluster.state, proposal.change.key)
     return history, inputs.observed.membership.quorum.holds
+
+
+def moved_members(applied: ClusterSpec, edited: ClusterSpec) -> set[str]:
+    """Name those that a pending edit moves or removes. A replacement would overwrite that edit."""
+    hosts = {member.name: member.host for member in edited.members}
+    return {member.name for member in applied.members if hosts.get(member.name) != member.host}
 
 
 async def repair(cluster: MaintainedCluster, change: AutomaticChange, used: set[str]) -> list[str]:
@@ -87,8 +97,9 @@ async def repair(cluster: MaintainedCluster, change: AutomaticChange, used: set[
             Command("repair --lost {} --new-host HOST", change.member),
         ),
     )
+    free_now = free_spares(cluster.without_edits().wanted, cluster.policy)
     for host in free_spares(cluster.wanted, cluster.policy):
-        if host in used:
+        if host in used or host not in free_now:
             continue
         try:
             _, steps = await change_unattended(cluster, replace(change, host=host))

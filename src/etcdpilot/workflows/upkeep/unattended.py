@@ -39,8 +39,9 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.stopped_members import recorded_stops
 from etcdpilot.state.upkeep import HISTORY, drop_proposal, save_proposal
 from etcdpilot.workflows.change import operations, planning_input
+from etcdpilot.workflows.change.applied_file import as_applied
 from etcdpilot.workflows.change.interface import Change, CurrentFile, Goal, Origin
-from etcdpilot.workflows.context.cluster_context import with_retired
+from etcdpilot.workflows.context.cluster_context import open_cluster, with_retired
 from etcdpilot.workflows.context.machines import note_second_replacement
 from etcdpilot.workflows.members.membership import assume_replacement
 
@@ -82,6 +83,13 @@ class MaintainedCluster:
     @property
     def state(self) -> StateFolder:
         return StateFolder(self.root)
+
+    def without_edits(self) -> MaintainedCluster:
+        """Return it as its file was last applied. May raise Refused."""
+        applied = as_applied(self.wanted, self.state)
+        if applied is self.wanted:
+            return self
+        return replace(self, wanted=applied, opened=lambda: open_cluster(applied, self.root))
 
 
 class Proposed(NamedRefusal):
@@ -185,7 +193,12 @@ def what_was_done(plan: Plan | None) -> list[str]:
 
 
 def change_for(change: AutomaticChange) -> Change:
-    """The same for the maintenance and for a person who applies a proposal."""
+    """Return the change for the maintenance, or for a person who applies its proposal. Neither
+    applies a pending edit of the cluster file."""
+    return replace(change_of_action(change), leaves_edits=True)
+
+
+def change_of_action(change: AutomaticChange) -> Change:
     from etcdpilot.workflows.members import space
     from etcdpilot.workflows.pki import certificates
 

@@ -1,0 +1,90 @@
+"""Compares the records of `pki client` with the files on this machine."""
+
+import errno
+import os
+import stat
+from dataclasses import replace
+from pathlib import Path
+
+from etcdpilot.libs.values import dataclass
+from etcdpilot.model.errors import SpecError
+from etcdpilot.model.spec.certificates import CertificateFacts
+from etcdpilot.model.state.recorded_state import ClientCopy, IssuedClient
+from etcdpilot.state.clients import issued_clients
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import CLIENT_CA
+
+LARGEST = 1 << 20
+
+
+@dataclass(frozen=True, slots=True)
+class SeenClient:
+    record: IssuedClient  # corrected by what its files show
+    facts: CertificateFacts | None  # None: its certificate is not where it was written
+
+
+def look_at_clients(state: StateFolder) -> tuple[SeenClient, ...]:
+    return tuple(look_at_client(each, state) for each in issued_clients(state))
+
+
+def look_at_client(client: IssuedClient, state: StateFolder) -> SeenClient:
+    """Read its certificate, which is newer than the record after an interrupted renewal, or if the
+    state comes from an older copy."""
+    from etcdpilot.pki.certificate_parser import read_certificate
+
+    try:
+        text = read_regular(Path(client.paths[0]))
+        facts = read_certificate(text)
+    except (OSError, SpecError):
+        return SeenClient(with_estimate(client), None)
+    if facts.fingerprint == client.fingerprint:
+        return SeenClient(with_estimate(client).with_certificate(facts), facts)
+    if facts.fingerprint == client.replaces:  # an earlier release has recorded, but not written
+        return SeenClient(client.with_certificate(facts), facts)
+    if not is_same_client(facts, text, client, state):
+        return SeenClient(client, None)
+    is_watched = client.is_written and not client.in_place
+    former = [x for x in client.copies if is_watched and x.fingerprint != facts.fingerprint]
+    announced = client.announced and facts.authority_key_id == client.authority_key_id
+    renewed = replace(client.with_certificate(facts), announced=announced)
+    return SeenClient(renewed.after(former), facts)
+
+
+def is_same_client(
+    facts: CertificateFacts, text: bytes, client: IssuedClient, state: StateFolder
+) -> bool:
+    """Tell whether our CA has issued it for the same user, and its key lies beside it.
+
+    Certificates are public, and the client's program may be able to replace its files. It must not
+    get the name of another user by a renewal.
+    """
+    from etcdpilot.pki.certificate_parser import chain_or_nothing, key_matches
+
+    if facts.common_name != client.common_name or facts.hosts:
+        return False
+    try:
+        has_key = key_matches(read_regular(Path(client.paths[1])), text)
+    except (OSError, SpecError):
+        return False
+    return has_key and bool(chain_or_nothing(text, state.read(CLIENT_CA) or b""))
+
+
+def with_estimate(client: IssuedClient) -> IssuedClient:
+    """Add the certificate that an earlier release has replaced. Its timer did that when a third of
+    the lifetime was left."""
+    if not client.replaces:
+        return client
+    newest = client.newest
+    lifetime = newest.not_after - newest.not_before
+    ends = newest.not_before + lifetime / 3
+    former = ClientCopy(client.replaces, newest.authority_key_id, ends - lifetime, ends, True)
+    return replace(client, replaces="", former=(former,))
+
+
+def read_regular(path: Path) -> bytes:
+    """Read a small file. OSError for a pipe or a device, which might never end."""
+    handle = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
+    with os.fdopen(handle, "rb") as file:
+        if not stat.S_ISREG(os.fstat(handle).st_mode):
+            raise OSError(errno.EINVAL, "This is not a regular file", str(path))
+        return file.read(LARGEST)

@@ -1,0 +1,80 @@
+"""Takes the pending edits out of a cluster file, for changes that no person watches."""
+
+from contextlib import suppress
+from pathlib import Path
+
+from etcdpilot.applying.ca_signer import is_signing
+from etcdpilot.clusterfile.settings import settings_of, with_sections, with_settings
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import Refused, SpecError
+from etcdpilot.model.spec.cluster import ClusterSpec, FileText
+from etcdpilot.model.state.generations import AppliedFile, Settings
+from etcdpilot.planning.checks.applied_files import differences
+from etcdpilot.planning.repair.goal import distrusted, with_values, without_pending_edits
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.generations import keep_file, kept_file
+from etcdpilot.state.records import GENERATION
+from etcdpilot.workflows.change.outdated_copies import digest_of, is_tracked
+from etcdpilot.workflows.context.cluster_file import interpret
+
+# They may have secrets, and are taken from the present file.
+NOT_KEPT = ("upkeep", "backup", "state", "token", "bootstrap")
+SIGNER = "tls.signer"
+
+
+def keep_applied(state: StateFolder, applied: AppliedFile, text: str) -> None:
+    if kept_file(state, applied) is None:
+        keep_file(state, applied, with_sections(text, "{}", NOT_KEPT))
+
+
+def as_applied(wanted: ClusterSpec, state: StateFolder) -> ClusterSpec:
+    """Return the cluster as its file was last applied, if that is recorded.
+
+    Raises Refused if that file cannot be used any more.
+    """
+    generation, file = state.read(GENERATION), wanted.file
+    applied = generation.file if generation else None
+    if file is None or applied is None or not is_tracked(wanted):
+        return wanted
+    present = applied.settings if digest_of(file) == applied.digest else settings_of(file.text)
+    settings = without_pending_edits(present, applied.settings)
+    if settings == present:
+        keep_applied(state, applied, file.text)  # another machine may have applied it
+        return wanted
+    if any(each.key.startswith("adopted.") for each in differences(applied.settings, present)):
+        return wanted  # it was adopted again, so the file says how it runs
+    pending = [each.key for each in differences(settings, present)]
+    try:
+        text = applied_text(file, settings, kept_file(state, applied), wanted)
+        if any(key.startswith(SIGNER) for key in pending):
+            text = with_working_signer(text, file, state)
+        return interpret(text, Path(file.path))[0]
+    except SpecError as error:
+        raise Refused(
+            f"{file.name} has edits that are not applied, and its former settings cannot be used.",
+            why=f"Edited: {', '.join(pending)}.",
+            remedy=Remedy("Undo the edits, or apply them:", Command("apply")),
+            code="REF-008",
+        ) from error
+
+
+def applied_text(file: FileText, settings: Settings, kept: str | None, wanted: ClusterSpec) -> str:
+    """Write a cluster file with these settings. Without a `kept` one, they may come from a host."""
+    if kept is not None:
+        return with_settings(with_sections(kept, file.text, NOT_KEPT), settings)
+    if not wanted.abilities.needs_host:
+        return with_settings(file.text, settings)
+    present = settings_of(file.text)
+    text = with_settings(file.text, with_values(settings, distrusted(settings, present)))
+    if distrusted(settings_of(text), present):
+        raise SpecError("The recorded settings have values that only the cluster file may give.")
+    return text
+
+
+def with_working_signer(text: str, file: FileText, state: StateFolder) -> str:
+    """Take the signer of the present file if it is only another way to the CAs that sign now."""
+    with suppress(SpecError):
+        other = with_sections(text, file.text, [SIGNER])
+        if is_signing(interpret(other, Path(file.path))[0], state):
+            return other
+    return text

@@ -1,0 +1,120 @@
+"""A renewed certificate is watched until its client has it."""
+
+import errno
+import json
+import shutil
+
+from etcdpilot.applying import clients
+from lab.generators.simulate.variants import HOSTS
+from tests.simulation.story_steps import must, wait
+
+UPKEEP = "upkeep run --only certificates"
+
+
+def issue(user, name, options=""):
+    must(user, f"pki client {name} --out {user.site.home / name} {options}")
+    return user.site.home / name
+
+
+def rows(user):
+    report = json.loads(user.site.run(("pki", "status", "-o", "json")).text)
+    return [each for each in report["certificates"] if each["place"] == "issued"]
+
+
+def findings(user):
+    return [finding for row in rows(user) for finding in row["findings"]]
+
+
+def follow(user, command):
+    result = user.type_literally(tuple(command["argv"][1:]))
+    assert result.code == 0, result.text
+    return result.text
+
+
+def test_the_former_certificate_is_watched_until_a_person_confirms_the_new_one(begin):
+    user = begin()
+    folder = issue(user, "billing")
+    issue(user, "local", "--in-place")
+    ends = rows(user)[0]["not_after"][:10]
+    wait(user, 250)
+    must(user, UPKEEP)
+    (first,) = findings(user)
+    assert (first["rule"], first["severity"]) == ("TLS-022", "warning")
+    assert ends in first["what"] and f"{folder}/billing.key" in first["remedy"]
+
+    must(user, "pki renew")
+    wait(user, 105)
+    assert ends in must(user, UPKEEP, 1) and ends in must(user, "doctor", 1)
+    assert "renewed again" in follow(user, first["commands"][0])
+    (second,) = findings(user)
+    assert second["severity"] == "info"
+    follow(user, second["commands"][0])
+    assert not findings(user)
+
+
+def test_moved_files_are_announced_and_a_retired_client_is_forgotten(begin):
+    user = begin()
+    for name in ("billing", "retired"):
+        shutil.rmtree(issue(user, name, "--in-place"))
+    wait(user, 355)
+    must(user, UPKEEP, 1)
+    moved, retired = findings(user)
+    follow(user, retired["commands"][-1])
+    follow(user, moved["commands"][0])
+    assert [each["rule"] for each in findings(user)] == ["TLS-022"]
+    follow(user, moved["commands"][1])
+    must(user, UPKEEP)
+    assert not findings(user)
+
+
+def test_a_directory_that_cannot_be_written_keeps_its_date_and_stops_no_other(begin, monkeypatch):
+    def write_files(directory, *more, write=clients.write_files):
+        if directory.name == "billing":
+            raise OSError(errno.EROFS, "Read-only file system")
+        write(directory, *more)
+
+    user = begin()
+    folder = issue(user, "billing")
+    issue(user, "web", "--in-place")
+    wait(user, 340)
+    monkeypatch.setattr(clients, "write_files", write_files)
+    said = must(user, UPKEEP, 1)
+    assert str(folder) in said and "upkeep install" in said
+    assert [each["days_left"] < 30 for each in rows(user)] == [True, False]
+
+
+def test_a_rotation_knows_a_renewal_that_its_state_lacks_and_yes_confirms_no_delivery(begin):
+    user = begin()
+    issue(user, "billing")
+    record = user.site.state / "clients.json"
+    older = record.read_bytes()
+    must(user, "pki rotate-ca --until issued")
+    record.write_bytes(older)
+    assert "pki delivered billing" in must(user, "pki rotate-ca --yes", 3)
+    must(user, "pki rotate-ca --yes")
+    (rejected,) = findings(user)
+    follow(user, rejected["commands"][0])
+    must(user, "pki status")
+
+
+def test_the_answer_before_the_last_phase_of_a_rotation_confirms_the_delivery(begin):
+    user = begin()
+    issue(user, "billing")
+    must(user, "pki rotate-ca")
+    assert not findings(user)
+
+
+def test_the_expiry_on_an_absent_host_is_announced_and_cured_when_it_returns(begin):
+    user = begin()
+    must(user, UPKEEP)
+    machine = user.world.machines[HOSTS[2]]
+    user.world.power_off(machine)
+    wait(user, 340)
+    assert "expires in 24 days" in must(user, UPKEEP, 1)
+    assert "write the certificates of etcd-0 and etcd-1" in must(user, "pki renew", 1)
+    wait(user, 30)
+    user.world.boot(machine)
+    user.type(UPKEEP)
+    wait(user, 1)
+    must(user, "pki status")
+    must(user, "status")
