@@ -7,7 +7,7 @@ import click
 import pytest
 
 from etcdpilot.libs.envelope.signatures import new_signing_key
-from lab.generators.simulate.actions import fault
+from lab.generators.simulate.actions import edit, fault
 from lab.generators.simulate.sequence import progress
 from lab.generators.simulate.sharing import edit_keys
 from tests.support.commands_by_output import (
@@ -27,6 +27,8 @@ def prepare(user, step):
     match step:
         case "!run_timers":
             user.world.run_timers()
+        case "!edit_option":
+            edit(user, "option", 1)
         case "!name_store":
             edit_keys(user, 0)
         case "!encrypt":

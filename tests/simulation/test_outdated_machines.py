@@ -70,6 +70,17 @@ def test_a_state_from_before_a_ca_rotation_is_refused_until_it_is_imported_again
     must(user, "plan --exit-code")
 
 
+@pytest.mark.parametrize("change", ["pki rotate-ca", f"member replace etcd-2 {HOSTS[-1]}"])
+def test_an_outdated_machine_still_reports_a_dead_member(begin, change):
+    user = begin(members=3 if "pki" in change else 5)
+    second = clone_of(user)
+    must(user, change)
+    go_to(user, second)
+    fault(user, "stop", 1)
+    problems = json.loads(must(user, "upkeep run --only doctor -o json", 1))["needs_person"]
+    assert [each["key"] for each in problems] == ["TOOL-005 cluster", "CLU-004 etcd-1"]
+
+
 def test_after_a_replacement_by_upkeep_an_older_clone_shows_the_edit_that_it_needs(begin):
     user = begin()
     second = clone_of(user)

@@ -65,6 +65,7 @@ LEFT_OUT = {
     ),
     "it changes only which certificates of clients are watched": ("pki delivered", "pki forget"),
     "it changes only signatures in the stores": ("backup sign",),
+    "it changes only which warnings are reported": ("upkeep accept",),
     "it reads and writes keys like any client": ("kv", "ctl", "check perf"),
     "it runs programs on this machine or measures real hosts": (
         *("backup drill", "upkeep install", "check hosts"),

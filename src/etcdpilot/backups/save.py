@@ -53,6 +53,7 @@ class Saved:
     keys_compared: KeysCompared = KeysCompared.NOT
     copy: str = ""  # its URL in the second store
     last_write: LastWrite | None = None
+    lacks: tuple[str, ...] = ()  # the notes and warnings about what is not in it
 
 
 async def save_to_store(

@@ -13,12 +13,15 @@ from etcdpilot.model.advice import Command, Remedy, remedy_fields
 from etcdpilot.model.reports.health import Health
 from etcdpilot.model.reports.maintenance import (
     EVERY_RUN,
+    OpenProblem,
     Outcome,
     Task,
     TaskResult,
     Trouble,
     UpkeepRecord,
 )
+from etcdpilot.model.reports.problems import AcceptedWarning, ProblemList
+from etcdpilot.model.selection import Selection
 from etcdpilot.model.spec.upkeep_policy import Proposal
 from etcdpilot.model.units import plural, roughly, time_text
 from etcdpilot.planning.commands.maintenance import next_time
@@ -48,28 +51,75 @@ def access_text(access: Health) -> str:
     return "\n".join(lines)
 
 
-def needs_text(record: UpkeepRecord, proposals: Sequence[Proposal]) -> str:
-    """What needs a person."""
-    troubles = record.troubles
-    if not troubles and not proposals:
-        waits = any(each.result.outcome is Outcome.WAITING for each in record.tasks)
-        return "\nYou do not need to do anything now." if waits else "\nNo problem is left."
-    lines = list(trouble_lines(troubles)) if troubles else []
+def needs_text(
+    record: UpkeepRecord, proposals: Sequence[Proposal], accepted: Sequence[AcceptedWarning] = ()
+) -> str:
+    """Say what needs a person. Warnings are only counted."""
+    problems = ProblemList.of(record, accepted)
+    errors, warnings = problems.errors, problems.warnings
+    if errors or proposals:
+        return "\n".join(urgent_lines(errors, proposals))
+    if warnings:
+        counted = plural(len(warnings), "warning is", "warnings are")
+        return f"\nNo error is left. {counted} open: " + shown(Command("upkeep status"))
+    waits = any(each.result.outcome is Outcome.WAITING for each in record.tasks)
+    return "\nYou do not need to do anything now." if waits else "\nNo problem is left."
+
+
+def urgent_lines(errors: Sequence[OpenProblem], proposals: Sequence[Proposal]) -> list[str]:
+    lines = ["", f"{plural(len(errors), 'problem needs', 'problems need')} you:"] if errors else []
+    for error in errors:
+        # Advice from older evidence would compete with that for the present error.
+        is_advised = error.is_confirmed or not errors[0].is_confirmed
+        lines += problem_lines(error, with_advice=is_advised)
     if proposals:
         lines += ["", f"{plural(len(proposals), 'change waits', 'changes wait')} for your consent:"]
     for each in proposals:
         lines.append("")
         lines += [wrapped("  ", clean(step)) for step in each.steps]
         lines.append("      " + shown(Command("apply {}", each.file)))
-    return "\n".join(lines)
-
-
-def trouble_lines(troubles: Sequence[Trouble]) -> list[str]:
-    lines = ["", f"{plural(len(troubles), 'problem needs', 'problems need')} you:"]
-    for each in troubles:
-        lines += ["", wrapped("  ", clean(each.what))]
-        lines += indented("    ", Remedy(each.why, each.remedy))
     return lines
+
+
+def problem_lines(problem: OpenProblem, *, with_advice: bool = True) -> list[str]:
+    trouble = problem.trouble
+    facts = [f"[{clean(trouble.key)}] since {time_text(problem.since)}"]
+    if trouble.deadline:
+        facts.append(f"deadline {time_text(trouble.deadline)}")
+    if not problem.is_confirmed:
+        facts.append(f"not checked after {time_text(problem.last_seen)}")
+    lines = ["", wrapped("  ", clean(trouble.what)), wrapped("    ", ", ".join(facts))]
+    if with_advice:
+        lines += indented("    ", Remedy(trouble.why, trouble.remedy))
+    return lines
+
+
+def warning_lines(warnings: Sequence[OpenProblem]) -> list[str]:
+    if not warnings:
+        return []
+    lines = ["", f"{plural(len(warnings), 'warning')}:"]
+    for warning in warnings:
+        lines += problem_lines(warning)
+    accept = shown(Command("upkeep accept WARNING"))
+    return [*lines, "", f"  To live with one, give the name in brackets: {accept}"]
+
+
+def accepted_lines(accepted: Sequence[AcceptedWarning]) -> list[str]:
+    lines = ["", "Accepted warnings:"] if accepted else []
+    for each in accepted:
+        reason = each.reason or each.what
+        lines.append(wrapped("  ", clean(f"[{each.key}] on {each.at:%Y-%m-%d}: {reason}")))
+    return lines
+
+
+def acceptance_text(
+    warnings: Sequence[AcceptedWarning], words: Sequence[str], *, is_undone: bool
+) -> Remedy:
+    lines = [wrapped("  ", clean(f"[{each.key}] {each.what}")) for each in warnings]
+    if is_undone:
+        return Remedy("No longer accepted:", *lines)
+    undo = Command("upkeep accept {} --undo", list(words))
+    return Remedy("Accepted:", *lines, "To take that back:", undo)
 
 
 def status_text(
@@ -77,6 +127,7 @@ def status_text(
     proposals: Sequence[Proposal],
     every: Mapping[Task, timedelta],
     now: datetime,
+    accepted: Sequence[AcceptedWarning] = (),
 ) -> str:
     if record.last_run is None:
         return shown(Remedy("The maintenance has never run. To run it now:", Command("upkeep run")))
@@ -94,7 +145,11 @@ def status_text(
             when.append(f"last completed {ago(found.completed, now)}")
         when.append(f"next {due(task, every[task], record, now)}")
         lines.append(f"   {'':{WIDTH}}  {', '.join(when)}")
-    return "\n".join([*lines, needs_text(record, proposals)])
+    problems = ProblemList.of(record, accepted)
+    lines += accepted_lines(accepted) + warning_lines(problems.warnings)
+    if problems.warnings and not (problems.errors or proposals):
+        return "\n".join([*lines, "", "No error is left."])
+    return "\n".join([*lines, needs_text(record, proposals, accepted)])
 
 
 def due(task: Task, every: timedelta, record: UpkeepRecord, now: datetime) -> str:
@@ -114,8 +169,9 @@ def record_document(
     proposals: Sequence[Proposal],
     every: Mapping[Task, timedelta] | None = None,
     now: datetime | None = None,
+    accepted: Sequence[AcceptedWarning] = (),
 ) -> dict[str, Any]:
-    tasks = []
+    tasks, problems = [], ProblemList.of(record, accepted)
     for each in sorted(record.tasks, key=lambda each: list(Task).index(each.result.task)):
         found = {
             **fields_of(each.result, "task", "outcome", "text"),
@@ -127,7 +183,9 @@ def record_document(
         tasks.append(found)
     return {
         "tasks": tasks,
-        "needs_person": [trouble_document(each) for each in record.troubles],
+        "needs_person": [problem_document(each) for each in problems.errors],
+        "warnings": [problem_document(each) for each in problems.warnings],
+        "accepted": [acceptance_document(each) for each in accepted],
         "proposals": [
             {"change": each.change.key, "steps": each.steps, "file": each.file}
             for each in proposals
@@ -135,11 +193,28 @@ def record_document(
     }
 
 
-def trouble_document(trouble: Trouble) -> dict[str, Any]:
-    advice = remedy_fields(trouble.remedy, selection())
+def acceptance_document(warning: AcceptedWarning) -> dict[str, Any]:
+    return {"key": warning.key, "what": warning.what, "at": warning.at, "reason": warning.reason}
+
+
+def problem_document(problem: OpenProblem, cluster: Selection | None = None) -> dict[str, Any]:
+    """`cluster`: if it is not that of the running command."""
+    return {
+        **trouble_document(problem.trouble, cluster),
+        "task": problem.task.value,
+        "since": problem.since,
+        "last_seen": problem.last_seen,
+        "confirmed": problem.is_confirmed,
+        "deadline": problem.trouble.deadline,
+    }
+
+
+def trouble_document(trouble: Trouble, cluster: Selection | None = None) -> dict[str, Any]:
+    advice = remedy_fields(trouble.remedy, cluster or selection())
     return {
         "key": trouble.key,
         "code": trouble.code or None,
+        "severity": trouble.severity.value,
         "what": trouble.what,
         "why": shown(trouble.why),
         **advice,

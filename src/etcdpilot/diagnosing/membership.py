@@ -82,7 +82,7 @@ def with_stops(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]
     for name, since in evidence.stops:
         if name not in gone or name in lost:
             continue
-        found = [each for each in found if each.where != name]
+        found = [x for x in found if x.where != name or (x.deadline and not x.stops)]
         what = f"The member was stopped with {mention('member stop')} at {time_text(since)}."
         remedy = "When its maintenance is over, start it: " + Command("member start {}", name)
         if quorum_of(evidence).holds:

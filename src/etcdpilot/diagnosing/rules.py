@@ -67,8 +67,6 @@ RULES: tuple[Rule, ...] = (
     *access.RULES,
     identity.without_proof,
 )
-# These judge only what members have answered, not who is missing.
-OF_ANSWERS: tuple[Rule, ...] = (data.corrupt, data.no_space, data.nearly_full, *speed.RULES)
 
 
 def found_by(rules: tuple[Rule, ...], evidence: ClusterEvidence) -> list[Finding]:
@@ -81,7 +79,9 @@ def on_outdated_machine(evidence: ClusterEvidence, outdated: Outdatedness) -> tu
     first = Finding.error("TOOL-005", CLUSTER, outdated.what, outdated.why, outdated.remedy)
     if not outdated.misleads:
         return (first, *diagnose(replace(evidence, desired=None)))
-    found = found_by(OF_ANSWERS, replace(evidence, desired=None, hosts=()))
+    from etcdpilot.diagnosing.outdated_machine import certain_findings
+
+    found = certain_findings(replace(evidence, desired=None), first, outdated)
     return (first, *sorted(found, key=lambda finding: finding.severity.rank))
 
 

@@ -15,7 +15,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.stream import Recording
-from etcdpilot.model.spec.backups import BackupMark, LastBackup, LastCopy
+from etcdpilot.model.spec.backups import BackupMark, FullerBackup, LastBackup, LastCopy
 from etcdpilot.model.spec.bootstrap import ResolvedBootstrap
 from etcdpilot.model.state.generations import Generation
 from etcdpilot.model.state.last_run import LastRun
@@ -247,6 +247,8 @@ LAST_BACKUP = Note[LastBackup | None]("last-backup.json", LastBackup, None, if_d
 BACKUP_MARKS = Note[tuple[BackupMark, ...]](
     "backup-marks.json", tuple[BackupMark, ...], (), if_damaged=None
 )
+# Retention spares it until the keys are back, or a person accepts their deletion.
+FULLER_BACKUP = Note[FullerBackup | None]("fuller-backup.json", FullerBackup, None, if_damaged=None)
 # The copies beside which the cluster has started empty: see `DataStart.key_of`.
 OLDER_DATA = Note[tuple[str, ...]]("older-data.json", tuple[str, ...], (), if_damaged=None)
 # The members that were last seen to serve from deleted files, or from below a mount point.

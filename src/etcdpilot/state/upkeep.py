@@ -1,6 +1,6 @@
 """The notes of `upkeep run`, and the lock that keeps two of its runs apart."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
 
@@ -53,6 +53,11 @@ PROPOSALS = "proposals"  # a folder of saved plans
 
 def read_problems(state: StateFolder) -> ProblemList:
     return ProblemList.of(state.read(TASKS), state.read(ACCEPTED))
+
+
+def end_problems(state: StateFolder, keys: Collection[str]) -> None:
+    """End these problems on the word of a person, without waiting for the next run."""
+    state.amend(TASKS, lambda record: record.without_problems(keys))
 
 
 def proposal_note(key: str) -> Note[dict[str, Any]]:

@@ -410,7 +410,7 @@ async def test_peer_certificates_that_nobody_verifies_are_not_judged(more, count
     members = found("etcd", "--peer-auto-tls", *more)
     ports = tuple(port_at("m2", Purpose.PEER, ["https://127.0.0.1:1"]))
     report = await look_at_external_certificates("c1", ports, None, NOW, members)
-    assert len([each for each in report.gaps if "peer port" in str(each)]) == count
+    assert len([each for each in report.unseen if "peer port" in str(each)]) == count
 
 
 async def test_a_flawed_release_gets_a_diff_of_the_image_but_no_edit():

@@ -43,7 +43,7 @@ def test_dates_are_read_in_both_forms_of_time(year):
 @pytest.mark.parametrize("data", [b"", b"text", ssl.DER_cert_to_PEM_cert(b"\x30\x00").encode()])
 def test_a_file_without_a_certificate_is_named_as_not_checked(data):
     found = report(0, client=data)
-    assert not found.rows and found.gaps[0].startswith("certificates of here: client: It ")
+    assert not found.rows and ": ".join(found.unseen[0]).startswith("here: client: It ")
 
 
 def test_a_directory_in_place_of_a_certificate_is_not_read(tmp_path):

@@ -2,10 +2,10 @@
 
 import click
 
-from etcdpilot.cli.upkeep import install, run, status
+from etcdpilot.cli.upkeep import accept, install, run, status
 from etcdpilot.console.groups import Verbs
 
 
-@click.group(cls=Verbs, commands=[install.install, run.run, status.status])
+@click.group(cls=Verbs, commands=[install.install, run.run, status.status, accept.accept])
 def upkeep() -> None:
     """Renew certificates, back up, defragment and check a cluster, by hand or with a timer."""

@@ -102,9 +102,10 @@ def maintain(call: Invocation, only: frozenset[Task], *, scheduled: bool) -> NoR
     has_run = asyncio.run(run_alone(cluster, only, show, scheduled=scheduled))
     overview = overview_of(chosen.state)
     if call.wants_json:
-        click.echo(documents.dump(texts.record_document(overview.record, overview.proposals)))
+        facts = (overview.record, overview.proposals)
+        click.echo(documents.dump(texts.record_document(*facts, accepted=overview.accepted)))
     elif has_run:
-        say(texts.needs_text(overview.record, overview.proposals))
+        say(texts.needs_text(overview.record, overview.proposals, overview.accepted))
     else:
         say(
             Remedy("Another run is in progress. To see what it has done:", Command("upkeep status"))

@@ -19,13 +19,14 @@ from etcdpilot.console.invocation import (
 @shared(FILE, OUTPUT)
 @without_waiting_for_stores
 def status(call: Invocation) -> None:
-    """Show what was done, what failed, what is proposed, and what is due next. Exits with 1 if
-    something needs a person."""
+    """Show what was done, which problems are open, and what is due next. Exits with 1 if an error
+    or a proposal needs a person, but not for a warning."""
     from etcdpilot.planning.commands.maintenance import intervals
     from etcdpilot.workflows.upkeep.overview import overview_of
 
     chosen = call.select_cluster(needs_hosts=False)
     overview = overview_of(chosen.state)
-    facts = (overview.record, overview.proposals, intervals(chosen.wanted), datetime.now(UTC))
+    every, now = intervals(chosen.wanted), datetime.now(UTC)
+    facts = (overview.record, overview.proposals, every, now, overview.accepted)
     call.print_report(texts.record_document(*facts), texts.status_text(*facts))
     sys.exit(1 if overview.needs_person else 0)

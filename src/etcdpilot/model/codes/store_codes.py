@@ -75,6 +75,18 @@ STORE_CODES: dict[str, Explanation] = {
         "It neither deletes nor signs the backups from before that restore.",
         "If the old one is gone for good, run `etcdpilot backup prune --old-cluster-ended`.",
     ),
+    "BAK-030": Explanation(
+        "A cluster and its replacement have both served",
+        "`upkeep run` has found backups of both sides of a restore on other hosts.",
+        "Each accepts writes that the other never gets, and clients may trust both.",
+        "Stop the one that clients must not use. Then run `etcdpilot upkeep accept BAK-030`.",
+    ),
+    "BAK-031": Explanation(
+        "Nearly all keys were deleted",
+        "A backup of `upkeep run` has no keys left, or at most a tenth of 100 or more.",
+        "Retention spares the last backup with those keys until you decide.",
+        "Restore that backup, or run `etcdpilot upkeep accept BAK-031`.",
+    ),
     "BAK-021": Explanation(
         "A rehearsal would touch the real cluster",
         "The hosts have a cluster, the state is in use, or the cluster file has `state` or `consumers`.",

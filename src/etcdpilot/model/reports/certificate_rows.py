@@ -97,10 +97,6 @@ class CertificateReport:
         return tuple(sorted(sentences, key=lambda each: (each.severity.rank, not each.stops)))
 
     @property
-    def gaps(self) -> tuple[str, ...]:
-        return tuple(f"certificates of {place}: {why}" for place, why in self.unseen)
-
-    @property
     def is_due(self) -> bool:
         """Whether something must be done within 30 days."""
         return any(row.is_due for row in self.rows) or self.rotation is not None

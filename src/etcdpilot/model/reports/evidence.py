@@ -315,7 +315,7 @@ class ClusterEvidence:
     probes: tuple[LivenessProbe, ...] = ()
     findings: tuple[Finding, ...] = ()  # of those who judge something else: certificates, plans
     certificates_at: datetime | None = None  # when certificates were last checked
-    unseen_certificates: tuple[str, ...] = ()  # which ones, and why
+    unseen_places: tuple[tuple[str, str], ...] = ()  # whose certificates were not read, and why
     returned: tuple[ReturnedMember, ...] = ()  # with a former ID of this cluster
     rebuilt: RebuildRecord | None = None  # only read if old or left-out members may matter
     own_learners: frozenset[int] = frozenset()  # that a repair in place has added
@@ -350,6 +350,10 @@ class ClusterEvidence:
     @property
     def manager(self) -> Manager:
         return self.manager_of("")
+
+    @property
+    def unseen_certificates(self) -> tuple[str, ...]:
+        return tuple(f"certificates of {place}: {why}" for place, why in self.unseen_places)
 
     @property
     def events(self) -> list[LogEvent]:

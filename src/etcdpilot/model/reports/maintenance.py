@@ -60,8 +60,11 @@ class Trouble:
 
     @classmethod
     def of(cls, finding: Finding) -> Trouble:
+        place = finding.where
+        if " and " in place and not (finding.severity.is_bad or finding.deadline):
+            place = "cluster"  # it stays the same warning while members come and go
         return cls(
-            f"{finding.rule} {finding.where} {finding.about}".strip(),
+            f"{finding.rule} {place} {finding.about}".strip(),
             f"{finding.where}: {finding.what}",
             finding.why,
             finding.remedy,
@@ -92,10 +95,13 @@ class SkippedCheck:
     remedy: Advice = ""
     codes: tuple[str, ...] = ()  # only problems whose code begins with one of these
     about: str = ""  # tells its warning from others of this place
+    except_codes: tuple[str, ...] = ()  # these were checked nevertheless
 
     def covers(self, trouble: Trouble) -> bool:
         """Tell whether the task may have missed this problem."""
         if self.codes and not trouble.code.startswith(self.codes):
+            return False
+        if trouble.code.startswith(self.except_codes):
             return False
         if not self.place:
             return True
@@ -228,6 +234,10 @@ class UpkeepRecord:
         problems = problems_after(self.open_problems, result, now)
         tasks = (*others, TaskRecord(result, now, completed))
         return replace(self, tasks=tasks, problems=problems)
+
+    def without_problems(self, keys: Collection[str]) -> UpkeepRecord:
+        problems = tuple(each for each in self.open_problems if each.key not in keys)
+        return self if problems == self.open_problems else replace(self, problems=problems)
 
     def limited_to(self, tasks: Collection[Task]) -> UpkeepRecord:
         """Forget the tasks that a person has switched off, and their problems."""

@@ -162,6 +162,15 @@ class BackupMark:
 
 
 @dataclass(frozen=True, slots=True)
+class FullerBackup:
+    """The last backup before nearly all keys were deleted."""
+
+    name: str
+    keys: int
+    timeline: str
+
+
+@dataclass(frozen=True, slots=True)
 class BackupComparison:
     marks: tuple[BackupMark, ...] = ()  # those that members have answered for
     has_failed: bool = False

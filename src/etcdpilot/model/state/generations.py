@@ -93,3 +93,4 @@ class Outdatedness:
     remedy: Remedy
     misleads: bool
     cluster_ids: tuple[str, ...] = ()  # as the hosts know them, if the state is outdated
+    may_have_moved: bool = True  # members may be at other addresses than this machine knows

@@ -6,6 +6,7 @@ from etcdpilot.model.advice import INDENT, Command, Remedy, mention
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.generations import (
+    MEMBERS,
     OTHERS,
     AppliedFile,
     Generation,
@@ -37,6 +38,7 @@ def outdated_state(
         why,
         way_to_newer_version(newest) if is_shared else way_to_newer_state(wanted, newest),
         misleads=list(differing) != [OTHERS],
+        may_have_moved=not differing or MEMBERS in differing,
     )
 
 
@@ -47,6 +49,7 @@ def missing_passwords(wanted: ClusterSpec, newest: Generation) -> Outdatedness:
         f"generation {newest.number} ({newest.made}).",
         way_to_newer_state(wanted, newest),
         misleads=not wanted.encrypted,
+        may_have_moved=False,
     )
 
 
@@ -99,6 +102,7 @@ def outdated_file(
         f"It would revert changes up to this one: {applied.made}.",
         Remedy(way_to_newer_file(name, edits), revert if can_revert else ""),
         misleads=any(each.key.startswith(HOW_TO_REACH) for each in edits),
+        may_have_moved=any(each.key.startswith(("members", "hosts")) for each in edits),
     )
 
 

@@ -75,6 +75,7 @@ async def completed(
 ) -> Saved:
     """Add the copy of the state directory to a new backup, and copy both to the second store."""
     wanted, root = context.wanted, context.state.root
+    saved = replace(saved, lacks=saved.warnings)
     if context.state.identity() is None and saved.manifest.cluster_id and store.keyring.state:
         context.state.note(SAVED_CLUSTER, as_hex(saved.manifest.cluster_id))
     if await follows_foreign(store, saved.manifest):
@@ -86,7 +87,7 @@ async def completed(
         )
         saved = replace(saved, warnings=(*saved.warnings, warning))
     elif note := await keep_state_copy(wanted, root, store, saved.manifest):
-        saved = replace(saved, notes=(*saved.notes, note))
+        saved = replace(saved, notes=(*saved.notes, note), lacks=(*saved.lacks, note))
     if context.state.places.is_shared and store.url == context.state.backups.absolute().as_uri():
         warning = "Only this machine or pod has this backup. To share backups, set backup.store in the cluster file."
         saved = replace(saved, warnings=(*saved.warnings, warning))

@@ -32,7 +32,7 @@ from etcdpilot.planning.commands.retention import Kept, displacing, is_worth_rea
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.last_backup import forget_backup, marks_of, note_damage
 from etcdpilot.state.lock import locked
-from etcdpilot.state.records import FORMER
+from etcdpilot.state.records import FORMER, FULLER_BACKUP
 from etcdpilot.state.restores import unfinished
 from etcdpilot.workflows.backup.backups import is_first_store, outdated_settings
 from etcdpilot.workflows.change.state_in_backups import keep_state_copy
@@ -103,7 +103,7 @@ async def prune(
     holder = backup_of(next(reversed(stored.state_copies), ""))
     expired = await expired_segments(chains, (stream or StreamSpec()).keep)
     protections: dict[str, Protection] = {}
-    missed = {each.backup.name for each in marks_of(StateFolder(root)) if each.is_missed}
+    undecided = awaiting_decision(StateFolder(root))
 
     async def why_needed(manifest: Manifest) -> str:
         if (file := manifest.snapshot_name) not in protections:
@@ -111,7 +111,7 @@ async def prune(
             protections[file] = await store.protection(file) if is_there else Protection()
         is_needed = restore and not restore.started and restore.is_of(manifest.sha256)
         reason = IN_USE if is_needed else protections[file].lock
-        reason = reason or ("has writes that the cluster lost" if manifest.name in missed else "")
+        reason = reason or undecided.get(manifest.name, "")
         reason = reason or ("recorded changes need it" if expired.needs(manifest) else "")
         return reason or ("has the newest copy of the state" if manifest.name == holder else "")
 
@@ -142,6 +142,15 @@ async def prune(
     return Pruned(
         tuple(staying), tuple(gone), only_hidden, store.url, segments=len(expired.segments)
     )
+
+
+def awaiting_decision(state: StateFolder) -> dict[str, str]:
+    """Name the backups with data that only a person may give up, each with the reason."""
+    missed = (each.backup.name for each in marks_of(state) if each.is_missed)
+    reasons = dict.fromkeys(missed, "has writes that the cluster lost")
+    if fuller := state.read(FULLER_BACKUP):
+        reasons.setdefault(fuller.name, "has the keys that were deleted")
+    return reasons
 
 
 async def kept_after_checks(

@@ -64,7 +64,13 @@ def outdatedness(
         return of_file
     both = Remedy(way_to_newer_file(file.name, edits), found.remedy)
     what = f"{found.what} So is {file.name}."
-    return replace(found, what=what, remedy=both, misleads=found.misleads or of_file.misleads)
+    return replace(
+        found,
+        what=what,
+        remedy=both,
+        misleads=found.misleads or of_file.misleads,
+        may_have_moved=found.may_have_moved or of_file.may_have_moved,
+    )
 
 
 def of_state(

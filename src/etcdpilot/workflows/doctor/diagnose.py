@@ -261,7 +261,7 @@ async def diagnose_cluster(
         tunnels=context.hosts.routes.needed,
         returned=returned_members((*evidence.returned, *elsewhere), every_host, recorded),
         certificates_at=known.certificates_at if known else evidence.now,
-        unseen_certificates=unseen,
+        unseen_places=unseen,
         pods=await pods,
     )
     evidence = await with_names_and_elections(evidence, known, context.connection, context)
@@ -501,18 +501,18 @@ def with_recent_certificates(earlier: Diagnosis | None) -> ClusterEvidence | Non
 
 async def certificate_findings(
     context: ClusterContext, known: ClusterEvidence | None, hosts: Awaitable[Hosts]
-) -> tuple[tuple[Finding, ...], tuple[str, ...]]:
+) -> tuple[tuple[Finding, ...], tuple[tuple[str, str], ...]]:
     """Those of `pki status`, and what it could not check. Hosts that did not answer are named
     elsewhere."""
     if known is not None:
         findings = tuple(each for each in known.findings if each.rule != RETURNED)
-        return findings, known.unseen_certificates
+        return findings, known.unseen_places
     from etcdpilot.workflows.pki import certificates
 
     report = await certificates.report(context, hosts)
     silent = {name for name, host in await hosts if isinstance(host, Unknown)}
     unseen = tuple(each for each in report.unseen if each[0] not in silent)
-    return report.findings, replace(report, unseen=unseen).gaps
+    return report.findings, unseen
 
 
 async def look_deeper(evidence: ClusterEvidence, connection: ClusterConnection) -> ClusterEvidence:

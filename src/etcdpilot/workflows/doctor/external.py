@@ -98,7 +98,7 @@ async def diagnose_external_cluster(
         known = replace(
             evidence,
             findings=report.findings,
-            unseen_certificates=report.gaps,
+            unseen_places=report.unseen,
             certificates_at=evidence.now,
         )
     hosts = {x.machine.name: x.machine for x in config.installed if x.machine.is_remote}
@@ -110,7 +110,7 @@ async def diagnose_external_cluster(
         evidence,
         name=name or evidence.name,
         findings=tuple(each for each in known.findings if each.rule not in EACH_TIME),
-        unseen_certificates=known.unseen_certificates,
+        unseen_places=known.unseen_places,
         certificates_at=known.certificates_at,
         admission=admission,
         installed=installed,

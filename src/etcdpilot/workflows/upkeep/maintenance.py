@@ -10,15 +10,22 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 
+from etcdpilot.diagnosing.upkeep_result import doctor_result
 from etcdpilot.libs.snapshot.values import Expected
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Busy, EtcdpilotError, NotInCharge
 from etcdpilot.model.moments import PastMoment
-from etcdpilot.model.next_step import ending_with_repair
 from etcdpilot.model.reports.backups import repair_advice
 from etcdpilot.model.reports.health import ProofOf
-from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult, Trouble
-from etcdpilot.model.sentences import listed
+from etcdpilot.model.reports.maintenance import (
+    NOTHING_CHECKED,
+    Outcome,
+    SkippedCheck,
+    Task,
+    TaskResult,
+    Trouble,
+    UpkeepRecord,
+)
 from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange
 from etcdpilot.planning.commands.maintenance import due_tasks, intervals
 from etcdpilot.state.last_backup import predates_restore
@@ -38,6 +45,12 @@ from etcdpilot.workflows.upkeep.unattended import (
     change_unattended,
 )
 
+LONG_TASKS = (Task.BACKUP, Task.COMPARE, Task.TEST_RESTORE)
+# A change that only waits for its time was planned, so nothing refuses it any more.
+ONLY_PLANNED = SkippedCheck(except_codes=("I", "REF", "TOOL"))
+DRILL = "drill"  # the key of a backup that cannot be restored
+FRAGMENTED = "DATA-007"
+
 
 async def run(
     cluster: MaintainedCluster,
@@ -46,18 +59,37 @@ async def run(
 ) -> None:
     """Carry out the tasks that are due, or those in `only`, and record each result at once."""
     state = cluster.state
-    record = state.read(TASKS)
+    wanted = {*intervals(cluster.wanted), *only}
     for task in tasks_to_run(cluster, only):
+        if task in LONG_TASKS:
+            state.amend(TASKS, partial(with_begun, task))
         result = with_verdict(await result_of(task, cluster), cluster)
-        record = record.with_result(result, now())
-        state.note(TASKS, record)
+        state.amend(TASKS, partial(with_ended, result, wanted))
         show(result)
 
 
+def with_begun(task: Task, record: UpkeepRecord) -> UpkeepRecord:
+    return replace(record, begun=task)
+
+
+def with_ended(result: TaskResult, wanted: set[Task], record: UpkeepRecord) -> UpkeepRecord:
+    """Record a result, and also the task in which an earlier run was killed."""
+    if record.begun not in (None, result.task):
+        assert record.begun is not None
+        why = "The last run ended in this task: it hung, ran out of memory, or was killed."
+        record = record.with_result(TaskResult(record.begun, Outcome.WAITING, why), now())
+    return replace(record.limited_to(wanted), begun=None).with_result(result, now())
+
+
 def tasks_to_run(cluster: MaintainedCluster, only: frozenset[Task]) -> list[Task]:
-    tasks = only or due_tasks(intervals(cluster.wanted), cluster.state.read(TASKS), now())
-    needs_backup = not only and predates_restore(cluster.state)
-    return [each for each in Task if each in tasks or (each is Task.BACKUP and needs_backup)]
+    """List them in their order. If a long task has killed the last run, the long ones come last:
+    otherwise a store that hangs would keep every run from `doctor` and from sending messages."""
+    record = cluster.state.read(TASKS)
+    tasks = set(only or due_tasks(intervals(cluster.wanted), record, now()))
+    if not only and predates_restore(cluster.state):
+        tasks.add(Task.BACKUP)
+    last = LONG_TASKS if record.begun else ()
+    return sorted((each for each in Task if each in tasks), key=lambda each: each in last)
 
 
 async def result_of(task: Task, cluster: MaintainedCluster) -> TaskResult:
@@ -70,9 +102,13 @@ async def result_of(task: Task, cluster: MaintainedCluster) -> TaskResult:
         )
         raise
     except Proposed as error:
-        return done(task, error.what)
-    except (Busy, Postponed) as error:
-        return TaskResult(task, Outcome.WAITING, error.what)
+        return replace(done(task, error.what), unchecked=(SkippedCheck(codes=("TLS",)),))
+    except Postponed as error:
+        return TaskResult(task, Outcome.WAITING, error.what, unchecked=(ONLY_PLANNED,))
+    except Busy as error:
+        what = "The maintenance cannot change the cluster, because another command has the lock."
+        blocked = SkippedCheck("", what, error.summary, error.advice, about="lock")
+        return TaskResult(task, Outcome.WAITING, error.what, unchecked=(blocked,))
     except EtcdpilotError as error:
         return failed(task, error)
     except Exception as error:
@@ -86,12 +122,13 @@ def with_verdict(result: TaskResult, cluster: MaintainedCluster) -> TaskResult:
     if unhealthy is None:
         return result
     troubles = (*result.troubles, *failed(result.task, unhealthy).troubles)
-    return TaskResult(result.task, Outcome.FAILED, result.text + f"; {unhealthy.what}", troubles)
+    text = result.text + f"; {unhealthy.what}"
+    return TaskResult(result.task, Outcome.FAILED, text, troubles, result.skipped_checks)
 
 
 def failed(task: Task, error: EtcdpilotError) -> TaskResult:
     trouble = Trouble.of_error(task.value, error)
-    return TaskResult(task, Outcome.FAILED, error.what, (trouble,))
+    return TaskResult(task, Outcome.FAILED, error.what, (trouble,), (NOTHING_CHECKED,))
 
 
 def done(task: Task, text: Advice) -> TaskResult:
@@ -101,6 +138,7 @@ def done(task: Task, text: Advice) -> TaskResult:
 async def back_up(cluster: MaintainedCluster) -> TaskResult:
     from etcdpilot.workflows.backup.backups import note_verified, save
     from etcdpilot.workflows.backup.prune import prune_both, with_room
+    from etcdpilot.workflows.upkeep.backup_warnings import store_warnings, unfinished_work
 
     wanted, store = cluster.wanted, store_of(cluster.wanted, cluster.root)
     async with cluster.opened() as context:
@@ -110,12 +148,15 @@ async def back_up(cluster: MaintainedCluster) -> TaskResult:
     text = (
         f"{saved.manifest.name} from {saved.manifest.member}, {saved.manifest.keys} keys, verified"
     )
-    warnings = saved.warnings
+    warnings, troubles = saved.warnings, await store_warnings(saved.manifest, store, cluster.state)
+    troubles += unfinished_work("contents", saved.lacks, Command("backup save"), wanted)
     if wanted.backup is not None and wanted.backup.keep is not None:
         pruned = await prune_both(store, wanted, wanted.backup.keep, cluster.root, delete=True)
         text += f"; {len(pruned.gone)} old ones deleted" if pruned.gone else ""
         warnings += pruned.warnings
-    return done(Task.BACKUP, ". ".join((text, *warnings)))
+        reasons = (*pruned.warnings, *(pruned.copy.warnings if pruned.copy else ()))
+        troubles += unfinished_work("retention", reasons, Command("backup prune"), wanted)
+    return TaskResult(Task.BACKUP, Outcome.DONE, ". ".join((text, *warnings)), troubles)
 
 
 async def defragment(cluster: MaintainedCluster) -> TaskResult:
@@ -130,6 +171,11 @@ async def compare_data(cluster: MaintainedCluster) -> TaskResult:
     found = next((each for each in health.proofs if each.what is ProofOf.SAME_DATA), None)
     if found is None:
         return TaskResult(Task.COMPARE, Outcome.WAITING, "No member answers reads.")
+    # The member that differs may be the one that does not answer now.
+    has_all = all(each.holds for each in health.proofs if each.what is ProofOf.READ)
+    if found.holds and not has_all and has_open_error(Task.COMPARE, cluster):
+        text = "Those that answer have the same data, but not all members answer."
+        return TaskResult(Task.COMPARE, Outcome.WAITING, text, unchecked=(NOTHING_CHECKED,))
     if found.holds:
         return done(Task.COMPARE, "all members that answer have the same data")
     what = "The members have different data."
@@ -140,6 +186,11 @@ async def compare_data(cluster: MaintainedCluster) -> TaskResult:
     return TaskResult(Task.COMPARE, Outcome.FAILED, what, (trouble,))
 
 
+def has_open_error(task: Task, cluster: MaintainedCluster) -> bool:
+    problems = cluster.state.read(TASKS).open_problems
+    return any(each.task is task and each.trouble.severity.is_bad for each in problems)
+
+
 async def restore_a_backup(cluster: MaintainedCluster) -> TaskResult:
     """Verify the stores, and then restore the newest data into a temporary cluster."""
     from etcdpilot.backups.verification import judge
@@ -147,13 +198,19 @@ async def restore_a_backup(cluster: MaintainedCluster) -> TaskResult:
 
     store, examine = store_of(cluster.wanted, cluster.root), partial(judge, expected=Expected())
     copies = await StoreCheck(store, cluster.wanted, cluster.root, examine).confirmed()
-    if damaged := [each for each in copies if each.needs_repair]:
-        what = "Backups or recorded changes are damaged or missing in a store."
-        why = "\n".join(f"{each.where}: {each.verdict.faults[0].what}" for each in damaged)
-        trouble = Trouble(Task.TEST_RESTORE.value, what, why, repair_advice())
-        return TaskResult(Task.TEST_RESTORE, Outcome.FAILED, what, (trouble,))
     has_chain = any(each.kind == "chain" for each in copies)
-    return await drill(cluster, has_chain=has_chain)
+    damaged = [each for each in copies if each.needs_repair]
+    if not damaged:
+        return await drill(cluster, has_chain=has_chain)
+    what = "Backups or recorded changes are damaged or missing in a store."
+    why = "\n".join(f"{each.where}: {each.verdict.faults[0].what}" for each in damaged)
+    damage = Trouble(Task.TEST_RESTORE.value, what, why, repair_advice())
+    try:  # an old, damaged file must not hide that the newest data cannot be restored
+        drilled = await drill(cluster, has_chain=has_chain)
+    except EtcdpilotError as error:
+        drilled = failed(Task.TEST_RESTORE, error)
+    troubles = (damage, *(replace(each, key=DRILL) for each in drilled.troubles))
+    return TaskResult(Task.TEST_RESTORE, Outcome.FAILED, what, troubles, drilled.unchecked)
 
 
 async def drill(cluster: MaintainedCluster, *, has_chain: bool) -> TaskResult:
@@ -169,7 +226,15 @@ async def drill(cluster: MaintainedCluster, *, has_chain: bool) -> TaskResult:
     if store.keyring.settings.encrypt_to and not store.keyring.identities():
         by_hand = Command("backup drill --decrypt-with FILE")
         skipped = "This machine has no key to decrypt a backup. Test one by hand: " + by_hand
-        return TaskResult(Task.TEST_RESTORE, Outcome.WAITING, skipped)
+        remedy = Remedy(
+            "Test one regularly on a machine that has the key:",
+            by_hand,
+            "If you do, accept this warning:",
+            Command("upkeep accept unchecked {}", DRILL),
+        )
+        why = "This machine has no key to decrypt them."
+        unchecked = SkippedCheck(DRILL, "The backups are never restored as a test.", why, remedy)
+        return TaskResult(Task.TEST_RESTORE, Outcome.WAITING, skipped, unchecked=(unchecked,))
     stored = await backups(store, cluster.wanted.name)
     word = (stored.dated_after_latest and stored.latest) or "latest"  # nobody could answer here
     sources, texts = [snapshot_named(word, store, cluster.wanted.name, is_latest=True)], []
@@ -193,22 +258,19 @@ async def drill(cluster: MaintainedCluster, *, has_chain: bool) -> TaskResult:
     remedy = Remedy(
         "Take a new backup, and test it:", Command("backup save"), Command("backup drill")
     )
-    trouble = Trouble(Task.TEST_RESTORE.value, what, why, remedy)
+    trouble = Trouble(DRILL, what, why, remedy)
     return TaskResult(Task.TEST_RESTORE, Outcome.FAILED, what, (trouble,))
 
 
 async def diagnose(cluster: MaintainedCluster) -> TaskResult:
-    """Errors and critical findings need a person."""
+    """Report all errors and warnings, except free space that the next time window reclaims."""
     diagnosis = await cluster.diagnose()
     note_losses(diagnosis.evidence, cluster.state)
-    found = diagnosis.findings
-    bad = [each for each in found if each.severity.is_bad]
-    if bad:
-        bad[0] = replace(bad[0], remedy=ending_with_repair(bad[0].remedy, diagnosis.next_step))
-        text = f"found {listed(tuple(dict.fromkeys(each.rule for each in bad)))}"
-        return TaskResult(Task.DOCTOR, Outcome.FAILED, text, tuple(map(Trouble.of, bad)))
-    minor = f"no errors; {len(found)} less urgent: " + Command("doctor") if found else "no findings"
-    return done(Task.DOCTOR, minor)
+    result, defragmented = doctor_result(diagnosis), cluster.state.read(TASKS).of(Task.DEFRAGMENT)
+    if defragmented and defragmented.result.outcome is Outcome.WAITING:
+        troubles = tuple(each for each in result.troubles if each.code != FRAGMENTED)
+        return replace(result, troubles=troubles)
+    return result
 
 
 def now() -> datetime:

@@ -5,7 +5,14 @@ from dataclasses import replace
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Busy, EtcdpilotError, HostFailed, LeftUnhealthy, NotInCharge
 from etcdpilot.model.next_step import USE_REPAIR
-from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult, Trouble
+from etcdpilot.model.reports.maintenance import (
+    NOTHING_CHECKED,
+    Outcome,
+    SkippedCheck,
+    Task,
+    TaskResult,
+    Trouble,
+)
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange, ChangeHistory
 from etcdpilot.observing.members.evidence import others_reach
@@ -27,6 +34,7 @@ async def repair_problems(cluster: MaintainedCluster) -> TaskResult:
     """One after the other. Each is planned again from the state after the one before."""
     history, has_quorum = await look_for_problems(cluster)
     done, waiting, troubles = [], [], []
+    unchecked = [] if has_quorum else [NOTHING_CHECKED]
     used: set[str] = set()  # spare hosts that this run gives to members
     wanted = cluster.wanted
     if not wanted.abilities.retires_in_file:
@@ -34,6 +42,7 @@ async def repair_problems(cluster: MaintainedCluster) -> TaskResult:
     for change, reason in changes_to_make(wanted, cluster.policy, history, cluster.now()):
         if reason:
             waiting.append(reason)
+            unchecked.append(SkippedCheck(change.key))
             continue
         try:
             done += await repair(cluster, change, used)
@@ -43,15 +52,17 @@ async def repair_problems(cluster: MaintainedCluster) -> TaskResult:
             done.append(error.what)
         except (Busy, Postponed) as error:
             waiting.append(error.what)
+            unchecked.append(SkippedCheck(change.key))
         except EtcdpilotError as error:
             troubles.append(Trouble.of_error(change.key, error))
-    if not (has_quorum or done or troubles):
+    if not (has_quorum or done):
         outage = LeftUnhealthy("No quorum is seen from here.", remedy=USE_REPAIR)
         troubles.append(Trouble.of_error("quorum", outage))
     text = "; ".join([*done, *waiting, *(each.what for each in troubles)]) or "nothing to repair"
     if troubles:
-        return TaskResult(Task.REPAIR, Outcome.FAILED, text, tuple(troubles))
-    return TaskResult(Task.REPAIR, Outcome.WAITING if waiting else Outcome.DONE, text)
+        return TaskResult(Task.REPAIR, Outcome.FAILED, text, tuple(troubles), tuple(unchecked))
+    outcome = Outcome.WAITING if waiting else Outcome.DONE
+    return TaskResult(Task.REPAIR, outcome, text, unchecked=tuple(unchecked))
 
 
 async def look_for_problems(cluster: MaintainedCluster) -> tuple[ChangeHistory, bool]:

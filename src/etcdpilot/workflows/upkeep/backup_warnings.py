@@ -1,0 +1,114 @@
+"""What the task `backup` learns from a new backup and its store, and `doctor` cannot see."""
+
+from collections.abc import Iterator, Sequence
+
+from etcdpilot.backups.catalogue import StoredBackups, backups
+from etcdpilot.backups.interface import SnapshotStore
+from etcdpilot.backups.lineage import Attribution, timeline_of
+from etcdpilot.libs.snapshot.values import Manifest
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.findings import Severity
+from etcdpilot.model.reports.maintenance import Task, Trouble
+from etcdpilot.model.spec.backups import FullerBackup
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.units import plural
+from etcdpilot.planning.commands.maintenance import DAILY, intervals
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.records import FULLER_BACKUP
+from etcdpilot.state.upkeep import ACCEPTED
+
+TWO_SITES, EMPTIED = "BAK-030", "BAK-031"
+MANY_KEYS = 100  # from here on, a loss of nine tenths counts like that of all
+
+
+async def store_warnings(
+    new: Manifest, store: SnapshotStore, state: StateFolder
+) -> tuple[Trouble, ...]:
+    """Compare a new backup with the others. Call this before any of them is deleted."""
+    stored = await backups(store, new.cluster)
+    return (*other_sites(new, stored.attribution), *deleted_keys(new, stored, state))
+
+
+def other_sites(new: Manifest, attribution: Attribution) -> Iterator[Trouble]:
+    """Report a cluster that has replaced this one, or that this one was to replace."""
+    own, tree = attribution.own, attribution.tree
+    if timeline_of(new) != own.head:  # only the state is outdated
+        return
+    sides = dict.fromkeys(
+        tree.heads(attribution.later_timelines),
+        "This cluster serves, although it was restored on other hosts.",
+    )
+    for end in filter(tree.went_on, own.ends):
+        sides[end.timeline] = "The old cluster has served again since this one was restored."
+    for timeline, what in sides.items():
+        why = f"The store has backups of both; the other has the ID {timeline}. Neither gets the writes of the other."
+        remedy = Remedy(
+            "Find out which one your clients use, and stop the other. To see the backups of both:",
+            Command("backup list"),
+            "When that is done, or if one is a clone:",
+            Command("upkeep accept {}", TWO_SITES),
+        )
+        yield lasting_warning(TWO_SITES, timeline, what, why, remedy)
+
+
+def deleted_keys(new: Manifest, stored: StoredBackups, state: StateFolder) -> Iterator[Trouble]:
+    """Report that nearly all keys are gone, and keep the backup that has them."""
+    noted, accepted = state.read(FULLER_BACKUP), {each.key for each in state.read(ACCEPTED)}
+    candidates = filter(None, (noted, fullest_since_last_run(new, stored)))
+    undecided = (x for x in candidates if f"{EMPTIED} {x.name}" not in accepted)
+    fuller = next((each for each in undecided if is_emptied(new, each)), None)
+    if fuller != noted:
+        state.note(FULLER_BACKUP, fuller)
+    if fuller is None:
+        return
+    what = f"The newest backup has {plural(new.keys, 'key')}, but an earlier one has {fuller.keys}."
+    why = f"The keys may have been deleted by mistake. {fuller.name} is kept until you decide."
+    remedy = Remedy(
+        "To see which keys are missing:",
+        Command("backup diff {} --summary", fuller.name),
+        "To get them back, and give up what was written since:",
+        Command("restore {}", fuller.name),
+        "If they were deleted on purpose:",
+        Command("upkeep accept {}", EMPTIED),
+    )
+    yield lasting_warning(EMPTIED, fuller.name, what, why, remedy)
+
+
+def fullest_since_last_run(new: Manifest, stored: StoredBackups) -> FullerBackup | None:
+    """Look back to the last scheduled backup: one that was taken by hand must hide nothing."""
+    recent = []
+    for each in reversed(stored.sound):
+        if timeline_of(each) == timeline_of(new) and each.revision <= new.revision:
+            if each.name == new.name:
+                continue
+            recent.append(FullerBackup(each.name, each.keys, timeline_of(each)))
+            if each.scheduled:
+                break
+    return max(recent, key=lambda each: each.keys, default=None)
+
+
+def is_emptied(new: Manifest, earlier: FullerBackup) -> bool:
+    """Tell whether the keys are gone. After a restore, a person has chosen the data."""
+    most_left = earlier.keys // 10 if earlier.keys >= MANY_KEYS else 0
+    return timeline_of(new) == earlier.timeline and new.keys <= most_left < earlier.keys
+
+
+def lasting_warning(code: str, subject: str, what: str, why: str, remedy: Remedy) -> Trouble:
+    return Trouble(f"{code} {subject}", what, why, remedy, code, Severity.WARNING, is_lasting=True)
+
+
+def unfinished_work(
+    part: str, reasons: Sequence[str], command: Command, wanted: ClusterSpec
+) -> tuple[Trouble, ...]:
+    """Warn of a part of the task that has failed, although the backup was saved."""
+    if not reasons:
+        return ()
+    warning = Trouble(
+        f"backup {part}",
+        f"Backups are saved, but there is a problem with their {part}.",
+        "\n".join(dict.fromkeys(reasons)),
+        Remedy("Remove the cause. Then run:", command),
+        severity=Severity.WARNING,
+        is_lasting=intervals(wanted)[Task.BACKUP] > DAILY,  # a second try would come too late
+    )
+    return (warning,)

@@ -1,0 +1,62 @@
+"""`upkeep run` keeps a problem open until evidence or a person ends it."""
+
+import asyncio
+import json
+from contextlib import suppress
+
+from etcdpilot.model.reports.maintenance import Task
+from etcdpilot.workflows.upkeep import maintenance
+from lab.generators.simulate.actions import edit, fault
+from tests.simulation.story_steps import must, wait
+
+DOCTOR = "upkeep run --only doctor"
+
+
+def open_problems(user):
+    """Return whether each is confirmed, by its key."""
+    document = json.loads(user.site.run(("upkeep", "status", "-o", "json")).text)
+    return {x["key"]: x["confirmed"] for x in document["needs_person"] + document["warnings"]}
+
+
+def test_a_warning_changes_no_exit_code_and_can_be_accepted_and_taken_back(begin):
+    user = begin(tls="off")
+    edit(user, "option", 1)
+    assert "No error is left" in must(user, DOCTOR)
+    assert "[TOOL-002 cluster]" in must(user, "upkeep status")
+    must(user, "upkeep accept TOOL-00", 2)
+    must(user, "upkeep accept TOOL-002 --reason tomorrow")
+    must(user, DOCTOR)
+    assert "TOOL-002 cluster" not in open_problems(user)
+    must(user, "upkeep accept TOOL-002 cluster --undo")
+    assert "TOOL-002 cluster" in open_problems(user)
+    fault(user, "stop", 1)
+    must(user, DOCTOR, 1)
+    assert "Only warnings" in must(user, "upkeep accept CLU-004", 2)
+    must(user, "apply")
+    must(user, DOCTOR)
+    assert not {"TOOL-002 cluster", "CLU-004 etcd-1"} & open_problems(user).keys()
+
+
+def test_a_host_that_dies_does_not_end_the_expiry_of_its_certificates(begin):
+    user = begin()
+    wait(user, 355)
+    must(user, DOCTOR, 1)
+    assert open_problems(user)["TLS-001 etcd-1"]
+    fault(user, "lose", 1)
+    must(user, "upkeep run --only certificates --only doctor", 1)
+    problems = open_problems(user)
+    assert {"TLS-001 etcd-1", "unchecked etcd-1"} <= problems.keys()
+    assert "TLS-001 etcd-0" not in problems
+
+
+def test_a_task_that_kills_the_run_comes_last_in_the_next_one(begin, monkeypatch):
+    async def interrupted(_):
+        raise asyncio.CancelledError
+
+    user = begin(tls="off")
+    fault(user, "stop", 1)
+    monkeypatch.setitem(maintenance.WORK, Task.BACKUP, interrupted)
+    for _ in range(2):
+        with suppress(asyncio.CancelledError):
+            user.type(f"{DOCTOR} --only backup")
+    assert {"CLU-004 etcd-1", "unchecked backup"} <= open_problems(user).keys()
