@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
@@ -10,6 +10,8 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.spec.backups import BackupMark, LastBackup
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import BACKUP_MARKS, DAMAGED_COPIES, FORMER, LAST_BACKUP
+
+MOST_DAMAGED = 500  # a store that stays away adds one with each backup
 
 
 def note_backup(state: StateFolder, proved: LastBackup) -> None:
@@ -104,8 +106,14 @@ def forget_backup(state: StateFolder, name: str) -> None:
 
 def note_damage(state: StateFolder, findings: dict[str, str]) -> None:
     """Note what is wrong with the copies at these URLs. An empty text removes the entry."""
+
+    def merged(before: Mapping[str, str]) -> Mapping[str, str]:
+        damaged = [(url, fault) for url, fault in {**before, **findings}.items() if fault]
+        # The first stays: a new store is filled from that backup on.
+        return dict(damaged[:1] + damaged[1:][-MOST_DAMAGED:])
+
     if any(findings.values()) or state.read(DAMAGED_COPIES):
-        state.amend(DAMAGED_COPIES, lambda old: {x: y for x, y in {**old, **findings}.items() if y})
+        state.amend(DAMAGED_COPIES, merged)
 
 
 def noted_backups(state: StateFolder, url: str, prefix: str) -> set[str]:

@@ -57,7 +57,8 @@ def read_problems(state: StateFolder) -> ProblemList:
 
 def end_problems(state: StateFolder, keys: Collection[str]) -> None:
     """End these problems on the word of a person, without waiting for the next run."""
-    state.amend(TASKS, lambda record: record.without_problems(keys))
+    if any(each.key in keys for each in state.read(TASKS).open_problems):
+        state.amend(TASKS, lambda record: record.without_problems(keys))
 
 
 def proposal_note(key: str) -> Note[dict[str, Any]]:

@@ -24,6 +24,7 @@ from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange, Proposal
 from etcdpilot.planning.commands.notices import new_notices
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep import NOTICES, TASKS
+from etcdpilot.workflows.upkeep.maintenance import result_of
 from etcdpilot.workflows.upkeep.notifications import notify
 
 NOW = datetime(2026, 3, 2, tzinfo=UTC)
@@ -173,3 +174,13 @@ async def test_the_command_is_not_repeated_while_apprise_fails(tmp_path: Path) -
         await notify(page)
     assert (await notify(page)).text == "no news"
     assert (tmp_path / "out").read_text() == "x\n"
+
+
+async def test_a_way_that_fails_is_reported_in_the_other_and_stays_a_problem(tmp_path):
+    way = NotifySpec(command=f"tee -a {tmp_path}/out", apprise=str(tmp_path / "apprise.txt"))
+    page = cluster(tmp_path, way)
+    for _ in range(4):
+        result = await result_of(Task.NOTIFY, page)
+        page.state.note(TASKS, page.state.read(TASKS).with_result(result, NOW))
+    sent = [json.loads(line)["key"] for line in (tmp_path / "out").read_text().splitlines()]
+    assert sent == [each.key for each in page.state.read(TASKS).troubles] == ["backup", "notify"]

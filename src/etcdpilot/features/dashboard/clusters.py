@@ -21,6 +21,7 @@ from etcdpilot.features.dashboard.news import News
 from etcdpilot.features.dashboard.questions import Questions
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.model.errors import EtcdpilotError, HostFailed, SpecError
+from etcdpilot.model.reports.problems import ProblemList
 from etcdpilot.model.selection import Selection
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import CLIENT_CA, OPERATOR_CERTIFICATE
@@ -69,6 +70,7 @@ class WatchedCluster:
     problem: EtcdpilotError | None = None  # why there is no new status
     bad_file: SpecError | None = None  # why an earlier version of the cluster file is used
     diagnosis: Diagnosis | None = None
+    open_problems: ProblemList = field(default_factory=ProblemList)  # as of that diagnosis
     undiagnosed: EtcdpilotError | None = None
     certificates: CertificateReport | None = None
     no_certificates: EtcdpilotError | None = None
@@ -323,11 +325,14 @@ class WatchedCluster:
         return DIAGNOSE_SECONDS if is_fine else TROUBLE_SECONDS
 
     async def _diagnose(self) -> None:
+        from etcdpilot.workflows.upkeep.current_problems import current_problems
+
         context, members = self.connected(), self._members()
         try:
             found = await self._diagnosis_of(context)
             if self.status is not None and found.quorum != self.status.quorum:
                 found = await self._diagnosis_of(context)  # a member was only late, or is back
+            self.open_problems = await asyncio.to_thread(current_problems, context.state, found)
             self.diagnosis, self.undiagnosed = found, None
             self._diagnosed = members, time.time()
         except EtcdpilotError as error:

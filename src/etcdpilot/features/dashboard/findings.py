@@ -11,14 +11,18 @@ from etcdpilot.features.dashboard.health import title_of
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.layout import hash_of, member_address, plan_address
 from etcdpilot.features.dashboard.pieces import button, paragraphs, sign, with_code
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.next_step import is_repairable
 from etcdpilot.model.reports.finding_groups import FindingGroup, folded
+from etcdpilot.model.reports.maintenance import Trouble
+from etcdpilot.model.units import time_text
 
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.model.advice import Advice
     from etcdpilot.model.findings import Finding
+    from etcdpilot.model.reports.maintenance import OpenProblem
 
 KINDS = {"critical": "bad", "error": "bad", "warning": "warn", "info": "note"}
 
@@ -34,10 +38,12 @@ def finding_card(group: FindingGroup, cluster: WatchedCluster, *, changes: bool)
     title = title_of(findings[0])
     remedies = dict.fromkeys(each.remedy for each in findings if each.remedy)
     places = ", ".join(dict.fromkeys(each.where for each in findings if each.where != CLUSTER))
+    accepted = {each.key for each in cluster.open_problems.accepted}
+    remark = ", accepted" if Trouble.of(findings[0]).key in accepted else ""
     row = [
         sign(KINDS[severity], severity),
         tag("h3", with_code(title)),
-        tag("small", f"{places} {rule}"),
+        tag("small", f"{places} {rule}{remark}"),
     ]
     if cluster.diagnosis and is_repairable(cluster.diagnosis.next_step):
         changes = False  # the banner has the one button
@@ -52,6 +58,35 @@ def finding_card(group: FindingGroup, cluster: WatchedCluster, *, changes: bool)
         ],
         explanation_view(findings, cluster),
         id=f"finding-{hash_of(joined(rule, places))}",
+    )
+    return tag("li", details, class_=KINDS[severity])
+
+
+def problem_cards(problems: Sequence[OpenProblem], cluster: WatchedCluster) -> Html | None:
+    cards = [problem_card(each, cluster) for each in problems]
+    return tag("ul", cards, class_="findings") if cards else None
+
+
+def problem_card(problem: OpenProblem, cluster: WatchedCluster) -> Html:
+    trouble, severity = problem.trouble, problem.trouble.severity.value
+    title = (
+        EXPLANATIONS[trouble.code].title
+        if trouble.is_finding and trouble.code in EXPLANATIONS
+        else trouble.what
+    )
+    row = [sign(KINDS[severity], severity), tag("h3", with_code(title)), tag("small", "upkeep")]
+    history = f"Open since {time_text(problem.since)}, last seen {time_text(problem.last_seen)}."
+    if not problem.is_confirmed:
+        history += " It could not be checked since."
+    again = Remedy(
+        f"{history} To check it now:", Command("upkeep run --only {}", problem.task.value)
+    )
+    what = "" if title == trouble.what else trouble.what
+    details = tag(
+        "details",
+        tag("summary", row),
+        list(paragraphs(Remedy(what, trouble.why, trouble.remedy, again), cluster)),
+        id=f"problem-{hash_of(joined(trouble.key))}",
     )
     return tag("li", details, class_=KINDS[severity])
 

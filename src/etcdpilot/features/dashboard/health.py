@@ -22,6 +22,7 @@ from etcdpilot.model.units import briefly, plural, size
 if TYPE_CHECKING:
     from etcdpilot.features.dashboard.clusters import WatchedCluster
     from etcdpilot.model.reports.certificate_rows import CertificateRow
+    from etcdpilot.model.reports.maintenance import OpenProblem
     from etcdpilot.model.reports.status import Status
 
 SOON_DAYS = 30
@@ -51,8 +52,14 @@ class KeyFigure(NamedTuple):
 def findings_of(cluster: WatchedCluster) -> tuple[Finding, ...]:
     """Those of `doctor`; while it examines the cluster, those that a status alone gives."""
     if (diagnosis := cluster.present_diagnosis) is not None:
-        return diagnosis.findings
+        return cluster.open_problems.demoting_accepted(diagnosis.findings)
     return cluster.status.findings if cluster.status else ()
+
+
+def further_problems(cluster: WatchedCluster) -> tuple[OpenProblem, ...]:
+    """List what the maintenance keeps open beside the findings, such as a backup that fails."""
+    diagnosis = cluster.present_diagnosis
+    return cluster.open_problems.beyond(diagnosis.findings) if diagnosis else ()
 
 
 def title_of(finding: Finding) -> str:
@@ -138,8 +145,14 @@ def good_health(cluster: WatchedCluster, status: Status) -> HealthVerdict:
     if cluster.present_diagnosis is None:
         sentence = f"The members of {name} are healthy. The other checks are running…"
         return HealthVerdict("work", sentence, "Checking")
-    if warnings := [each for each in findings if each.severity is Severity.WARNING]:
-        counted, first = plural(len(warnings), "warning"), title_of(warnings[0])
+    further = [each.trouble for each in further_problems(cluster)]
+    if errors := [each for each in further if each.severity.is_bad]:
+        sentence = f"{name} is up, but its maintenance has {plural(len(errors), 'error')}."
+        return HealthVerdict("bad", f"{sentence} {errors[0].what}", "Needs attention")
+    warnings = [each.what.removesuffix(".") for each in further]
+    warnings += [title_of(each) for each in findings if each.severity is Severity.WARNING]
+    if warnings:
+        counted, first = plural(len(warnings), "warning"), warnings[0]
         return HealthVerdict("warn", f"{name} is healthy, with {counted}. {first}.", counted)
     answers = health_answers(cluster.present_diagnosis.evidence, findings).answers
     if doubt := next((each for each in answers.values() if each.is_in_doubt), None):

@@ -29,6 +29,7 @@ from etcdpilot.model.etcd.comparison import Effort, comparable
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.certificate_rows import CertificateRow
 from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.problems import ProblemList
 from etcdpilot.state.records import LAST_BACKUP
 from etcdpilot.state.sizes import record_size
 from etcdpilot.workflows.context import cluster_context
@@ -40,6 +41,7 @@ from etcdpilot.workflows.doctor.diagnose import (
 )
 from etcdpilot.workflows.doctor.external import diagnose_external_cluster
 from etcdpilot.workflows.pki import certificates
+from etcdpilot.workflows.upkeep.current_problems import current_problems
 
 Value = TypeVar("Value")
 DIFFERENT_DATA = "DATA-002"
@@ -80,6 +82,7 @@ class RepeatedLook:
         self._certificates: Seldom[tuple[CertificateRow, ...]] = Seldom(HOURLY)
         self._backups: Seldom[KnownBackups | None] = Seldom(HOURLY)
         self._days_until_full = math.inf
+        self._problems = ProblemList()
 
     async def look(self) -> ClusterLook:
         """Errors that concern the whole look are raised."""
@@ -95,6 +98,7 @@ class RepeatedLook:
             self._backups.value,
             self._difference.equal,
             self._days_until_full,
+            problems=self._problems,
         )
 
     async def compare_completely(self) -> bool:
@@ -141,6 +145,7 @@ class RepeatedLook:
         await self._certificates.renew(now, rows)
         await self._backups.renew(now, lambda: known_backups(context, self._file, has_file))
         self._days_until_full = forecast(context, found)
+        self._problems = current_problems(context.state, self._full or found)
 
 
 def with_findings_of_hosts(found: Diagnosis, full: Diagnosis) -> Diagnosis:

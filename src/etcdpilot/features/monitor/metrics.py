@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import field
 from datetime import datetime
 from typing import TYPE_CHECKING
 
@@ -14,6 +15,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.findings import Severity
+from etcdpilot.model.reports.problems import ProblemList
 from etcdpilot.model.sentences import clean
 
 if TYPE_CHECKING:
@@ -46,6 +48,7 @@ class ClusterLook:
     backups: KnownBackups | None
     equal: bool | None
     days_until_full: float
+    problems: ProblemList = field(default_factory=ProblemList)
 
 
 def metrics_of(look: ClusterLook) -> Iterator[GaugeMetricFamily]:
@@ -54,6 +57,7 @@ def metrics_of(look: ClusterLook) -> Iterator[GaugeMetricFamily]:
     yield from of_backups(look)
     yield from of_configuration(look)
     yield from of_findings(look)
+    yield from of_problems(look)
 
 
 class Gauges:
@@ -162,7 +166,7 @@ def of_configuration(look: ClusterLook) -> Iterator[GaugeMetricFamily]:
 
 
 def of_findings(look: ClusterLook) -> Iterator[GaugeMetricFamily]:
-    gauges, findings = Gauges(look), look.diagnosis.findings
+    gauges, findings = Gauges(look), look.problems.demoting_accepted(look.diagnosis.findings)
     severities = [SEVERITIES[each.severity] for each in findings]
     yield gauges.many(
         "findings",
@@ -184,4 +188,28 @@ def of_findings(look: ClusterLook) -> Iterator[GaugeMetricFamily]:
             ): 1
             for each in findings
         },
+    )
+
+
+def of_problems(look: ClusterLook) -> Iterator[GaugeMetricFamily]:
+    gauges, problems = Gauges(look), look.problems
+    groups = {"critical": problems.errors, "warning": problems.warnings, "info": problems.accepted}
+    yield gauges.many(
+        "open_problems",
+        "Problems that no evidence has ended. Accepted warnings count as info.",
+        ("severity",),
+        {(severity,): len(group) for severity, group in groups.items()},
+    )
+    yield gauges.many(
+        "open_problem",
+        "1 for each open problem, with the maintenance task that has found it.",
+        ("key", "task", "severity"),
+        {(x.key, x.task.value, severity): 1 for severity, group in groups.items() for x in group},
+    )
+    troubles = (each.trouble for each in (*problems.errors, *problems.warnings))
+    yield gauges.many(
+        "open_problem_deadline_timestamp_seconds",
+        "When an open problem becomes an outage.",
+        ("key",),
+        {(each.key,): each.deadline.timestamp() for each in troubles if each.deadline},
     )

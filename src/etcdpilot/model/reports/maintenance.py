@@ -237,7 +237,7 @@ class UpkeepRecord:
 
     def without_problems(self, keys: Collection[str]) -> UpkeepRecord:
         problems = tuple(each for each in self.open_problems if each.key not in keys)
-        return self if problems == self.open_problems else replace(self, problems=problems)
+        return replace(self, problems=problems)
 
     def limited_to(self, tasks: Collection[Task]) -> UpkeepRecord:
         """Forget the tasks that a person has switched off, and their problems."""

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import datetime, timedelta
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.maintenance import OpenProblem, Trouble, UpkeepRecord
 
 # A little less than a day, so that even a daily timer sends a warning within two days.
@@ -59,6 +61,19 @@ class ProblemList:
     def lasting_warnings(self) -> tuple[OpenProblem, ...]:
         """List those that are worth a message."""
         return tuple(filter(is_lasting, self.warnings))
+
+    def demoting_accepted(self, findings: Sequence[Finding]) -> tuple[Finding, ...]:
+        """Return the findings, with those that a person has accepted as mere information."""
+        keys, judged = {each.key for each in self.accepted}, []
+        for each in findings:
+            is_accepted = each.severity is Severity.WARNING and Trouble.of(each).key in keys
+            judged.append(replace(each, severity=Severity.INFO) if is_accepted else each)
+        return tuple(sorted(judged, key=lambda each: each.severity.rank))
+
+    def beyond(self, findings: Sequence[Finding]) -> tuple[OpenProblem, ...]:
+        """List the errors and warnings that these findings do not show."""
+        shown = {Trouble.of(each).key for each in findings}
+        return tuple(each for each in (*self.errors, *self.warnings) if each.key not in shown)
 
 
 def is_lasting(warning: OpenProblem) -> bool:

@@ -10,9 +10,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
 
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import UNSELECTED, Advice, Command, Remedy, rendered
 from etcdpilot.model.findings import Severity
-from etcdpilot.model.reports.maintenance import OpenProblem, Task
+from etcdpilot.model.reports.maintenance import OpenProblem
 from etcdpilot.model.reports.problems import ProblemList
 from etcdpilot.model.spec.notices import Event, Notice, SentNotices
 from etcdpilot.model.spec.upkeep_policy import Proposal
@@ -41,7 +41,7 @@ def still_known(sent: SentNotices, problems: ProblemList, now: datetime) -> Sent
 
 
 def with_wording_of(earlier: Notice, notice: Notice) -> Notice:
-    return replace(notice, wordings=(wording(f"{earlier.what} {earlier.why}"),))
+    return replace(notice, wordings=(wording(Remedy(earlier.what, earlier.why)),))
 
 
 def new_notices(
@@ -67,8 +67,6 @@ def new_notices(
 
 
 def news_of(problem: OpenProblem, before: Notice | None, now: datetime) -> Iterator[Notice]:
-    if problem.task is Task.NOTIFY:
-        return
     notice = problem_notice(problem, now)
     if before is None:
         yield notice
@@ -103,9 +101,9 @@ def is_other_error(notice: Notice, before: Notice) -> bool:
     return len(before.wordings) < KEPT_WORDINGS or abs(notice.at - before.at) >= DAY
 
 
-def wording(text: str) -> str:
+def wording(text: Advice) -> str:
     """Make a digest of an error. Those of hosts and stores differ only in their words."""
-    words = VARYING.sub("", text).split()
+    words = VARYING.sub("", rendered(text, UNSELECTED)).split()
     return f"{zlib.crc32(' '.join(words).encode(errors='replace')):08x}"
 
 
@@ -113,7 +111,7 @@ def problem_notice(problem: OpenProblem, now: datetime) -> Notice:
     trouble = problem.trouble
     why = Remedy(trouble.why, *circumstances(problem, now))
     # The `why` of a finding may quote a log.
-    text = trouble.what if trouble.is_finding else f"{trouble.what} {trouble.why}"
+    text = trouble.what if trouble.is_finding else Remedy(trouble.what, trouble.why)
     can_change = trouble.severity.is_bad and trouble.deadline is None
     return Notice(
         Event.PROBLEM,

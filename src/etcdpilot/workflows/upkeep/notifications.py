@@ -5,8 +5,9 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult
+from etcdpilot.model.reports.maintenance import NOTHING_CHECKED, Outcome, Task, TaskResult
 from etcdpilot.planning.commands.notices import new_notices, still_known
 from etcdpilot.state.upkeep import NOTICES, read_problems, read_proposals
 from etcdpilot.workflows.upkeep.sending import Sender
@@ -14,6 +15,8 @@ from etcdpilot.workflows.upkeep.sending import Sender
 if TYPE_CHECKING:
     from etcdpilot.model.spec.notices import Notice, NotifySpec
     from etcdpilot.workflows.upkeep.unattended import MaintainedCluster
+
+TEST_AGAIN = Remedy("Then show that both ways work:", Command("upkeep run --test-message"))
 
 
 async def notify(cluster: MaintainedCluster) -> TaskResult:
@@ -27,9 +30,14 @@ async def notify(cluster: MaintainedCluster) -> TaskResult:
     sent = still_known(recorded, problems, now)
     if sent != recorded:
         state.note(NOTICES, sent)
-    for notice in tuple(new_notices(problems, read_proposals(state), sent, now)):
+    due = list(new_notices(problems, read_proposals(state), sent, now))
+    # Any message shows whether sending works again. Without one, its own failure is the message.
+    others = [each for each in due if each.task != Task.NOTIFY.value]
+    for notice in others or due:
         try:
-            failure = await send(notice, cluster.policy.notify, cluster) or failure
+            if partial_failure := await send(notice, cluster.policy.notify, cluster):
+                failure = partial_failure
+                failure.advice = Remedy(failure.advice, TEST_AGAIN)
         except EtcdpilotError as error:
             failure = error
             continue  # the next message may be accepted
@@ -37,8 +45,9 @@ async def notify(cluster: MaintainedCluster) -> TaskResult:
         state.note(NOTICES, sent)
     if failure is not None:
         raise failure
-    text = f"messages sent: {count}" if count else "no news"
-    return TaskResult(Task.NOTIFY, Outcome.DONE, text)
+    if not count:
+        return TaskResult(Task.NOTIFY, Outcome.DONE, "no news", unchecked=(NOTHING_CHECKED,))
+    return TaskResult(Task.NOTIFY, Outcome.DONE, f"messages sent: {count}")
 
 
 async def send(

@@ -22,7 +22,7 @@ from etcdpilot.model.spec.notices import Event, Notice
 from etcdpilot.state.directory import state_root
 from etcdpilot.state.notify_memory import SentAlarm, amend_memory, read_memory, remember_notify
 from etcdpilot.state.records import REHEARSAL, TIMER_RUNS
-from etcdpilot.state.upkeep import TASKS
+from etcdpilot.state.upkeep import TASKS, end_problems
 from etcdpilot.workflows.upkeep.heartbeat import send_heartbeat
 from etcdpilot.workflows.upkeep.notifications import send
 from etcdpilot.workflows.upkeep.sending import Sender
@@ -47,7 +47,11 @@ async def send_test_message(cluster: MaintainedCluster) -> EtcdpilotError | None
         )
     what = f"Test: messages about the etcd cluster {cluster.wanted.name} arrive here."
     why = f"They come from {os.uname().nodename}. You do not need to do anything."
-    return await send(Notice(Event.TEST, "test", what, why), cluster.policy.notify, cluster)
+    failure = await send(Notice(Event.TEST, "test", what, why), cluster.policy.notify, cluster)
+    if failure is None:
+        with suppress(EtcdpilotError, OSError):
+            end_problems(cluster.state, [Task.NOTIFY.value])
+    return failure
 
 
 async def report_failed_run(error: EtcdpilotError, file: Path | None, state: str | None) -> None:

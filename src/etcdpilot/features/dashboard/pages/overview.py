@@ -8,11 +8,12 @@ from typing import TYPE_CHECKING, Any
 
 from etcdpilot.console.diagnosis import diagnosis_document
 from etcdpilot.console.documents import status_document
+from etcdpilot.console.maintenance import problem_document
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.diagnosing.lost_data import NO_QUORUM, data_faults
 from etcdpilot.diagnosing.running_change import other_faults
 from etcdpilot.features.dashboard import health
-from etcdpilot.features.dashboard.findings import finding_cards, plan_button
+from etcdpilot.features.dashboard.findings import finding_cards, plan_button, problem_cards
 from etcdpilot.features.dashboard.happenings import happening_document, happenings, last_events_view
 from etcdpilot.features.dashboard.health import judged, key_figures, verdict
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
@@ -71,6 +72,10 @@ async def overview_page(visit: Visit) -> Page:
         "events": [happening_document(each) for each in events],
         "status": status_document(status, cluster.selection) if status else None,
         "diagnosis": diagnosis_document(diagnosis, cluster.selection) if diagnosis else None,
+        "open_problems": [
+            problem_document(each, cluster.selection)
+            for each in (*cluster.open_problems.errors, *cluster.open_problems.warnings)
+        ],
         "diagnosis_is_current": cluster.present_diagnosis is not None,
     }
     parts = [
@@ -204,7 +209,10 @@ def findings_view(cluster: WatchedCluster, *, changes: bool) -> Html:
         return joined(heading, error_view(cluster.undiagnosed, cluster))
     if diagnosis is None:
         return joined(heading, waiting("The cluster is being examined…"))
-    cards = finding_cards(findings, cluster, changes=changes)
+    further = health.further_problems(cluster)
+    cards = [problem_cards(further, cluster), finding_cards(findings, cluster, changes=changes)]
+    if diagnosis.is_bad:  # it may explain why the maintenance has failed
+        cards.reverse()
     unchecked = [tag("li", with_code(rendered(x, cluster.selection))) for x in diagnosis.unchecked]
     only_notes = all(each.severity is Severity.INFO for each in findings)
     worries = [
@@ -220,6 +228,8 @@ def findings_view(cluster: WatchedCluster, *, changes: bool) -> Html:
     summary = tag("summary", f"Not checked: {len(unchecked)}")
     return joined(
         heading,
-        [worries, cards] if findings else worries or tag("p", label("good", "Nothing is wrong.")),
+        [worries, cards]
+        if findings or further
+        else worries or tag("p", label("good", "Nothing is wrong.")),
         tag("details", summary, tag("ul", unchecked), id="unchecked") if unchecked else None,
     )

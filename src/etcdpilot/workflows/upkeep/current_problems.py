@@ -1,0 +1,26 @@
+"""The open problems for those who look at a cluster more often than its timer does."""
+
+from contextlib import suppress
+
+from etcdpilot.diagnosing.upkeep_result import doctor_result
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.maintenance import UpkeepRecord
+from etcdpilot.model.reports.problems import AcceptedWarning, ProblemList
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.upkeep import ACCEPTED, TASKS
+
+
+def current_problems(state: StateFolder, diagnosis: Diagnosis) -> ProblemList:
+    """Update the recorded problems with a new diagnosis, in memory.
+
+    A check that only this look has skipped opens no problem: the timer decides whether that lasts.
+    """
+    record = UpkeepRecord()
+    accepted: tuple[AcceptedWarning, ...] = ()
+    with suppress(EtcdpilotError):  # the diagnosis reports a state that cannot be read
+        record, accepted = state.read(TASKS), state.read(ACCEPTED)
+    recorded = {each.key for each in record.open_problems}
+    updated = record.with_result(doctor_result(diagnosis), diagnosis.evidence.now)
+    skipped = {each.key for each in updated.open_problems if each.trouble.is_skipped_check}
+    return ProblemList.of(updated.without_problems(skipped - recorded), accepted)
