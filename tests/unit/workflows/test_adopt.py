@@ -18,6 +18,7 @@ from etcdpilot.cli.main import main
 from etcdpilot.clusterfile.adopted import adopted_file
 from etcdpilot.clusterfile.edit import add_member
 from etcdpilot.clusterfile.load import load
+from etcdpilot.clusterfile.write import BACKUP_SECTION
 from etcdpilot.etcd.cluster_connection import TlsCredentials
 from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.model.errors import Refused
@@ -128,7 +129,7 @@ def test_adopt_says_that_a_release_is_not_supported(monkeypatch: pytest.MonkeyPa
 
     monkeypatch.setattr("etcdpilot.workflows.members.adopt.describe", describe)
     ended = CliRunner().invoke(main, ["adopt", "10.77.0.11"])
-    assert ended.stdout == text and "older than 3.4" in ended.stderr
+    assert ended.stdout == f"{text}{BACKUP_SECTION}\n" and "older than 3.4" in ended.stderr
 
 
 def test_every_layout_of_other_tools_is_tested() -> None:

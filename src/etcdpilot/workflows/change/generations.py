@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.model.codec import encode
 from etcdpilot.model.errors import HostFailed, LockLost, SpecError
+from etcdpilot.model.next_step import RESTORES
 from etcdpilot.model.spec.files import FileToWrite
 from etcdpilot.model.state.generations import (
     CAS,
@@ -107,7 +108,7 @@ class StageGenerations:
             from etcdpilot.workflows.change.state_in_backups import renew_state_copy
 
             self.copied = self.copied | {each: now[each] for each in parts}
-            await renew_state_copy(wanted, state)
+            await renew_state_copy(wanted, state, waits=state.command not in RESTORES)
 
     async def _record(self, files: tuple[FileText, ...], *, is_finished: bool) -> None:
         context, state = self.context, self.context.state

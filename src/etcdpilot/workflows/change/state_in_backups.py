@@ -12,7 +12,6 @@ from etcdpilot.backups.verification import backups
 from etcdpilot.libs.snapshot.origins import StateLabel
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.errors import Busy, EtcdpilotError, SpecError
-from etcdpilot.model.next_step import RESTORES
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.store_errors import StateUnavailable
 from etcdpilot.observing.clock import SystemClock
@@ -49,9 +48,9 @@ async def keep_state_copy(
     return ""
 
 
-async def renew_state_copy(wanted: ClusterSpec, state: StateFolder) -> None:
+async def renew_state_copy(wanted: ClusterSpec, state: StateFolder, *, waits: bool = True) -> None:
     """Add a copy to this cluster's newest backup, with the lock. A store that fails does not stop
-    the change."""
+    the change. `waits`: for a busy store."""
     assert wanted.backup is not None
     public, is_complete = wanted.backup.recovery_key, True
     for place in wanted.backup.stores:
@@ -59,7 +58,7 @@ async def renew_state_copy(wanted: ClusterSpec, state: StateFolder) -> None:
             store = open_with_login(place, wanted, state.root)
             if store.url in state.read(REHEARSAL):
                 continue
-            async with store_deadline(STORE_SECONDS, waits=state.command not in RESTORES):
+            async with store_deadline(STORE_SECONDS, waits=waits):
                 stored = await backups(store, wanted.name)
                 if own := list(filter(stored.attribution.own.owns, stored.manifests)):
                     copy = seal_state(state, public)
