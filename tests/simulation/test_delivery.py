@@ -46,6 +46,7 @@ def test_the_former_certificate_is_watched_until_a_person_confirms_the_new_one(b
     wait(user, 105)
     assert ends in must(user, UPKEEP, 1) and ends in must(user, "doctor", 1)
     assert "renewed again" in follow(user, first["commands"][0])
+    must(user, "upkeep status")
     (second,) = findings(user)
     assert second["severity"] == "info"
     follow(user, second["commands"][0])
@@ -117,4 +118,4 @@ def test_the_expiry_on_an_absent_host_is_announced_and_cured_when_it_returns(beg
     user.type(UPKEEP)
     wait(user, 1)
     must(user, "pki status")
-    must(user, "status")
+    assert "3 of 3 voters answer" in user.type("status").text

@@ -57,7 +57,7 @@ def issue_client(
     if record is None or not record.is_written:
         reserve_place(state, client)
     files = (
-        NewFile(options.key.name, issued.key_pem, options.key_mode),
+        NewFile(options.key.name, issued.key_pem, 0o640 if client.shares_key else 0o600),
         NewFile(options.trusted.name, state.pem(CLIENT_CA).encode() + others, 0o644),
         NewFile(options.certificate.name, issued.certificate_pem, 0o644),
     )
@@ -90,6 +90,7 @@ def record_of(
         announced=options.announced,
         machine=socket.gethostname(),
         in_place=in_place,
+        shares_key=options.shares_key or bool(before and before.facts and before.record.shares_key),
     )
     if before is None or not before.record.is_written or options.in_place:
         return client

@@ -100,7 +100,7 @@ def state_of(row: CertificateRow) -> str:
 
 def finding_lines(finding: Finding) -> Iterator[str]:
     yield click.style(clean(str(finding)), fg="red" if finding.severity.rank < 2 else "yellow")
-    for part in filter(None, (finding.why, finding.remedy)):
+    for part in (finding.why, finding.remedy):
         yield from (f"    {clean(line)}" for line in shown(part).splitlines())
 
 

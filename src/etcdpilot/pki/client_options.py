@@ -26,7 +26,7 @@ class ClientOptions:
     names_user: bool = True  # False: without a common name, which etcd refuses over HTTP
     announced: bool = True
     in_place: bool | None = None  # whether the client reads these very files; None: as before
-    key_mode: int = 0o600  # of a new key file
+    shares_key: bool = False  # the group may read a new key file; a renewal keeps that
 
     @property
     def certificate(self) -> Path:

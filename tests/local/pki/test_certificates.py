@@ -147,6 +147,7 @@ def test_a_rotation_stops_after_each_phase_so_that_clients_can_follow(cluster: C
     assert cluster.members() == processes
     assert "was signed by the old CA" not in cluster.run("pki", "status", code=1).out
 
+    cluster.run("pki", "delivered", "app")
     cluster.run("pki", "rotate-ca", "--yes")
     cluster.assert_old_ca_refused()
     assert cluster.handshake_outcomes(lambda name: old[name]) == REFUSED

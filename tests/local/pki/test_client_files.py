@@ -7,6 +7,7 @@ import errno
 import os
 import shutil
 import stat
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from types import SimpleNamespace
@@ -22,9 +23,11 @@ from etcdpilot.cli.pki.rotate_ca import trust_line
 from etcdpilot.files.atomic_writes import Owner, find_owner
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.state.recorded_state import MOST_FORMER
 from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.model.steps.certificate_steps import AdvanceCaRotation
 from etcdpilot.model.steps.consumer_steps import RenewClients
+from etcdpilot.observing.certificates.client_files import look_at_client
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.recorded_state import remember
 from etcdpilot.pki.certificate_parser import read_certificate
@@ -259,3 +262,44 @@ def test_every_copy_of_a_certificate_is_known_until_its_files_are_gone(
     issue(state, tmp_path / "third")
     places = [each.directory for each in issued_clients(state)]
     assert places == [str(tmp_path / "second"), str(tmp_path / "third")]
+
+
+def test_of_many_undelivered_certificates_the_first_to_expire_stays_on_record(state, tmp_path):
+    for days in range(1, MOST_FORMER + 5):
+        issue(state, tmp_path, lifetime=timedelta(days=days))
+    (client,) = issued_clients(state)
+    assert len(client.former) == MOST_FORMER
+    assert client.former[0].not_after <= NOW + timedelta(days=1)
+
+
+def test_a_moved_certificate_is_watched_after_one_was_issued_elsewhere(state, tmp_path):
+    issue(state, tmp_path / "first")
+    (moved,) = issued_clients(state)
+    shutil.rmtree(tmp_path / "first")
+    issue(state, tmp_path / "second")
+    assert [each.former for each in issued_clients(state)] == [(moved.newest,)]
+
+
+def test_a_first_certificate_that_could_not_be_written_is_never_watched(state, tmp_path):
+    (tmp_path / "ca.crt").mkdir()
+    with pytest.raises(SpecError, match="cannot be written"):
+        issue(state, tmp_path)
+    assert not issued_clients(state)
+    (tmp_path / "ca.crt").rmdir()
+    issue(state, tmp_path)
+    assert [each.former for each in issued_clients(state)] == [()]
+
+
+def test_the_end_of_a_certificate_that_an_earlier_release_replaced_is_estimated(state, tmp_path):
+    issue(state, tmp_path)
+    (client,) = issued_clients(state)
+    (former,) = look_at_client(replace(client, replaces="f1"), state).record.former
+    assert former.is_estimate and (former.not_after - NOW).days == 121
+
+
+def test_a_key_for_a_group_stays_readable_where_others_could_replace_it(state, tmp_path):
+    team = tmp_path / "team"
+    issue(state, team, shares_key=True)
+    team.chmod(0o777)
+    issue(state, team)
+    assert access(team / "patroni.key")[2] == 0o640

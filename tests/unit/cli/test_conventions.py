@@ -42,6 +42,7 @@ MEANINGS = {
     "--force": "even if",
     "--identity": "file of the SSH key",
     "--image": "image of etcdpilot",
+    "--in-place": "needs? no confirmation",
     "--kept-copies": "kept copies",
     "--key": "key of the client certificate",
     "--kubeconfig": "the kubeconfig",

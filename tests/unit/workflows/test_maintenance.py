@@ -379,6 +379,7 @@ async def test_two_dead_members_get_different_spare_hosts(
     maintained = SimpleNamespace(
         wanted=cluster(upkeep=policy), policy=policy, now=lambda: datetime.min + DAY
     )
+    maintained.without_edits = lambda: maintained
     await repairs.repair_problems(maintained)  # type: ignore[arg-type]
     assert given == ["10.0.0.8", "10.0.0.9"]
 

@@ -45,7 +45,7 @@ def client_files(
         owner=find_owner(owner) if owner else None,
         names_user=False,  # so it is not a user of etcd, whatever rights are given later
         in_place=in_place or None,
-        key_mode=0o640 if is_for_group(directory) else 0o600,
+        shares_key=is_for_group(directory),
     )
     if not is_usable(options, state):
         issue_client(chosen, options)

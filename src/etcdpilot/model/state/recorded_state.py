@@ -63,6 +63,7 @@ class IssuedClient:
     machine: str = ""  # the host name of the one that has `directory`; earlier releases wrote none
     organisation: tuple[tuple[str, str], ...] = ()  # the subject without the common name
     in_place: bool = False  # the client reads the files in `directory`, so writing delivers them
+    shares_key: bool = False  # with the group of `directory`
     former: tuple[ClientCopy, ...] = ()  # until a later one is delivered; the oldest first
     is_written: bool = True  # False until its first files exist
 

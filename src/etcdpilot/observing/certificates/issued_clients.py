@@ -20,7 +20,7 @@ from etcdpilot.model.units import time_text
 from etcdpilot.observing.certificates.client_files import SeenClient, look_at_clients
 from etcdpilot.observing.certificates.host_certificates import CertificateInput
 from etcdpilot.observing.certificates.verdicts import CollectedCertificate
-from etcdpilot.pki.checks import end_text
+from etcdpilot.pki.checks import end_text, is_fresh
 from etcdpilot.pki.remedies import replace_authority
 from etcdpilot.rendering.certificate_files import client_authority
 
@@ -98,6 +98,8 @@ def newest_findings(seen: SeenClient, inputs: CertificateInput) -> Iterator[Find
         yield Finding.warning("TLS-010", where, "was signed by the old CA", why, remedy)
     elif copy.not_after >= signer.facts.not_after:  # a new one would last no longer
         remedy = replace_authority(inputs.issuer, expired=copy.not_after <= inputs.now)
+    if seen.facts and is_fresh(seen.facts, inputs.now):
+        return  # `upkeep run` still has time to renew it
     severity = urgency(copy, inputs.now)
     if severity is not Severity.INFO and copy.not_after - inputs.now < SOON:
         why = "" if seen.facts else f"It is not renewed automatically. {absence(client)}"

@@ -151,7 +151,7 @@ def due_renewals_plan(inputs: PlanningInput, clients: Clients = ()) -> Plan:
         steps.append(IssueOperatorCertificate(why))
     steps += member_renewals(voters, inputs)
     due = tuple(client for client in clients if is_client_due(client, inputs))
-    of_clients = (*program_renewals(inputs), *renewals(due))
+    of_clients: tuple[Step, ...] = (*program_renewals(inputs), *renewals(due))
     if observed.membership.quorum.holds:
         return plan_of(inputs, (*steps, *of_clients, *member_renewals(others, inputs)))
     return plan_of(inputs, (*steps, *member_renewals(others, inputs), *of_clients))

@@ -53,7 +53,12 @@ async def of_cluster(status: Status, context: ClusterContext) -> tuple[Status, b
 
 def clients_give_cause(context: ClusterContext, now: datetime) -> bool:
     """Tell whether a certificate of `pki client` that may be in use is about to expire."""
-    copies = (copy for client in context.state.read(CLIENTS) for copy in client.copies)
+    copies = (
+        copy
+        for client in context.state.read(CLIENTS)
+        for copy in client.copies
+        if not copy.is_estimate
+    )
     return any(x.not_after - now < min(SOON, (x.not_after - x.not_before) / 3) for x in copies)
 
 

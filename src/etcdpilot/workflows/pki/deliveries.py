@@ -9,6 +9,7 @@ from pathlib import Path
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
+from etcdpilot.model.reports.certificate_rows import ISSUED
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.recorded_state import IssuedClient
@@ -106,9 +107,26 @@ def find_client(
 def changing_clients(chosen: SelectedCluster, command: str) -> Iterator[LockedState]:
     """Lock the state. No host is changed, so the hosts are not locked."""
     with locked(StateFolder(chosen.state), command, SystemClock().now()) as state:
+        before = watched_labels(state)
         yield state
+        if ended := before - watched_labels(state):
+            end_problems_of(ended, state)
         if is_rotating(state):
             asyncio.run(back_up_clients(chosen.wanted, state))
+
+
+def watched_labels(state: StateFolder) -> set[str]:
+    clients = (each.record for each in look_at_clients(state))
+    return {client.label(copy) for client in clients for copy in client.copies}
+
+
+def end_problems_of(labels: set[str], state: StateFolder) -> None:
+    """End the open problems of certificates that no client uses any more."""
+    from etcdpilot.state.upkeep import TASKS, end_problems
+
+    endings = tuple(f" {ISSUED} {label}" for label in labels)
+    keys = (each.key for each in state.read(TASKS).open_problems)
+    end_problems(state, [key for key in keys if key.endswith(endings)])
 
 
 def is_rotating(state: StateFolder) -> bool:
@@ -118,7 +136,7 @@ def is_rotating(state: StateFolder) -> bool:
         return False
 
 
-async def back_up_clients(wanted: ClusterSpec, state: StateFolder) -> None:
+async def back_up_clients(wanted: ClusterSpec, state: LockedState) -> None:
     """Renew the copy of the state in the backups. A machine that takes over during a rotation must
     know which clients have followed."""
     if wanted.backup is not None and wanted.backup.recovery_key:
