@@ -18,6 +18,7 @@ from lab.support.paths import cache_folder
 from lab.support.programs import LabError
 
 PACKAGES = ("etcd-server", "etcd-client", "supervisor")
+MAILER = "dma"
 DPKG_STATUS = "var/lib/dpkg/status"
 
 INSTALL = """
@@ -66,6 +67,16 @@ def install_packages(host: Host, *packages: str) -> None:
     if (reason := why_no_packages()) is not None:
         raise LabError(reason)
     install_archives(host, *(archives_folder() / each for each in packages))
+
+
+def install_mailer(host: Host) -> None:
+    """Install a sendmail without a relay, which delivers to /var/mail. Only long tests need it, so
+    it is downloaded at its first use."""
+    cached = cache_folder() / f"mailer-{base_folder().name}"
+    if not cached.is_dir():
+        with beside(cached) as folder:
+            download_archives(MAILER, folder / MAILER)
+    install_archives(host, cached / MAILER)
 
 
 def install_archives(host: Host, *folders: Path) -> None:
