@@ -122,6 +122,24 @@ def failed_backup(evidence: ClusterEvidence) -> Iterator[Finding]:
             )
 
 
+def unused_package(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Warn of a package that looks safe to purge, because the member runs another etcd."""
+    scripts = [f"/var/lib/dpkg/info/etcd-server.{each}" for each in ("prerm", "postrm")]
+    for name, host in looked_at(evidence).items():
+        if host.purge_deletes_data and (host.installed or host.node is not None):
+            yield Finding.warning(
+                "HOST-015",
+                name,
+                "Purging the unused package etcd-server would delete this member's data.",
+                "The package's scripts stop etcd.service, and delete /var/lib/etcd and the user etcd.",
+                Remedy(
+                    "On its host, delete these scripts, and keep upgrades from bringing them back:",
+                    Command.shell("rm -f {}", scripts),
+                    Command.shell("apt-mark hold etcd-server"),
+                ),
+            )
+
+
 def unknown_options(evidence: ClusterEvidence) -> Iterator[Finding]:
     """etcd only logs a warning for an environment variable that it does not know."""
     for name, host in looked_at(evidence).items():
@@ -173,6 +191,7 @@ RULES = (
     restarts,
     not_enabled,
     failed_backup,
+    unused_package,
     unknown_options,
     changed_program,
 )

@@ -74,6 +74,7 @@ def host_observation(answer: HostFacts, member: MemberSpec) -> HostObservation:
         etcds=installed_etcds(answer.etcds),
         failed_backup=answer.failed_backup,
         installed=answer.installed,
+        purge_deletes_data=answer.purge_deletes_data,
     )
 
 

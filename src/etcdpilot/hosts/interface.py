@@ -53,6 +53,7 @@ class HostFacts:
     etcds: tuple[str, ...] = ()  # other etcds on the host, in the format of `inventory.py`
     failed_backup: str = ""  # the unit that takes backups on the host, if its last run failed
     installed: bool = False  # whether etcdpilot has installed the etcd binary
+    purge_deletes_data: bool = False  # a purge of Debian's package etcd-server
 
 
 @dataclass(frozen=True, slots=True)

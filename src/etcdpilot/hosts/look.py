@@ -95,6 +95,10 @@ done
 for other in /var/lib/docker /var/lib/containerd /var/lib/postgresql /var/lib/pgsql; do
     [ -d "$other" ] && [ "$(stat -L -c %d -- "$other")" = "$device" ] && say shares "$other"
 done
+# Debian's package keeps this script after `apt remove`, until it is purged.
+purge=/var/lib/dpkg/info/etcd-server.postrm
+[ -f "$purge" ] && grep -q '^[^#]*rm .*/var/lib/etcd' "$purge" &&
+    readlink -m -- "$data" "$wal" | grep -Eq '^/var/lib/etcd(/|$)' && say purges yes
 
 properties=@PROPERTIES@
 if [ -n "$manifest" ]; then # of a static pod
@@ -216,6 +220,7 @@ def answer(question: HostQuery, printed: bytes) -> HostFacts:
         etcds=tuple(facts["etcd"]),
         failed_backup=printable(facts.first("backup")),
         installed=bool(facts["installed"]),
+        purge_deletes_data=bool(facts["purges"]),
     )
 
 

@@ -615,6 +615,11 @@ FAULTS: dict[str, Fault] = {
         "BAK-006",
         "cluster",
     ),
+    "a purge of an unused package would delete the data": (
+        cluster_evidence(**managed(2, purge_deletes_data=True)),
+        "HOST-015",
+        "m2",
+    ),
     "a backup on a host failed": (
         cluster_evidence(**managed(2, failed_backup="etcd-backup.service")),
         "BAK-004",

@@ -422,6 +422,12 @@ DIAGNOSES: dict[str, Explanation] = {
         "etcd does not start.",
         "Keep `host` for SSH, and set `address` of the member to the private address.",
     ),
+    "HOST-015": Explanation(
+        "Purging an unused package would delete a member's data",
+        "The host has etcd-server of Debian or Ubuntu, installed or only removed, and the data is in /var/lib/etcd.",
+        "A purge deletes that directory. On all hosts at once, it leaves only the backups.",
+        "Delete the package's scripts prerm and postrm, and hold the package.",
+    ),
     "BAK-001": Explanation(
         "There is no recent backup",
         "The last verified backup is more than twice as old as `backup.schedule` in the cluster file allows.",

@@ -183,6 +183,7 @@ class HostObservation:
     node: NodeObservation | None = None  # only of static pods
     pod: MemberPod | None = None  # only of members in ordinary pods
     is_stranded: bool = False  # it has data, but no machine takes it
+    purge_deletes_data: bool = False  # a purge of Debian's package etcd-server
 
     @property
     def runs(self) -> bool:
