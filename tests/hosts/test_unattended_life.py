@@ -53,7 +53,7 @@ class Office:
 
     def type(self, line: str, folder: str = FOLDER, *, check: bool = True) -> str:
         """Run it in a terminal of the user, who agrees to sudo."""
-        terminal = f"cd {folder}; echo y | NO_COLOR=1 script -qec {shlex.quote(line)} /dev/null"
+        terminal = f"cd {folder}; echo y | script -qec {shlex.quote(line)} /dev/null"
         done = self.host.run(
             f"runuser -l admin -c {shlex.quote(terminal)}", check=False, timeout=600
         )
@@ -132,7 +132,8 @@ def test_the_timer_sends_local_mail_from_its_sandbox_or_no_heartbeat(three_hosts
 
     office.type("mv prod moved", "~")
     assert "TOOL-021" in office.type("etcdpilot doctor", "~/moved", check=False)
-    office.type("etcdpilot upkeep install && etcdpilot upkeep install --remove", "~/moved")
+    office.type("etcdpilot upkeep install", "~/moved")
+    office.type("etcdpilot upkeep install --remove", "~/moved")
     assert not host.output_of("find /etc /run -name 'etcdpilot-*'; find /home/admin -user root")
 
 

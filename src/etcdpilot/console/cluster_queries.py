@@ -8,7 +8,7 @@ from collections.abc import Callable, Coroutine
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from etcdpilot.console.endpoints import AnyCluster, ExternalCluster, logged_in
+from etcdpilot.console.endpoints import AnyCluster, ExternalCluster, described_by_file, logged_in
 from etcdpilot.console.invocation import Invocation
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed
 
@@ -89,7 +89,7 @@ def find_diagnosis(
     even with --watch."""
     chosen = call.choose_cluster()
     look = look_at_cluster(call, chosen, compare_data=compare_data, deep=deep)
-    described = chosen.described if isinstance(chosen, ExternalCluster) else chosen
+    described = described_by_file(chosen)
     if described is None:
         return look
     from etcdpilot.workflows.doctor.timers import with_timer_findings

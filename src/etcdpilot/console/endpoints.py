@@ -374,6 +374,10 @@ def other_selections() -> str:
     return f"pass --endpoints, {over_ssh}or --pods" if "--pods" in options else "pass --endpoints"
 
 
+def described_by_file(chosen: AnyCluster | None) -> SelectedCluster | None:
+    return chosen.described if isinstance(chosen, ExternalCluster) else chosen
+
+
 def from_anywhere(chosen: AnyCluster) -> Selection:
     """Selects this cluster in every directory and shell, for readers of alerts and mails."""
     if isinstance(chosen, SelectedCluster):

@@ -129,7 +129,7 @@ def status_text(
     now: datetime,
     accepted: Sequence[AcceptedWarning] = (),
 ) -> str:
-    if record.last_run is None:
+    if record.last_run is None and not record.open_problems:
         return shown(Remedy("The maintenance has never run. To run it now:", Command("upkeep run")))
     lines = []
     for task in every:

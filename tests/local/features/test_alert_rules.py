@@ -66,6 +66,8 @@ HEALTHY: Mapping[str, str] = {
 EXPORTED: Mapping[str, str] = {
     "etcdpilot_look_timestamp_seconds": NOW,
     "etcdpilot_backup_timestamp_seconds": NOW,
+    "etcdpilot_timer_deadline_timestamp_seconds": NOW,
+    'etcdpilot_open_problem severity="info", task="backup", key="accepted"': always(1),
     **{f'etcdpilot_member_votes member="{name}"': always(1) for name in NAMES},
     'etcdpilot_member_votes member="m9"': always(0),  # it was added, and has never started
 }
@@ -166,6 +168,23 @@ FAULTS = (
     ),
     Fault("EtcdChangesNotRecorded", "1m", "3m", exported=finding("BAK-006", "warning")),
     Fault("EtcdConfigurationDiffers", "50m", "70m", exported=finding("TOOL-001")),
+    Fault(
+        "EtcdpilotTimerOverdue",
+        "14m",
+        "16m",
+        exported={"etcdpilot_timer_deadline_timestamp_seconds": always(600)},
+        member="",
+    ),
+    *(
+        Fault(
+            "EtcdpilotMaintenanceProblem",
+            "170m",
+            "190m",
+            exported={f'etcdpilot_open_problem severity="warning", {labels}': always(1)},
+            member="",
+        )
+        for labels in ('task="backup", key="backup"', 'task="doctor", key="TOOL-022 timer"')
+    ),
     Fault("EtcdFinding", "14m", "16m", exported=finding("CLU-001")),
     Fault(
         "EtcdpilotExportMissing",

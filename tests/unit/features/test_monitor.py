@@ -21,7 +21,7 @@ from etcdpilot.features.monitor import client_certificate
 from etcdpilot.features.monitor.collector import DataDifference, with_findings_of_hosts
 from etcdpilot.features.monitor.dashboard import dashboard_document
 from etcdpilot.features.monitor.exporter import Latest
-from etcdpilot.features.monitor.metrics import ClusterLook, KnownBackups
+from etcdpilot.features.monitor.metrics import ClusterLook, KnownBackups, KnownTimer
 from etcdpilot.features.monitor.rules import rules_document
 from etcdpilot.features.monitor.scrape_config import ClientFiles, as_yaml, scrape_document
 from etcdpilot.features.monitor.targets import (
@@ -219,6 +219,13 @@ def test_panels_do_not_overlap() -> None:
 
 
 # Exported metrics
+
+
+def test_only_a_cluster_with_a_timer_has_its_deadline() -> None:
+    assert "etcdpilot_timer" not in exported(cluster_evidence())
+    text = exported(cluster_evidence(), timer=KnownTimer(None, NOW))
+    assert 'etcdpilot_timer_run_timestamp_seconds{cluster="c1"} 0.0' in text
+    assert 'etcdpilot_timer_deadline_timestamp_seconds{cluster="c1"} 1.7975088e+09' in text
 
 
 def test_a_healthy_cluster_is_exported_without_alarms() -> None:

@@ -207,7 +207,8 @@ def test_only_the_timer_itself_shows_that_it_works(prod):
     prod.run("upkeep run")
     prod.must("upkeep install --cron")
     schedules.note_scheduled_run(state, schedules.JobKind.BACKUP)
-    assert prod.codes() == ["TOOL-020"]
+    status = prod.run("upkeep status")
+    assert status.exit_code == 1 and "is overdue" in status.output
     prod.timer()
     prod.must("upkeep status")
 
@@ -246,6 +247,13 @@ def test_a_line_for_cron_is_read_back(schedule):
     command = ("env", "A=b", "/x", "-f", "/1% a", "--state", "/it's", "upkeep", "run")
     job = schedules.cron_job(cron_line(Job("u", "c", command, schedule), 7))
     assert (job.schedule, job.program, job.file, job.state) == (schedule, "/x", "/1% a", "/it's")
+
+
+def test_a_typo_that_status_passes_over_is_an_error_of_the_timer(prod):
+    prod.must("upkeep install")
+    prod.write("typo: 1")
+    status = prod.run("upkeep status")
+    assert status.exit_code == 1 and "cannot work" in status.output
 
 
 # ---- messages ----

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from etcdpilot.console.advice import say
 from etcdpilot.console.documents import fields_of
 from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
@@ -89,6 +90,7 @@ def client(
     """
     from etcdpilot.files.atomic_writes import find_owner
     from etcdpilot.pki.client_options import ClientOptions
+    from etcdpilot.workflows.doctor.timers import renewal_warning
     from etcdpilot.workflows.pki import certificates
 
     if not NAME.fullmatch(name):
@@ -110,6 +112,8 @@ def client(
         options = replace(options, in_place=in_place)
     issued = certificates.issue_client(chosen, options)
     call.print_report(as_document(issued, options), as_text(issued, options, chosen.wanted))
+    if warning := renewal_warning(chosen.wanted, chosen.state):
+        say(warning, err=True)
 
 
 def part(text: str) -> tuple[str, str]:

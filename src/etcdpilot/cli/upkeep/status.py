@@ -22,11 +22,11 @@ def status(call: Invocation) -> None:
     """Show what was done, which problems are open, and what is due next. Exits with 1 if an error
     or a proposal needs a person, but not for a warning."""
     from etcdpilot.planning.commands.maintenance import intervals
-    from etcdpilot.workflows.upkeep.overview import overview_of
+    from etcdpilot.workflows.upkeep.overview import current_overview
 
     chosen = call.select_cluster(needs_hosts=False)
-    overview = overview_of(chosen.state)
     every, now = intervals(chosen.wanted), datetime.now(UTC)
+    overview = current_overview(chosen, now)
     facts = (overview.record, overview.proposals, every, now, overview.accepted)
     call.print_report(texts.record_document(*facts), texts.status_text(*facts))
     sys.exit(1 if overview.needs_person else 0)

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
 from etcdpilot.console.backup_stores import find_where
-from etcdpilot.console.endpoints import AnyCluster, ExternalCluster, opened
+from etcdpilot.console.endpoints import AnyCluster, ExternalCluster, described_by_file, opened
 from etcdpilot.console.errors import unforeseen
 from etcdpilot.features.dashboard.changes import of_backup, of_certificates
 from etcdpilot.features.dashboard.history import STEP
@@ -332,7 +332,9 @@ class WatchedCluster:
             found = await self._diagnosis_of(context)
             if self.status is not None and found.quorum != self.status.quorum:
                 found = await self._diagnosis_of(context)  # a member was only late, or is back
-            self.open_problems = await asyncio.to_thread(current_problems, context.state, found)
+            self.open_problems = await asyncio.to_thread(
+                current_problems, context.state, found, described_by_file(self.chosen)
+            )
             self.diagnosis, self.undiagnosed = found, None
             self._diagnosed = members, time.time()
         except EtcdpilotError as error:

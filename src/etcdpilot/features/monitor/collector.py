@@ -9,6 +9,7 @@ from __future__ import annotations
 import math
 import sys
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Generic, TypeVar
@@ -16,13 +17,18 @@ from typing import Generic, TypeVar
 from etcdpilot.backups.verification import backups
 from etcdpilot.console.backup_stores import find_where
 from etcdpilot.console.cluster_selection import select_cluster
-from etcdpilot.console.endpoints import ExternalCluster, choose_cluster, logged_in
+from etcdpilot.console.endpoints import (
+    ExternalCluster,
+    choose_cluster,
+    described_by_file,
+    logged_in,
+)
 from etcdpilot.console.text import clean
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.data import digests_in, quota_of
 from etcdpilot.diagnosing.forecast import forecast_from
 from etcdpilot.diagnosing.rules import diagnose
-from etcdpilot.features.monitor.metrics import ClusterLook, KnownBackups
+from etcdpilot.features.monitor.metrics import ClusterLook, KnownBackups, KnownTimer
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.comparison import Effort, comparable
@@ -40,6 +46,7 @@ from etcdpilot.workflows.doctor.diagnose import (
     diagnose_members,
 )
 from etcdpilot.workflows.doctor.external import diagnose_external_cluster
+from etcdpilot.workflows.doctor.timers import watched_timer
 from etcdpilot.workflows.pki import certificates
 from etcdpilot.workflows.upkeep.current_problems import current_problems
 
@@ -83,6 +90,7 @@ class RepeatedLook:
         self._backups: Seldom[KnownBackups | None] = Seldom(HOURLY)
         self._days_until_full = math.inf
         self._problems = ProblemList()
+        self._timer: KnownTimer | None = None
 
     async def look(self) -> ClusterLook:
         """Errors that concern the whole look are raised."""
@@ -99,6 +107,7 @@ class RepeatedLook:
             self._difference.equal,
             self._days_until_full,
             problems=self._problems,
+            timer=self._timer,
         )
 
     async def compare_completely(self) -> bool:
@@ -116,6 +125,7 @@ class RepeatedLook:
 
     async def _with_hosts(self, chosen: SelectedCluster, now: datetime) -> Diagnosis:
         chosen = select_cluster(str(chosen.file), str(chosen.state))  # the file may have changed
+        self._chosen = chosen
         async with logged_in(chosen, self._options) as context:
             if self._full is None or now - self._full.evidence.now >= HOSTS_EVERY:
                 self._full = found = await diagnose_cluster(context)
@@ -126,6 +136,10 @@ class RepeatedLook:
         return found
 
     async def _from_outside(self, chosen: ExternalCluster) -> Diagnosis:
+        if old := chosen.described:
+            with suppress(EtcdpilotError):  # the timer is compared with the file as it is now
+                current = select_cluster(str(old.file), str(old.state), needs_hosts=False)
+                self._chosen = replace(chosen, described=current)
         config = chosen.config()
         self._full = found = await diagnose_external_cluster(config, self._name, self._full)
         if any(each.answers for each in found.evidence.members):
@@ -145,7 +159,16 @@ class RepeatedLook:
         await self._certificates.renew(now, rows)
         await self._backups.renew(now, lambda: known_backups(context, self._file, has_file))
         self._days_until_full = forecast(context, found)
-        self._problems = current_problems(context.state, self._full or found)
+        described = described_by_file(self._chosen)
+        self._problems = current_problems(context.state, self._full or found, described)
+        if described is not None:
+            with suppress(EtcdpilotError):  # the last known deadline still counts
+                self._timer = known_timer(described)
+
+
+def known_timer(chosen: SelectedCluster) -> KnownTimer | None:
+    timer = watched_timer(chosen.wanted, chosen.state)
+    return KnownTimer(timer.runs.last_run, timer.deadline) if timer.deadline else None
 
 
 def with_findings_of_hosts(found: Diagnosis, full: Diagnosis) -> Diagnosis:

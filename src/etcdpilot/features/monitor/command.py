@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.advice import warn
+from etcdpilot.console.advice import say, warn
 from etcdpilot.console.endpoints import (
     AnyCluster,
     absolute,
@@ -207,10 +207,13 @@ def files_for(
         return ClientFiles()
     if isinstance(chosen, SelectedCluster):
         from etcdpilot.features.monitor.client_certificate import access_warning, client_files
+        from etcdpilot.workflows.doctor.timers import renewal_warning
 
         files = client_files(chosen, certificates, owner, in_place=in_place)
         if warning := access_warning(chosen, files):
             click.echo(wrapped("! ", warning, err=True), err=True)
+        if closed := renewal_warning(chosen.wanted, chosen.state):
+            say(closed, err=True)
         return files
     if chosen.in_pods and not chosen.cacert:
         warn(

@@ -40,6 +40,12 @@ class KnownBackups:
 
 
 @dataclass(frozen=True, slots=True)
+class KnownTimer:
+    last_run: datetime | None
+    deadline: datetime
+
+
+@dataclass(frozen=True, slots=True)
 class ClusterLook:
     """`equal`: whether all members hold the same data. None: unknown."""
 
@@ -49,12 +55,14 @@ class ClusterLook:
     equal: bool | None
     days_until_full: float
     problems: ProblemList = field(default_factory=ProblemList)
+    timer: KnownTimer | None = None
 
 
 def metrics_of(look: ClusterLook) -> Iterator[GaugeMetricFamily]:
     yield from of_members(look)
     yield from of_certificates(look)
     yield from of_backups(look)
+    yield from of_timer(look)
     yield from of_configuration(look)
     yield from of_findings(look)
     yield from of_problems(look)
@@ -145,6 +153,22 @@ def of_backups(look: ClusterLook) -> Iterator[GaugeMetricFamily]:
         "restore_test_timestamp_seconds",
         "When a backup was last restored as a test. 0: never.",
         found.tested.timestamp() if found.tested else 0,
+    )
+
+
+def of_timer(look: ClusterLook) -> Iterator[GaugeMetricFamily]:
+    if look.timer is None:
+        return
+    gauges, timer = Gauges(look), look.timer
+    yield gauges.one(
+        "timer_run_timestamp_seconds",
+        "When the timer last completed a run. 0: never.",
+        timer.last_run.timestamp() if timer.last_run else 0,
+    )
+    yield gauges.one(
+        "timer_deadline_timestamp_seconds",
+        "When the timer is overdue, unless it completes a run before.",
+        timer.deadline.timestamp(),
     )
 
 

@@ -420,6 +420,7 @@ def export_alerts(cluster: MonitoredCluster, known: tuple[str, ...]) -> Iterator
         f"The newest verified backup is older than {OLDEST_BACKUP.days} days, or there is none.",
         command=cluster.line(Command("backup save")),
     )
+    yield from timer_alerts(cluster, of)
     looked = of.recorded("etcdpilot_look_timestamp_seconds")
     yield Alert(
         "EtcdpilotExportMissing",
@@ -429,6 +430,30 @@ def export_alerts(cluster: MonitoredCluster, known: tuple[str, ...]) -> Iterator
         f"Alarms, certificates and backups of {cluster.name} are not monitored.",
         f"The metrics of {mention('monitor export')} are missing or old. Start it, and see that Prometheus reaches it.",
         command=cluster.line(Command("monitor export")),
+    )
+
+
+def timer_alerts(cluster: MonitoredCluster, of: Series) -> Iterator[Alert]:
+    status = cluster.line(Command("upkeep status"))
+    yield Alert(
+        "EtcdpilotTimerOverdue",
+        f"time() > {of.recorded('etcdpilot_timer_deadline_timestamp_seconds')}",
+        5 * MINUTE,
+        CRITICAL,
+        f"The timer of {cluster.name} has missed two runs.",
+        "No backups are taken, no certificates are renewed, and no messages are sent.",
+        command=status,
+    )
+    problem = of.recorded("etcdpilot_open_problem").removesuffix("}") + ', severity!="info"'
+    of_tasks, of_timer = f'{problem}, task!="doctor"}}', f'{problem}, key=~"TOOL-02[1-4] .*"}}'
+    yield Alert(
+        "EtcdpilotMaintenanceProblem",
+        f"count by (cluster, key) ({of_tasks} or {of_timer})",
+        3 * HOUR,
+        WARNING,
+        f"The maintenance of {cluster.name} has an open problem: {{{{ $labels.key }}}}.",
+        "A task fails or cannot run, or the timer needs attention.",
+        command=status,
     )
 
 

@@ -19,6 +19,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.backups import interval_of
 from etcdpilot.model.units import roughly
 from etcdpilot.state.directory import StateFolder
@@ -113,7 +114,7 @@ def watched_timer(wanted: ClusterSpec, root: Path) -> WatchedTimer:
             runs = replace(runs, last_run=last_work(job.kind, state))
     elif not (noted.cron_line or runs.state or runs.last_run):  # an unused line was forgotten
         runs = TimerRuns()
-    if state.places.is_shared and runs.machine != os.uname().nodename:
+    if (runs.machine or state.places.is_shared) and runs.machine != os.uname().nodename:
         job = unit  # the crontab is that of another machine
     return WatchedTimer(wanted, state, runs, job, "" if unit else noted.cron_line)
 
@@ -258,6 +259,22 @@ def outdated(timer: WatchedTimer) -> Finding | None:
     return Finding.warning(OUTDATED, TIMER, what, "\n".join(reasons), remedy)
 
 
+def renewal_warning(wanted: ClusterSpec, root: Path) -> Remedy:
+    """Ask for an installation if a new client certificate is out of the timer's reach."""
+    from etcdpilot.workflows.context.timer_folders import client_folders, closed_folders
+
+    job = own_job(JobKind.UPKEEP, StateFolder(root))
+    if job is None:
+        return Remedy()
+    closed = [each for each in closed_folders(job, wanted, root) if each in client_folders(root)]
+    if not closed:
+        return Remedy()
+    return Remedy(
+        f"! The timer cannot renew certificates in {listed(closed)} until you run:",
+        watched_timer(wanted, root).installation,
+    )
+
+
 def differences(timer: WatchedTimer, job: InstalledJob) -> Iterator[str]:
     """Say what the installed timer cannot do. Other edits of its units are the user's choice."""
     from etcdpilot.rendering.schedule import MESSENGER_CHECKSUM, checksum_of
@@ -296,8 +313,8 @@ def recorder_differences(timer: WatchedTimer) -> Iterator[str]:
 
 
 def is_this_program(program: str) -> bool:
-    own = (sys.executable, sys.argv[0], Path(sys.executable).with_name("etcdpilot"))
-    return os.path.realpath(program) in map(os.path.realpath, own)
+    own = (sys.executable, sys.argv[0], str(Path(sys.executable).with_name("etcdpilot")))
+    return os.path.realpath(program) in {os.path.realpath(each) for each in own}
 
 
 def unheard(timer: WatchedTimer) -> Iterator[Finding]:

@@ -9,12 +9,17 @@ from etcdpilot.model.reports.maintenance import UpkeepRecord
 from etcdpilot.model.reports.problems import AcceptedWarning, ProblemList
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep import ACCEPTED, TASKS
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.upkeep.overview import with_timer_problems
 
 
-def current_problems(state: StateFolder, diagnosis: Diagnosis) -> ProblemList:
+def current_problems(
+    state: StateFolder, diagnosis: Diagnosis, described: SelectedCluster | None = None
+) -> ProblemList:
     """Update the recorded problems with a new diagnosis, in memory.
 
     A check that only this look has skipped opens no problem: the timer decides whether that lasts.
+    A cluster that a file has `described` can also have problems with its timer.
     """
     record = UpkeepRecord()
     accepted: tuple[AcceptedWarning, ...] = ()
@@ -22,5 +27,8 @@ def current_problems(state: StateFolder, diagnosis: Diagnosis) -> ProblemList:
         record, accepted = state.read(TASKS), state.read(ACCEPTED)
     recorded = {each.key for each in record.open_problems}
     updated = record.with_result(doctor_result(diagnosis), diagnosis.evidence.now)
+    if described is not None:
+        with suppress(EtcdpilotError, OSError):
+            updated = with_timer_problems(updated, described, diagnosis.evidence.now)
     skipped = {each.key for each in updated.open_problems if each.trouble.is_skipped_check}
     return ProblemList.of(updated.without_problems(skipped - recorded), accepted)

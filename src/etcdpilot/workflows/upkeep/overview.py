@@ -1,14 +1,18 @@
 """What the maintenance has recorded, and what it has proposed."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from datetime import datetime
 from pathlib import Path
 
-from etcdpilot.model.reports.maintenance import UpkeepRecord
+from etcdpilot.model.findings import Severity
+from etcdpilot.model.reports.maintenance import OpenProblem, Task, Trouble, UpkeepRecord
 from etcdpilot.model.reports.problems import AcceptedWarning, ProblemList
 from etcdpilot.model.spec.upkeep_policy import Proposal
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep import ACCEPTED, TASKS, read_proposals
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.doctor.timers import TIMER_CODES, timer_findings
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,3 +33,20 @@ class UpkeepOverview:
 def overview_of(root: Path) -> UpkeepOverview:
     state = StateFolder(root)
     return UpkeepOverview(state.read(TASKS), read_proposals(state), state.read(ACCEPTED))
+
+
+def current_overview(chosen: SelectedCluster, now: datetime) -> UpkeepOverview:
+    overview = overview_of(chosen.state)
+    return replace(overview, record=with_timer_problems(overview.record, chosen, now))
+
+
+def with_timer_problems(
+    record: UpkeepRecord, chosen: SelectedCluster, now: datetime
+) -> UpkeepRecord:
+    """Replace what is recorded about the timer by a new look: a dead one records nothing."""
+    since = {each.key: each.since for each in record.open_problems}
+    findings = timer_findings(chosen.wanted, chosen.state, now)
+    troubles = [Trouble.of(each) for each in findings if each.severity is not Severity.INFO]
+    of_timer = [OpenProblem(x, Task.DOCTOR, since.get(x.key, now), now) for x in troubles]
+    others = [each for each in record.open_problems if each.trouble.code not in TIMER_CODES]
+    return replace(record, problems=(*of_timer, *others))

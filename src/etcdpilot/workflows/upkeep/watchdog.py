@@ -59,12 +59,13 @@ async def report_failed_run(error: EtcdpilotError, file: Path | None, state: str
     root = Path(state).absolute() if state else remembered_state(file)
     if root is None:
         return
+    problems = error.problems if isinstance(error, SpecError) else ()
     again = Remedy("Correct this. Then check that the maintenance works:", Command("upkeep run"))
     notice = Notice(
         Event.PROBLEM,
         KEY,
         "The maintenance cannot run: no backups are taken, and no certificates are renewed.",
-        Remedy(error.what, error.why, *map(str, error.problems)),
+        Remedy(error.what, error.why, *map(str, problems)),
         Remedy(error.advice, again),
         severity=Severity.ERROR,
     )
@@ -74,7 +75,7 @@ async def report_failed_run(error: EtcdpilotError, file: Path | None, state: str
     elif file is not None and not os.path.lexists(file):
         moved = Command("upkeep install -f FILE --state {}", root)
         notice = replace(notice, remedy=Remedy("Put it back. If you have moved it, run:", moved))
-    cause = " ".join((error.what, *(each.path for each in error.problems)))
+    cause = " ".join((error.what, *(each.path for each in problems)))
     await raise_alarm(root, notice, cause[:1000])
 
 
