@@ -24,7 +24,7 @@ from etcdpilot.model.reports.problems import AcceptedWarning, ProblemList
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.spec.upkeep_policy import Proposal
 from etcdpilot.model.units import plural, roughly, time_text
-from etcdpilot.planning.commands.maintenance import next_time
+from etcdpilot.planning.commands.maintenance import TRIES, next_time
 
 WIDTH = max(len(task.value) for task in Task)
 
@@ -144,7 +144,7 @@ def status_text(
         if found.result.outcome is not Outcome.DONE and found.completed:
             when.append(f"last completed {ago(found.completed, now)}")
         when.append(f"next {due(task, every[task], record, now)}")
-        lines.append(f"   {'':{WIDTH}}  {', '.join(when)}")
+        lines.append(f"  {'':{WIDTH}}  {', '.join(when)}")
     problems = ProblemList.of(record, accepted)
     lines += accepted_lines(accepted) + warning_lines(problems.warnings)
     if problems.warnings and not (problems.errors or proposals):
@@ -154,9 +154,11 @@ def status_text(
 
 def due(task: Task, every: timedelta, record: UpkeepRecord, now: datetime) -> str:
     found = record.of(task)
-    if every == EVERY_RUN or found is None or found.result.outcome is not Outcome.DONE:
+    if every == EVERY_RUN or found is None or found.result.outcome is Outcome.WAITING:
         return "in the next run"
     then = next_time(every, found.completed, now)
+    if found.result.outcome is Outcome.FAILED:
+        then = found.ended + every / TRIES
     return "in the next run" if then <= now else f"after {time_text(then, local=True)}"
 
 

@@ -13,7 +13,7 @@ from etcdpilot.model.etcd.comparison import TOO_LARGE
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.next_step import ending_with_repair
-from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.diagnosis import UNOPENED, Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.maintenance import Outcome, SkippedCheck, Task, TaskResult, Trouble
 from etcdpilot.model.sentences import listed
@@ -26,7 +26,7 @@ OF_COMPARISONS = ("DATA-002", "DATA-003")
 OF_ALARMS = ("DATA-004", "DATA-005")
 OF_PAST = (BEHIND_BACKUP, STARTED_EMPTY)
 OF_AVAILABILITY = ("CLU-003", "CLU-004", "CLU-022", "CLU-026", "DATA-001", CHANGING)
-OUTDATED, UNOPENED = "TOOL-005", "TOOL-007"
+OUTDATED = "TOOL-005"
 CHECK_AGAIN = Remedy("Remove the cause. Then check again:", Command("doctor"))
 
 

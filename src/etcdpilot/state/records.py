@@ -247,7 +247,7 @@ LAST_BACKUP = Note[LastBackup | None]("last-backup.json", LastBackup, None, if_d
 BACKUP_MARKS = Note[tuple[BackupMark, ...]](
     "backup-marks.json", tuple[BackupMark, ...], (), if_damaged=None
 )
-# Retention spares it until the keys are back, or a person accepts their deletion.
+# Retention spares it until a person restores the cluster, or accepts the deletion.
 FULLER_BACKUP = Note[FullerBackup | None]("fuller-backup.json", FullerBackup, None, if_damaged=None)
 # The copies beside which the cluster has started empty: see `DataStart.key_of`.
 OLDER_DATA = Note[tuple[str, ...]]("older-data.json", tuple[str, ...], (), if_damaged=None)

@@ -12,7 +12,7 @@ from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import ManualTask
-from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.diagnosis import UNOPENED, Diagnosis
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.observing.certificates.member_hosts import look_at_hosts
 from etcdpilot.observing.recorded_state import credentials, open_connection
@@ -49,7 +49,7 @@ async def diagnose_unopened(wanted: ClusterSpec, root: Path, error: EtcdpilotErr
     if not (has_data or is_importing or can_revert):
         survey = await survey_stores(wanted, root)
         error.advice = Remedy(await survey.advice(), error.advice)
-    first = Finding.error("TOOL-007", CLUSTER, error.what, error.why, error.advice)
+    first = Finding.error(UNOPENED, CLUSTER, error.what, error.why, error.advice)
     later = (each.instead("First solve TOOL-007.") for each in diagnosis.findings)
     unchecked = ("certificates, backups and the cluster file: see TOOL-007", *diagnosis.unchecked)
     step = ManualTask(first, Remedy(first.remedy), dict(error.facts))

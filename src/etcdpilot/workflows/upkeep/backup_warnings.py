@@ -34,12 +34,13 @@ def other_sites(new: Manifest, attribution: Attribution) -> Iterator[Trouble]:
     own, tree = attribution.own, attribution.tree
     if timeline_of(new) != own.head:  # only the state is outdated
         return
-    sides = dict.fromkeys(
-        tree.heads(attribution.later_timelines),
-        "This cluster serves, although it was restored on other hosts.",
-    )
+    sides = {}
+    for timeline, ancestors in tree.ancestors.items():
+        if timeline in attribution.relatives and any(x.timeline == own.head for x in ancestors):
+            sides[timeline] = "This cluster serves, although it was restored on other hosts."
     for end in filter(tree.went_on, own.ends):
-        sides[end.timeline] = "The old cluster has served again since this one was restored."
+        if tree.reach[end.timeline].at > end.at:
+            sides[end.timeline] = "The old cluster has served again since this one was restored."
     for timeline, what in sides.items():
         why = f"The store has backups of both; the other has the ID {timeline}. Neither gets the writes of the other."
         remedy = Remedy(
@@ -52,23 +53,28 @@ def other_sites(new: Manifest, attribution: Attribution) -> Iterator[Trouble]:
 
 
 def deleted_keys(new: Manifest, stored: StoredBackups, state: StateFolder) -> Iterator[Trouble]:
-    """Report that nearly all keys are gone, and keep the backup that has them."""
+    """Report that nearly all keys are gone, and keep the backup that has them.
+
+    Only a person ends this: keys that are written later need not be the deleted ones.
+    """
     noted, accepted = state.read(FULLER_BACKUP), {each.key for each in state.read(ACCEPTED)}
-    candidates = filter(None, (noted, fullest_since_last_run(new, stored)))
-    undecided = (x for x in candidates if f"{EMPTIED} {x.name}" not in accepted)
-    fuller = next((each for each in undecided if is_emptied(new, each)), None)
+    recent = fullest_since_last_run(new, stored)
+    candidates = [noted, recent] if recent and is_emptied(new, recent) else [noted]
+    # After a restore, a person has chosen the data.
+    present = (x for x in candidates if x and x.timeline == timeline_of(new))
+    fuller = next((x for x in present if f"{EMPTIED} {x.name}" not in accepted), None)
     if fuller != noted:
         state.note(FULLER_BACKUP, fuller)
     if fuller is None:
         return
-    what = f"The newest backup has {plural(new.keys, 'key')}, but an earlier one has {fuller.keys}."
-    why = f"The keys may have been deleted by mistake. {fuller.name} is kept until you decide."
+    what = f"Nearly all keys were deleted. The newest backup has {plural(new.keys, 'key')}, an earlier one {fuller.keys}."
+    why = f"That may be a mistake, so {fuller.name} is kept until you decide."
     remedy = Remedy(
         "To see which keys are missing:",
         Command("backup diff {} --summary", fuller.name),
         "To get them back, and give up what was written since:",
         Command("restore {}", fuller.name),
-        "If they were deleted on purpose:",
+        "If they were deleted on purpose, or you have put them back:",
         Command("upkeep accept {}", EMPTIED),
     )
     yield lasting_warning(EMPTIED, fuller.name, what, why, remedy)
@@ -88,9 +94,8 @@ def fullest_since_last_run(new: Manifest, stored: StoredBackups) -> FullerBackup
 
 
 def is_emptied(new: Manifest, earlier: FullerBackup) -> bool:
-    """Tell whether the keys are gone. After a restore, a person has chosen the data."""
     most_left = earlier.keys // 10 if earlier.keys >= MANY_KEYS else 0
-    return timeline_of(new) == earlier.timeline and new.keys <= most_left < earlier.keys
+    return new.keys <= most_left < earlier.keys
 
 
 def lasting_warning(code: str, subject: str, what: str, why: str, remedy: Remedy) -> Trouble:

@@ -1,0 +1,68 @@
+"""What the timer concludes from a new backup and the others in its store."""
+
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
+
+import pytest
+
+from etcdpilot.backups.catalogue import StoredBackups
+from etcdpilot.backups.lineage import Attribution, Lineage
+from etcdpilot.libs.snapshot.origins import TimelineEnd
+from etcdpilot.model.reports.problems import AcceptedWarning
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.last_backup import MOST_DAMAGED, note_damage
+from etcdpilot.state.records import DAMAGED_COPIES
+from etcdpilot.state.upkeep import ACCEPTED
+from etcdpilot.workflows.backup.prune import awaiting_decision
+from etcdpilot.workflows.upkeep.backup_warnings import deleted_keys, other_sites
+from tests.unit.backups.sample_manifest import MANIFEST
+
+START, DAY = datetime(2026, 1, 1, tzinfo=UTC), timedelta(days=1)
+
+
+def backup(day, **changes):
+    usual = {"cluster_id": 0xA, "lineage": "a", "scheduled": True, "revision": day}
+    return replace(MANIFEST, taken_at=START + day * DAY, **usual | changes)
+
+
+def deletions(state, *backups):
+    return list(deleted_keys(backups[-1], StoredBackups(backups, (), (), ()), state))
+
+
+def test_both_sides_of_a_fork_report_it_but_a_restore_alone_does_not():
+    end = TimelineEnd("a", START + 3 * DAY, 1, may_run=True, partly_seen=True)
+    missed, returned = backup(2), backup(5)
+    restored = backup(4, cluster_id=0xB, restored_from=(end,))
+    old, new = Lineage.up_to("a", ()), Lineage.up_to("b", (end,))
+
+    def keys(own, *manifests):
+        return [x.key for x in other_sites(manifests[-1], Attribution.of(own, manifests))]
+
+    assert keys(new, missed, restored) == keys(old, missed, restored) == []
+    assert keys(old, restored, returned) == ["BAK-030 b"]
+    assert keys(new, returned, restored) == ["BAK-030 a"]
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "count"), [(0, 0, 0), (5, 0, 1), (50, 1, 0), (500, 50, 1), (500, 51, 0)]
+)
+def test_only_the_loss_of_nearly_all_keys_is_reported(tmp_path, before, after, count):
+    backups = backup(1, keys=before), backup(2, keys=after, scheduled=False), backup(3, keys=after)
+    assert len(deletions(StateFolder(tmp_path), *backups)) == count
+
+
+@pytest.mark.parametrize("is_restored", [False, True])
+def test_the_backup_with_deleted_keys_stays_until_a_person_decides(tmp_path, is_restored):
+    state, full = StateFolder(tmp_path), backup(1, keys=5)
+    (warning,) = deletions(state, full, backup(2, keys=0))
+    assert deletions(state, backup(3, keys=9)) and full.name in awaiting_decision(state)
+    if not is_restored:
+        state.note(ACCEPTED, (AcceptedWarning.of(warning, START),))
+    assert not deletions(state, full, backup(4, keys=0, cluster_id=0xA + is_restored))
+    assert not awaiting_decision(state)
+
+
+def test_the_note_of_a_store_that_stays_away_has_a_limit(tmp_path):
+    state = StateFolder(tmp_path)
+    note_damage(state, {f"file:///b/{number}": "missing" for number in range(2 * MOST_DAMAGED)})
+    assert len(state.read(DAMAGED_COPIES)) == 1 + MOST_DAMAGED
