@@ -52,11 +52,14 @@ class Office:
         """)
 
     def type(self, line: str, folder: str = FOLDER, *, check: bool = True) -> str:
-        """Run it in a terminal of the user, who agrees to sudo."""
+        """Run it in a terminal of the user, who agrees to sudo and waits for the timer."""
         terminal = f"cd {folder}; echo y | script -qec {shlex.quote(line)} /dev/null"
-        done = self.host.run(
-            f"runuser -l admin -c {shlex.quote(terminal)}", check=False, timeout=600
-        )
+        login = f"runuser -l admin -c {shlex.quote(terminal)}"
+        for _ in range(10):
+            done = self.host.run(login, check=False, timeout=600)
+            if "Wait until it has finished" not in done.stdout:
+                break
+            time.sleep(3)
         print(f"$ {line}\n{done.stdout}")
         assert done.returncode == 0 or not check, done.stdout + done.stderr
         return done.stdout
@@ -146,7 +149,6 @@ def test_a_client_is_never_locked_out_if_its_person_reads_the_mail(three_hosts: 
     office.build(members, f"{LIFETIME_MINUTES}m")
     office.type("etcdpilot upkeep install")
     office.wait_for_mail("etcd prod: test")
-    office.run_now()  # so that the next commands begin between two runs
     assert "etcdpilot upkeep install" in office.type("etcdpilot pki client billing --out ~/billing")
     first_expiry = time.time() + 60 * LIFETIME_MINUTES
     assert "test message" not in office.type("etcdpilot upkeep install")

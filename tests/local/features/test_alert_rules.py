@@ -178,8 +178,8 @@ FAULTS = (
     *(
         Fault(
             "EtcdpilotMaintenanceProblem",
-            "170m",
-            "190m",
+            "2h",
+            "4h",
             exported={f'etcdpilot_open_problem severity="warning", {labels}': always(1)},
             member="",
         )

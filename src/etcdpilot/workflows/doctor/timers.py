@@ -210,7 +210,8 @@ def overdue(timer: WatchedTimer, now: datetime) -> Finding | None:
             timer.installation,
         )
     else:
-        steps = Remedy("Check it and start it again:", timer.installation)
+        where = "" if job else ", on that machine"
+        steps = Remedy(f"Check it and start it again{where}:", timer.installation)
     if job and job.unit:
         steps += "\nIts log: " + Command.shell("sudo journalctl -u {}.service", job.unit)
     removal = Command.recorded(timer.kind.installer).plus("--remove")
