@@ -45,7 +45,7 @@ def test_a_host_that_dies_does_not_end_the_expiry_of_its_certificates(begin):
     fault(user, "lose", 1)
     must(user, "upkeep run --only certificates --only doctor", 1)
     problems = open_problems(user)
-    assert {"TLS-001 etcd-1", "unchecked etcd-1"} <= problems.keys()
+    assert {"TLS-001 etcd-1", "CLU-004 etcd-1"} <= problems.keys()
     assert "TLS-001 etcd-0" not in problems
 
 

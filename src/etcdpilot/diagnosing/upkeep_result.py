@@ -79,9 +79,12 @@ def skipped_checks(diagnosis: Diagnosis) -> Iterator[SkippedCheck]:
 
 
 def unread_hosts(evidence: ClusterEvidence) -> Iterator[SkippedCheck]:
+    gone = {each.name for each in members_of(evidence) if standing(each, evidence).is_gone}
     for host in evidence.hosts:
         if isinstance(host.observed, Unknown):
             what = f"The host of {host.name} cannot be checked or maintained."
+            if host.name in gone:  # its own finding says so
+                what = ""
             remedy = Remedy(host.observed.remedy, CHECK_AGAIN)
             yield SkippedCheck(host.name, what, host.observed.why, remedy, OF_HOSTS)
             yield SkippedCheck(CLUSTER, codes=OF_HOSTS)

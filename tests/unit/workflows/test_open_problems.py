@@ -114,6 +114,13 @@ def test_an_error_is_not_solved_because_doctor_finds_it_too():
     assert len(run.problems.errors) == 1
 
 
+def test_a_fault_that_fails_several_tasks_is_sent_once_and_so_is_its_end():
+    run = Runs()
+    assert run(FULL, task=Task.BACKUP) == ["problem"]
+    assert run(replace(FULL, key="test-restore"), task=Task.TEST_RESTORE) == []
+    assert run(task=Task.BACKUP) == ["recovery"]
+
+
 def test_an_accepted_warning_hides_no_error_and_no_other_finding_or_deadline():
     run, error = Runs(), replace(SLOW, severity=Severity.ERROR, what="It fails.")
     run.accepted = [AcceptedWarning.of(each, START) for each in (SLOW, EXPIRY)]

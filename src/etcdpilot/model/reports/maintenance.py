@@ -73,6 +73,14 @@ class Trouble:
             finding.deadline,
         )
 
+    def repeats(self, other: Trouble) -> bool:
+        """Tell whether both report one fault under different keys, as when it fails two tasks."""
+        if self.key == other.key:
+            return False
+        if self.what == other.what:
+            return self.why == other.why
+        return self.what.endswith(f": {other.what}") or other.what.endswith(f": {self.what}")
+
     @property
     def is_finding(self) -> bool:
         return self.key.startswith(f"{self.code} ")
@@ -158,8 +166,7 @@ def problems_after(
     """Return the open problems after one task.
 
     A problem ends only if a task that had found it has checked again, and has not found it. So a
-    host that dies does not end the expiry of its certificate. Two tasks can find the same problem;
-    then the evidence of one also counts for the other, while that cannot check.
+    host that dies does not end the expiry of its certificate.
     """
     task, skipped = result.task, result.skipped_checks
     warnings = [each.warning(task) for each in skipped if each.what]
@@ -169,16 +176,27 @@ def problems_after(
     for key, trouble in present.items():
         since = min([now, *(each.since for each in before if each.key == key)])
         confirmed.append(OpenProblem(trouble, task, since, now))
-    unconfirmed, ended = [], set()
+    unconfirmed, ended = [], []
     for problem in before:
         if problem.task is not task or problem.key in present:
             continue
         if problem.key != own_wait and any(each.covers(problem.trouble) for each in skipped):
             unconfirmed.append(replace(problem, is_confirmed=False))
         else:
-            ended.add(problem.key)
-    others = [x for x in before if x.task is not task and (x.is_confirmed or x.key not in ended)]
+            ended.append(problem.trouble)
+    others = [x for x in before if x.task is not task and not ends_with(x, ended)]
     return (*others, *confirmed, *unconfirmed)
+
+
+def ends_with(problem: OpenProblem, ended: Sequence[Trouble]) -> bool:
+    """Tell whether the evidence of another task also counts for this problem.
+
+    It does if the problem's own task cannot check, and for a failure that the cured fault had
+    caused: otherwise that would be sent as news before its task is tried again.
+    """
+    if not problem.is_confirmed and any(each.key == problem.key for each in ended):
+        return True
+    return not problem.trouble.is_finding and any(map(problem.trouble.repeats, ended))
 
 
 def by_key(troubles: Iterable[Trouble]) -> dict[str, Trouble]:
@@ -194,11 +212,14 @@ def joined(troubles: Sequence[Trouble]) -> Trouble:
     if len(troubles) == 1:
         return troubles[0]
     worst_first = sorted(troubles, key=lambda each: each.severity.rank)
+    worst = worst_first[0]
+    advice = {(worst.why, worst.remedy): worst.remedy}
+    for each in worst_first:
+        advice.setdefault((each.why, each.remedy), Remedy(each.what, each.why, each.remedy))
     return replace(
-        worst_first[0],
+        worst,
         what=" ".join(dict.fromkeys(each.what for each in worst_first)),
-        why=Remedy(*dict.fromkeys(each.why for each in worst_first)),
-        remedy=Remedy(*dict.fromkeys(each.remedy for each in worst_first)),
+        remedy=Remedy(*advice.values()),
         deadline=min((each.deadline for each in troubles if each.deadline), default=None),
         count=len(troubles),
     )
@@ -270,8 +291,9 @@ class UpkeepRecord:
 
         distinct: list[OpenProblem] = []
         for problem in sorted(self.open_problems, key=position):
-            ending = f": {problem.trouble.what}"
-            if not any(x.key == problem.key or x.trouble.what.endswith(ending) for x in distinct):
+            if not any(
+                x.key == problem.key or x.trouble.repeats(problem.trouble) for x in distinct
+            ):
                 distinct.append(problem)
         return tuple(distinct)
 

@@ -170,7 +170,8 @@ async def compare_data(cluster: MaintainedCluster) -> TaskResult:
         health = await health_of_cluster(context)
     found = next((each for each in health.proofs if each.what is ProofOf.SAME_DATA), None)
     if found is None:
-        return TaskResult(Task.COMPARE, Outcome.WAITING, "No member answers reads.")
+        text = "No member answers reads."
+        return TaskResult(Task.COMPARE, Outcome.WAITING, text, unchecked=(NOTHING_CHECKED,))
     # The member that differs may be the one that does not answer now.
     has_all = all(each.holds for each in health.proofs if each.what is ProofOf.READ)
     if found.holds and not has_all and has_open_error(Task.COMPARE, cluster):
