@@ -5,6 +5,7 @@ import json
 import shutil
 
 from etcdpilot.applying import clients
+from lab.generators.simulate.actions import fault
 from lab.generators.simulate.variants import HOSTS
 from tests.simulation.story_steps import must, wait
 
@@ -119,3 +120,32 @@ def test_the_expiry_on_an_absent_host_is_announced_and_cured_when_it_returns(beg
     wait(user, 1)
     must(user, "pki status")
     assert "3 of 3 voters answer" in user.type("status").text
+
+
+def test_a_certificate_of_thirty_days_leaves_two_weeks_for_its_delivery(begin):
+    user = begin()
+    issue(user, "batch", "--days 30")
+    wait(user, 15.5)
+    must(user, UPKEEP)
+    assert "expires in 14 days" in must(user, "upkeep status")
+
+
+def test_an_expired_client_keeps_no_member_from_being_repaired(begin):
+    user = begin()
+    issue(user, "batch", "--days 1")
+    wait(user, 2)
+    must(user, "backup save")
+    fault(user, "stop", 1)
+    assert "pki client batch" in user.type("repair --yes").text
+    assert "3 of 3 voters answer" in user.type("status").text
+
+
+def test_a_machine_that_takes_over_during_a_rotation_knows_the_renewed_clients(begin):
+    user = begin()
+    folder = issue(user, "billing")
+    must(user, "backup save")
+    must(user, "pki rotate-ca --until issued")
+    user.site.lose_local_state()
+    shutil.rmtree(folder)
+    must(user, f"state take-over --key {user.site.home}/recovery.key")
+    must(user, "pki rotate-ca --yes")

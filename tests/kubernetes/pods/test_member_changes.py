@@ -126,6 +126,7 @@ def test_a_rotation_of_the_cas_continues_after_a_kill_before_a_restart(cluster: 
         old = trusted.read_text()
         cluster.kill_at("after:4", "pki", "rotate-ca", "--yes")
         assert "must use the new certificate" in cluster.run("pki", "rotate-ca", "--yes", code=3)
+        cluster.run("pki", "delivered", "client")
         cluster.run("pki", "rotate-ca", "--yes")
     assert old not in trusted.read_text()
 

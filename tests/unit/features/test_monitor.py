@@ -7,9 +7,10 @@ import os
 import re
 import shlex
 from dataclasses import replace
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from prometheus_client import generate_latest
@@ -21,7 +22,12 @@ from etcdpilot.features.monitor import client_certificate
 from etcdpilot.features.monitor.collector import DataDifference, with_findings_of_hosts
 from etcdpilot.features.monitor.dashboard import dashboard_document
 from etcdpilot.features.monitor.exporter import Latest
-from etcdpilot.features.monitor.metrics import ClusterLook, KnownBackups, KnownTimer
+from etcdpilot.features.monitor.metrics import (
+    ClusterLook,
+    KnownBackups,
+    KnownTimer,
+    of_certificates,
+)
 from etcdpilot.features.monitor.rules import rules_document
 from etcdpilot.features.monitor.scrape_config import ClientFiles, as_yaml, scrape_document
 from etcdpilot.features.monitor.targets import (
@@ -35,6 +41,7 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, HashOfKeys, Header
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import PlannedStep
+from etcdpilot.model.reports.certificate_rows import CertificateRow
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.state.membership import Membership
@@ -331,3 +338,10 @@ def test_one_small_early_backup_does_not_bend_the_forecast(age) -> None:
 def test_a_quiet_quarter_of_an_hour_does_not_outvote_a_week_of_backups() -> None:
     backups = [(-86400 * day, 10**8 - 864_000 * day) for day in range(7, 0, -1)]
     assert forecast_from([*backups, *steady(900, rate=0)], 10**9).growth == pytest.approx(10)
+
+
+def test_the_metric_of_a_client_has_the_date_of_its_undelivered_former_certificate() -> None:
+    ends = [datetime(year, 1, 1, tzinfo=UTC) for year in (2031, 2030, 2032)]
+    rows = [CertificateRow("issued", "/a/web.crt", "client web", "", None, end) for end in ends]
+    (family,) = of_certificates(Mock(certificates=rows))
+    assert [sample.value for sample in family.samples] == [min(ends).timestamp()]

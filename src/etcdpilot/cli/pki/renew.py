@@ -12,7 +12,6 @@ from etcdpilot.console.dialog import Terminal, confirm_steps
 from etcdpilot.console.endpoints import execute_on
 from etcdpilot.console.invocation import CHANGES, FILE, OUTPUT, Invocation, shared
 from etcdpilot.console.text import wrapped
-from etcdpilot.model.advice import Advice
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.pki.certificates import Renewed
@@ -43,11 +42,11 @@ def renewed_text(renewed: Renewed) -> str:
     were not renewed because their files are not here."""
     from etcdpilot.workflows.pki.deliveries import RESTART, delivery_steps
 
-    lines: list[Advice] = []
+    lines = []
     if renewed.valid_until is not None:
         lines.append(f"The new certificates are valid until {renewed.valid_until:%Y-%m-%d}.")
     if renewed.clients:
-        lines += [delivery_steps(renewed.clients), RESTART]
+        lines += [*shown(delivery_steps(renewed.clients)).splitlines(), RESTART]
     if others := renewed.left_out:
         lines += [
             "These certificates were not renewed, because their files are not where etcdpilot wrote them. To renew "

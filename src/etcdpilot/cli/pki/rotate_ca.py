@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from etcdpilot.console.advice import say
+from etcdpilot.console.advice import say, shown
 from etcdpilot.console.certificates import question_about_clients
 from etcdpilot.console.dialog import Terminal, confirm_steps
 from etcdpilot.console.groups import flag
@@ -106,7 +106,7 @@ def rotated_text(progress: RotationProgress, *, asks: bool) -> str:
             new = [each.client for each in progress.trust if each.client not in behind]
             text_lines = [
                 "Phase 2 of 3 is done: every member shows a certificate of the new CA. The old one is still trusted.",
-                *([delivery_steps(new)] if new else []),
+                *shown(delivery_steps(new)).splitlines(),
                 *(["Issue new certificates for these clients:"] if behind else []),
                 *(Remedy(client.renewal) for client in behind),
                 "If other clients use the cluster, issue new certificates for them too:",

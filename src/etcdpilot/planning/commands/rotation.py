@@ -87,7 +87,7 @@ def renewal_plan(inputs: PlanningInput, clients: Clients = ()) -> Plan:
     edits = without_starts(rest)
     if refusal := other_change_refusal(edits, wanted, recorded) or as_found_refusal(inputs):
         return plan_of(inputs, refusals=[refusal], warnings=rest.warnings)
-    reached = [member.name for member, _ in inputs.observed.with_hosts(wanted.members)]
+    reached = [member.name for member in wanted.members if not is_absent(member.name, inputs)]
     leaves = {name: files_of_kind(inputs, name, *LEAF) for name in reached}
     steps: tuple[Step, ...] = (
         IssueOperatorCertificate(ASKED),
@@ -96,6 +96,13 @@ def renewal_plan(inputs: PlanningInput, clients: Clients = ()) -> Plan:
         *renewals(clients),
     )
     return plan_of(inputs, steps, warnings=unseen_warnings(inputs))
+
+
+def is_absent(name: str, inputs: PlanningInput) -> bool:
+    """Tell whether a voter's own host is unreachable, and not a new one that an edit names."""
+    observed = inputs.observed
+    is_moving = any(each.name == name for each in inputs.wanted.before)
+    return name in observed.unreachable and name in observed.membership.voters and not is_moving
 
 
 def without_starts(rest: Plan) -> Plan:

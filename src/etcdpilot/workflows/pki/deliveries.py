@@ -159,8 +159,11 @@ def delivery_steps(clients: Sequence[IssuedClient]) -> Remedy:
         if not ends:
             lines.append(f"{client.name} has its new certificate in {client.directory}.")
             continue
+        until = time_text(min(ends))
+        if any(each.authority_key_id != client.authority_key_id for each in client.former):
+            until = f"members stop trusting its CA, or {until}"
         lines.append(
-            f"The former certificate of {client.name} is valid until {time_text(min(ends))}. "
+            f"The former certificate of {client.name} works only until {until}. "
             "Copy these files to the client:"
         )
         lines += (f"    {path}" for path in client.paths)

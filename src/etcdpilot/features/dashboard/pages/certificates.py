@@ -80,7 +80,8 @@ def cells(row: CertificateRow, now: datetime) -> list[Content]:
     state = (
         label(KINDS[worst.severity.value], worst.severity.value) if worst else label("good", "good")
     )
-    return [row.path.rpartition("/")[2] or row.purpose, place, row.purpose, ends, state]
+    file = row.path.rpartition("/")[2] or row.purpose
+    return [f"{file} ({row.age})" if row.age else file, place, row.purpose, ends, state]
 
 
 def rotation_view(cluster: WatchedCluster, report: CertificateReport, *, changes: bool) -> Html:
