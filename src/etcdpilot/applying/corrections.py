@@ -1,6 +1,7 @@
 """Corrects members in their own files, watches them start, and takes a failed correction back."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 
 from etcdpilot.applying.context import StepContext
 from etcdpilot.applying.members import PATIENCE
@@ -18,6 +19,7 @@ from etcdpilot.model.errors import ClusterFailed, StalePlanError
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.starts import StartFault, StartQuestion
 from etcdpilot.model.sentences import listed
+from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.steps.correction_steps import CorrectMembers, EmptyMembers, RecordCorrections
 from etcdpilot.observing.members.member_status import ask_only
 from etcdpilot.state.given_up import note_place
@@ -117,13 +119,31 @@ async def roll_back(
     correction: MemberCorrection, failure: str, context: StepContext
 ) -> ClusterFailed:
     member = member_of(correction, context)
-    await member.restore_files(correction)
-    outcome = await restart(correction, context) or "runs"
+    if risk := rollback_risk(correction, member.installed):
+        why = f"It keeps the corrected files: with the old ones, {risk}."
+    else:
+        await member.restore_files(correction)
+        outcome = await restart(correction, context) or "runs"
+        why = f"It has its old files again, and {outcome} with them."
     return ClusterFailed(
         f"{correction.name} {failure} after its correction.",
-        why=f"It has its old files again, and {outcome} with them.",
+        why=why,
         remedy=Remedy(f"Read its log{correction.target.on_host}:", member.installed.log.command),
     )
+
+
+def rollback_risk(correction: MemberCorrection, member: InstalledMember) -> str:
+    """Say what harm a start with its old files would do. It may never have run with them."""
+    from etcdpilot.observing.installed.edited_members import after_edits
+
+    # After an interruption, `member` has the corrected files already.
+    old = after_edits(member, [replace(x, after=x.before or "") for x in correction.files])
+    new = after_edits(member, correction.files)
+    if old.founds_cluster:
+        return "`force-new-cluster` would make it a cluster of its own"
+    if correction.was_working and (old.data, old.wal) != (new.data, new.wal):
+        return "it would start with other data"
+    return ""
 
 
 async def restart(correction: MemberCorrection, context: StepContext) -> str:

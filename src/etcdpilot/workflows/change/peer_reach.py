@@ -1,6 +1,6 @@
-"""Checks that a member of others and its peers can connect, before it is removed for a rejoin.
+"""Checks that a member of others and its peers can connect, before it rejoins or restarts.
 
-Otherwise it would end as a learner that never catches up. A probe that cannot run refuses nothing.
+Otherwise it would never catch up. A probe that cannot run refuses nothing.
 Members of a cluster file get `ProbePeer` instead, which also tries their certificates.
 """
 
@@ -18,7 +18,7 @@ from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.membership import MemberState
-from etcdpilot.model.steps.correction_steps import EmptyMembers
+from etcdpilot.model.steps.correction_steps import CorrectMembers, EmptyMembers
 from etcdpilot.model.steps.step_facts import DataEffect, affected
 from etcdpilot.observing.members.member_status import ask_only
 from etcdpilot.workflows.context.cluster_context import ClusterContext
@@ -55,13 +55,20 @@ class PeerEnd(NamedTuple):
 
 
 async def with_peers_in_reach(plan: Plan, context: ClusterContext, later: Sequence[str]) -> Plan:
-    """Check the members that the plan empties and adds, and those that rejoin `later`."""
+    """Check the members that the plan restarts or lets rejoin, and those that rejoin `later`."""
     steps = [each.step for each in plan.steps]
     names = {*later, *affected(steps, DataEffect.SETS_ASIDE) & affected(steps, DataEffect.ADMITS)}
-    if plan.refusals or not names:
+    corrections = (
+        x for step in steps if isinstance(step, CorrectMembers) for x in step.corrections
+    )
+    restarted = {each.name for each in corrections if each.was_working and not each.rejoins}
+    if plan.refusals or not (names or restarted):
         return plan
     ends = list(ends_of(plan, context))
     peers = [each for each in ends if each.listens and each.name not in names]
+    for member in (each for each in peers if each.name in restarted):
+        if refusal := await restart_refusal(member, [x for x in peers if x is not member]):
+            return replace(plan, refusals=(refusal,))
     for member in (each for each in ends if each.name in names):
         urls = member.urls
         if member.installed and member.name in later:  # it may come back at the URLs of its files
@@ -73,6 +80,26 @@ async def with_peers_in_reach(plan: Plan, context: ClusterContext, later: Sequen
             if refusal and await is_leader(peer.name, context):
                 return replace(plan, refusals=(refusal,))
     return plan
+
+
+async def restart_refusal(member: PeerEnd, peers: Sequence[PeerEnd]) -> Refusal | None:
+    """Refuse if only its established connections keep it in the cluster, as behind a new firewall.
+
+    One direction is enough for raft. Loopback URLs that work lead through tunnels.
+    """
+    ways = [(member, each) for each in peers] + [(x, member) for x in peers if x.installed]
+    barriers = await asyncio.gather(*(barrier_between(*way) for way in ways))
+    if not barriers or None in barriers or PeerBarrier.LOOPBACK in barriers:
+        return None
+    urls = sorted({str(called.urls[0]) for _, called in ways})
+    return Refusal(
+        f"{member.name} cannot be restarted: it would not reach its peers again.",
+        f"Its present connections work, but new ones fail: {', '.join(urls)}.",
+        "Leave all members running. Open these ports between the hosts, and run this again.",
+        "REF-017",
+        members=(member.name,),
+        facts={"peer_urls": urls},
+    )
 
 
 async def is_leader(name: str, context: ClusterContext) -> bool:

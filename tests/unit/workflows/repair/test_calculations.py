@@ -21,7 +21,12 @@ from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.planning.checks.proof import planned_steps
 from etcdpilot.workflows.change import room
-from etcdpilot.workflows.change.peer_reach import PeerEnd, reach_refusal, reply_refusal
+from etcdpilot.workflows.change.peer_reach import (
+    PeerEnd,
+    reach_refusal,
+    reply_refusal,
+    restart_refusal,
+)
 from etcdpilot.workflows.repair.next_step import rejoining_after
 from etcdpilot.workflows.repair.space import sizes_after
 from tests.unit.tables import cases
@@ -91,6 +96,13 @@ def end(name, address, says, *, listens):
 async def test_a_member_rejoins_only_if_it_meets_its_peers(address, outward, inward, is_refused):
     member, peer = end("a", "own", outward, listens=False), end("b", address, inward, listens=True)
     assert bool(await reach_refusal(member, [peer])) == is_refused
+
+
+@pytest.mark.parametrize("outward", [b"", b"SILENT"])
+@pytest.mark.parametrize("inward", [b"", b"REFUSED"])
+async def test_a_member_restarts_only_if_it_can_reconnect_in_one_direction(outward, inward):
+    member, peer = end("a", "own", outward, listens=True), end("b", "peer", inward, listens=True)
+    assert bool(await restart_refusal(member, [peer])) == bool(outward and inward)
 
 
 @pytest.mark.parametrize("announced", ["peer", "localhost"])
