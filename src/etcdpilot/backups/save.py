@@ -25,7 +25,7 @@ from etcdpilot.files.write_behind import WriteBehind
 from etcdpilot.libs.snapshot.arrival import Arrival
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.mvcc import live_count
-from etcdpilot.libs.snapshot.samples import last_puts
+from etcdpilot.libs.snapshot.samples import final_deletion, last_puts
 from etcdpilot.libs.snapshot.trailer import Trailer
 from etcdpilot.libs.snapshot.values import Expected, KeysCompared, Manifest, Verdict
 from etcdpilot.libs.snapshot.verify import verify
@@ -53,6 +53,7 @@ class Saved:
     keys_compared: KeysCompared = KeysCompared.NOT
     copy: str = ""  # its URL in the second store
     last_write: LastWrite | None = None
+    last_deletion: LastWrite | None = None
     lacks: tuple[str, ...] = ()  # the notes and warnings about what is not in it
 
 
@@ -71,7 +72,7 @@ async def save_to_store(
     await store.require_usable()
     with drafts_in(store.drafts(), store.keyring.sealing()) as drafts:
         manifest, verdict = await _take(connection, member, cluster, drafts, clock)
-        last_write = last_write_in(drafts.plain.path)
+        last_write, last_deletion = last_changes_in(drafts.plain.path)
         export = await v2(manifest)
         outdated = await outdated_check if outdated_check else None
         manifest = with_origin(manifest, store.keyring, outdated.cluster_ids if outdated else None)
@@ -87,14 +88,16 @@ async def save_to_store(
         export.warnings,
         verdict.keys_compared,
         last_write=last_write,
+        last_deletion=last_deletion,
     )
 
 
-def last_write_in(snapshot: Path) -> LastWrite | None:
-    """Return None if the file has gone. Storing it then fails, and says why."""
+def last_changes_in(snapshot: Path) -> tuple[LastWrite | None, LastWrite | None]:
+    """Return its last put, and a later deletion. If the file has gone, storing it says why."""
     with suppress(OSError), BoltFile.open(snapshot) as database:
-        return next(map(LastWrite.of, last_puts(database)), None)
-    return None
+        put, deletion = next(iter(last_puts(database)), None), final_deletion(database)
+        return LastWrite.of(put) if put else None, LastWrite.of(deletion) if deletion else None
+    return None, None
 
 
 def unused_name(file: Path) -> Path:
@@ -133,7 +136,7 @@ async def save_to_file(
             )
     with drafts_in(file.absolute().parent, sealing) as drafts:
         manifest, verdict = await _take(connection, member, cluster, drafts, clock)
-        last_write = last_write_in(drafts.plain.path)
+        last_write, last_deletion = last_changes_in(drafts.plain.path)
         export = await v2(manifest)
         manifest, v2_file = drafts.finished(replace(manifest, v2=export.copy), export.content)
         try:
@@ -156,6 +159,7 @@ async def save_to_file(
         export.warnings,
         verdict.keys_compared,
         last_write=last_write,
+        last_deletion=last_deletion,
     )
 
 

@@ -22,6 +22,7 @@ from etcdpilot.libs.salvage.other_buckets import set_progress
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.events import record_name
 from etcdpilot.libs.snapshot.mvcc import read_revisions
+from etcdpilot.libs.snapshot.samples import has_other_change
 from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.libs.wal.frames import CHECKSUM, ENTRY, METADATA, SNAPSHOT, STATE
@@ -233,3 +234,15 @@ def test_a_history_that_is_given_up_is_encrypted_like_the_backups(tmp_path):
             return file.path.read_bytes()
 
     assert asyncio.run(decrypted()) == content
+
+
+@pytest.mark.parametrize(
+    ("keys", "value", "has_forked"), [(5, b"v", False), (5, b"w", True), (2, b"w", False)]
+)
+def test_a_higher_revision_does_not_hide_the_other_writes_of_a_copy(
+    tmp_path, keys, value, has_forked
+):
+    write_database(tmp_path / "copy")
+    write_database(tmp_path / "live", keys, value)
+    with BoltFile.open(tmp_path / "live") as live, BoltFile.open(tmp_path / "copy") as copy:
+        assert has_other_change(live, copy) == has_forked

@@ -33,6 +33,15 @@ def last_puts(database: BoltFile) -> tuple[KeyValue, ...]:
     return tuple(each for each in map(key_value, reversed(puts)) if each.key)
 
 
+def final_deletion(database: BoltFile) -> KeyValue | None:
+    """Return the key and revision of its last change, if that is a deletion."""
+    last = newest_record(database)
+    for name, value in records(database, last - 1):
+        if is_tombstone(name):
+            return replace(key_value(value), mod_revision=last)
+    return None
+
+
 def counterparts_in(
     database: BoltFile, writes: Sequence[KeyValue], *, reads_all: bool
 ) -> list[tuple[KeyValue, KeyValue | None]]:
@@ -67,6 +76,15 @@ def has_last_change(database: BoltFile, other: BoltFile) -> bool | None:
         if is_tombstone(name) and revision > read_revisions(database).compacted:
             return False
     return None
+
+
+def has_other_change(database: BoltFile, other: BoltFile) -> bool:
+    """Tell whether it has given the last revision of `other` to another change."""
+    last, revisions = newest_record(other), read_revisions(database)
+    if not revisions.compacted < last <= revisions.current:
+        return False
+    theirs = {each for each in records(other, last - 1, last) if key_of(each[1])}
+    return not theirs <= set(records(database, last - 1, last))
 
 
 def have_diverged(pairs: Sequence[tuple[KeyValue, KeyValue | None]]) -> bool:

@@ -155,6 +155,7 @@ class BackupMark:
     missed_at: int | None = None  # the revision of the cluster when it was seen without them
     is_accepted: bool = False  # a person goes on without them
     accepted_at: int = 0  # the revision of the cluster then; the consent covers no lower one
+    last_deletion: LastWrite | None = None  # if the backup ends with one
 
     @property
     def is_missed(self) -> bool:

@@ -66,7 +66,7 @@ def judged_by(reach: MemberReach, mark: BackupMark) -> BackupMark:
     """End a loss only if a write is back that was among the lost ones."""
     if mark.missed_at is None:
         return replace(mark, missed_at=reach.revision) if reach.has_writes is False else mark
-    write = mark.last_write
+    write = mark.last_deletion or mark.last_write
     was_lost = write is not None and not write.revision <= mark.missed_at < mark.backup.revision
     return replace(mark, missed_at=None) if reach.has_writes and was_lost else mark
 
@@ -99,10 +99,33 @@ async def reach_of(member: CoreClient, mark: BackupMark) -> MemberReach | None:
             if reach.cluster_id != mark.backup.cluster_id:
                 return reach
             if status.revision >= mark.backup.revision:
-                return reach._replace(has_writes=await has_write(member, mark.last_write, within))
+                return reach._replace(has_writes=await has_changes(member, mark, within))
     except EtcdpilotError:
         return None
     return reach._replace(has_writes=False)
+
+
+async def has_changes(member: CoreClient, mark: BackupMark, within: float) -> bool | None:
+    """Look up the last put of a backup, and a deletion after it. The put alone ends no loss."""
+    has_put = await has_write(member, mark.last_write, within)
+    if has_put is False or mark.last_deletion is None:
+        return has_put
+    is_deleted = await has_deletion(member, mark.last_deletion, within)
+    return has_put if is_deleted is None and mark.missed_at is None else is_deleted
+
+
+async def has_deletion(member: CoreClient, deletion: LastWrite, within: float) -> bool | None:
+    """Return None if this user may not read the key, or a compaction hides when it went."""
+    key = bytes.fromhex(deletion.key)
+    try:
+        before = await member.kv.range(key, revision=deletion.revision - 1, timeout=within)
+        after = await member.kv.range(key, revision=deletion.revision, timeout=within)
+    except Denied:
+        return None
+    except Compacted:
+        now = await member.kv.get(key, timeout=within)
+        return False if now and now.create_revision < deletion.revision else None
+    return bool(before.kvs) and not after.kvs
 
 
 async def has_write(member: CoreClient, write: LastWrite | None, within: float) -> bool | None:

@@ -153,7 +153,8 @@ async def save(
     note_marks(state, compared.marks)
     saved = await save_snapshot(context, place, member, scheduled=scheduled)
     where = str(place.absolute()) if isinstance(place, Path) else saved.where
-    add_mark(state, BackupMark(as_last_backup(saved.manifest, where), saved.last_write, addresses))
+    mark = BackupMark(as_last_backup(saved.manifest, where), saved.last_write, addresses)
+    add_mark(state, replace(mark, last_deletion=saved.last_deletion))
     lacking = (
         f"This backup lacks writes of the earlier one, {each.backup.where}. See {mention('doctor')}."
         for each in compared.missed
