@@ -28,9 +28,9 @@ def only_ssh(lab: Lab, verdict: str = DROP) -> AbstractContextManager[None]:
 
 
 @contextmanager
-def closed_to_all(lab: Lab, *hosts: Host) -> Iterator[None]:
-    """Within the block, no other machine reaches the client port of these hosts."""
-    rule = "type filter hook input priority 0; iifname eth0 tcp dport 2379 drop;"
+def closed_to_all(lab: Lab, *hosts: Host, packets: str = "tcp dport 2379") -> Iterator[None]:
+    """Within the block, these hosts drop such packets from all other machines."""
+    rule = f"type filter hook input priority 0; iifname eth0 {packets} drop;"
     for host in hosts:
         with lab.inside_host(host.name):
             run(["nft", "-f", "-"], stdin=f"table inet site {{\nchain input {{ {rule} }}\n}}\n")

@@ -88,7 +88,7 @@ def assert_whole(site):
 def test_a_harmful_edit_is_taken_back_and_reaches_no_second_member(site):
     files = [each.read(SETTINGS) for each in site.hosts]
     before = processes(site)
-    with pytest.raises(Refused, match="would not start again"):
+    with pytest.raises(Refused, match="may not start again"):
         correct(site, setting({"election-timeout": "1"}))
     with pytest.raises(ClusterFailed, match="exits after its correction"):
         correct(site, setting({"listen-metrics-urls": "http://127.0.0.1:22"}))  # no file shows that

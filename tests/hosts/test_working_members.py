@@ -57,3 +57,16 @@ def test_an_edit_by_hand_under_a_member_of_a_cluster_file(three_hosts, tmp_path)
     site.run("status")
     site.apply()
     assert diagnosed(site)[0] == ("healthy", "yes", "yes")
+
+
+def test_repair_restarts_no_member_that_could_not_reconnect(three_hosts, tmp_path):
+    site = Broken(three_hosts, tmp_path, USUAL)
+    first = site.hosts[0]
+    process = first.show("etcd", "MainPID")
+    with closed_to_all(site.lab, *site.hosts, packets="tcp dport 2380 tcp flags == syn"):
+        assert diagnosed(site, *selecting(site.hosts))[0] == ("unhealthy", "yes", "not-checked")
+        first.run(f"echo ETCD_FORCE_NEW_CLUSTER=true >>{SETTINGS}")
+        assert "would not reach its peers" in site.repair(code=None)
+    assert first.show("etcd", "MainPID") == process
+    site.repair()
+    site.assert_whole(adopted=False)

@@ -1,5 +1,8 @@
 """A cluster that is behind its own backup stays unhealthy until a person decides."""
 
+import os
+import re
+
 import pytest
 
 from lab.generators.simulate import actions, copy_faults
@@ -65,3 +68,24 @@ def test_a_loss_blocks_no_repair_and_ends_with_a_restore(begin):
     assert len(user.world.processes) == 3
     assert user.type(f"restore {name}").code == 0
     assert user.type("doctor").code == 0
+
+
+@pytest.mark.parametrize("is_compacted", [False, long_case(True)])
+def test_deletions_that_were_undone_are_lost_writes(begin, is_compacted):
+    user = begin(tls="off")
+    copy_faults.happen(user, "only deletes", 0)
+    copy_faults.happen(user, "image", 0)
+    write(user, 1)
+    assert user.type("backup save").code == user.type("doctor").code == 0
+    user.world.next_writes = []
+    reset_disks(user)
+    write(user, 20)
+    if is_compacted:
+        copy_faults.happen(user, "compact", 0)
+    assert "BAK-016" in user.type("doctor").text
+
+
+def test_a_backup_that_was_cut_short_is_reported(begin):
+    user = begin(tls="off")
+    os.truncate(re.search(r"file://(\S+)", user.type("backup save").text)[1], 100)
+    assert "BAK-011" in user.type("doctor").text

@@ -50,6 +50,14 @@ def with_files(evidence: ClusterEvidence) -> dict[str, Mapping[str, str]]:
     return running | written
 
 
+def options_in_effect(name: str, evidence: ClusterEvidence) -> Mapping[str, str]:
+    """Return the options of this member's process. Files that have changed since do not count."""
+    for member in evidence.installed:
+        if member.name == name and member.has_untried_files and not member.engine:
+            return member.seen.running or options_of(evidence).get(name, {})
+    return with_files(evidence).get(name, {})
+
+
 def shared_options(evidence: ClusterEvidence) -> tuple[tuple[str, str], ...]:
     """List the timers and limits that a new member needs to behave like the others."""
     plain = {x: y for each in with_files(evidence).values() for x, y in each.items() if y.isalnum()}
@@ -67,10 +75,11 @@ def is_off(options: Mapping[str, str], name: str) -> bool:
 def force_new_cluster(evidence: ClusterEvidence) -> Iterator[Finding]:
     for name, options in with_files(evidence).items():
         if is_on(options, "force-new-cluster"):
+            has_run = is_on(options_in_effect(name, evidence), "force-new-cluster")
             yield Finding.critical(
                 "CLU-014",
                 name,
-                "The member was started with `--force-new-cluster`.",
+                f"The member {'was started' if has_run else 'is configured'} with `--force-new-cluster`.",
                 "At its next restart it removes all other members, and goes on alone.",
                 restart_with({"force-new-cluster": None}, evidence, name)
                 or "Do not restart it before the option is gone. " + REMOVE,

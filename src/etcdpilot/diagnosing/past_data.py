@@ -101,9 +101,11 @@ def abandoned_copies(evidence: ClusterEvidence) -> list[tuple[DataStart, NearbyC
     leave another WAL. etcd deletes the first WAL file in time, so a noted copy needs no new proof.
     """
     past = evidence.past
-    if past is None or any(each.is_accepted or each.restored_at for each in past.starts):
+    if past is None or any(each.is_accepted for each in past.starts):
         return []
     pairs = [(start, each) for start in past.starts for each in start.copies]
+    if any(each.restored_at for each in past.starts):
+        return [(x, y) for x, y in pairs if x.restored_at and is_left_behind(y, x, past, evidence)]
     older = [(x, y) for x, y in pairs if is_older(y, x, evidence) and not is_given_up(y, x, past)]
     holders = len({start.member for start, _ in older})
     return [
@@ -117,7 +119,7 @@ def is_left_behind(
     nearby: NearbyCopy, start: DataStart, past: PastData, evidence: ClusterEvidence
 ) -> bool:
     """Tell whether the cluster runs on an earlier copy of this data, as after a failed move."""
-    if nearby.has_same_origin and start.key_of(nearby) in past.noted:
+    if nearby.has_other_writes or (nearby.has_same_origin and start.key_of(nearby) in past.noted):
         return True
     return nearby.is_ahead and (nearby.copy.revision or 0) > present_revision(evidence)
 
@@ -169,6 +171,9 @@ def started_empty(evidence: ClusterEvidence) -> Iterator[Finding]:
     if best.has_same_origin:
         what = f"The cluster has started from an earlier copy of its data. {copy.name} {has}."
         why = f"Clients do not get the later writes. It is now at revision {present_revision(evidence)}."
+    if best.has_other_writes:
+        what = f"The cluster lacks writes of another copy of its data. {copy.name} {has}."
+        why = "It has other writes at that revision. It has started from an earlier copy, or a trial has run on that one."
     remedy = Remedy(way_back_to(best, evidence), ACCEPT)
     names = tuple(each.copy.name for _, each in pairs)
     yield Finding(STARTED_EMPTY, Severity.ERROR, CLUSTER, what, why, remedy, details=names)
@@ -181,7 +186,7 @@ def way_back_to(nearby: NearbyCopy, evidence: ClusterEvidence) -> Remedy:
         return Remedy(comparing(name), GO_BACK, Command("restore {}", name))
     if nearby.is_on_other_volume:
         return Remedy(
-            "A mount, or the name of a volume or project, may have changed. If that was a mistake, "
+            "`data-dir`, a mount, or the name of a volume or project, may have changed. If that was a mistake, "
             "change it back. First save what was written since:",
             Command("backup save since.db"),
         )
@@ -243,7 +248,7 @@ def answer_without_loss(past: PastData, evidence: ClusterEvidence) -> HealthAnsw
     if failed := next((each for each in past.starts if each.problem), None):
         return HealthAnswer.in_doubt(f"the search beside {failed.member} failed: {failed.problem}")
     if unowned := [each.of_unknown_owner for each in past.starts if each.of_unknown_owner]:
-        return HealthAnswer.not_checked(f"no container uses {min(unowned)}, which may be its data")
+        return HealthAnswer.not_checked(f"no etcd uses {min(unowned)}, which may be its data")
     proofs = []
     if reached := [x.backup.revision for x in past.backups.marks if x.missed_at is None]:
         if past.backups.is_by_revision:

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, quorum_of
-from etcdpilot.diagnosing.options import with_files
+from etcdpilot.diagnosing.options import options_in_effect
 from etcdpilot.diagnosing.start_faults import entries_of, failed_members
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.advice import REPAIR_ON_HOSTS, Act, Advice, Command, Remedy, instruct
@@ -26,7 +26,7 @@ def real_peer_url(member: MemberEvidence, evidence: ClusterEvidence) -> MemberUr
     is_embedded = isinstance(evidence.manager, Embedded)  # its options are those of its last start
     if member.entry is None or not (member.answers or (is_embedded and quorum_of(evidence).holds)):
         return None
-    listed, options = member.entry.peer_urls, with_files(evidence).get(member.name, {})
+    listed, options = member.entry.peer_urls, options_in_effect(member.name, evidence)
     other = other_peer_url(listed, options, member.entry.client_urls)
     if other is None or options_contradict(listed, options, other):
         return other

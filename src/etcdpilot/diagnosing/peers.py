@@ -13,7 +13,7 @@ from etcdpilot.diagnosing.cluster_state import (
     standing,
 )
 from etcdpilot.diagnosing.option_edits import restart_with
-from etcdpilot.diagnosing.options import options_of, with_files
+from etcdpilot.diagnosing.options import options_in_effect, options_of, with_files
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import is_address
@@ -86,7 +86,7 @@ def switched_members(evidence: ClusterEvidence) -> Iterator[tuple[str, str]]:
 
 
 def listening_with(scheme: str, name: str, evidence: ClusterEvidence) -> Remedy:
-    urls = with_files(evidence).get(name, {}).get("listen-peer-urls", "")
+    urls = options_in_effect(name, evidence).get("listen-peer-urls", "")
     changes = {"listen-peer-urls": re.sub("https?://", f"{scheme}://", urls)}
     return restart_with(changes, evidence, name) if urls else Remedy()
 

@@ -49,7 +49,8 @@ def subjects(finding: Finding) -> list[str]:
 
 def waiting_for(rule: str, findings: Sequence[Finding]) -> dict[str, Advice]:
     """Return what to do first for each member with that finding. `repair` may not have shown it."""
-    names = (name for each in findings if each.rule == rule for name in subjects(each))
+    errors = (each for each in findings if each.rule == rule and each.severity.is_bad)
+    names = (name for each in errors for name in subjects(each))
     return dict.fromkeys(names, f"First follow the finding {rule} of: " + Command("doctor"))
 
 

@@ -129,7 +129,7 @@ def restore_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
         return no("there is no verified backup", "BAK-001")
     if any(newest.where.startswith(each) for each in backups.missing_stores):
         return no("the store of the newest backup is missing", "BAK-019")
-    if any(newest.name in where for where, _ in backups.damage):
+    if any(newest.name in where or newest.where == where for where, _ in backups.damage):
         return no("a copy of the newest backup is damaged or missing", "BAK-011")
     age = roughly(backups.age)
     if backups.overdue:

@@ -138,6 +138,8 @@ def restart_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
     errors = (x for x in findings if x.severity.is_bad and x.where != ISSUED)
     if fault := next((x for x in errors if x.rule.startswith(OF_FILES)), None):
         return HealthAnswer.not_checked(f"first correct {fault.rule}")
+    if apart := next((x for x in findings if x.isolates and x.severity.is_bad), None):
+        return HealthAnswer.not_checked(f"first correct {apart.rule}")
     return weakest({x.name: next_start_of(x, evidence) for x in evidence.members if x.is_voter})
 
 
@@ -204,7 +206,15 @@ def compared_start(member: InstalledMember, start: NextStart) -> HealthAnswer:
             return HealthAnswer.not_checked("Compose does not confirm that `up` changes nothing")
     elif start.has_changed_files and member.seen.running != member.options:
         return HealthAnswer.not_checked("the files have changed, and no start has tried them")
-    if not (start.is_enabled or engine):
+    if start.changed_launcher:
+        return HealthAnswer.not_checked(
+            f"{start.changed_launcher} has changed, and no start has tried it"
+        )
+    if engine and not (engine.systemd_unit or engine.starts_at_boot):
+        return HealthAnswer.not_checked(
+            f"no restart policy or unit is known to start {engine.unit} at boot"
+        )
+    if not start.is_enabled:
         return HealthAnswer.not_checked(f"{member.log.unit} is not enabled for the next boot")
     place = "a volume" if engine or member.is_static_pod else "disk"
     return HealthAnswer.yes(f"the data is on {place}, and etcd runs as its files say")

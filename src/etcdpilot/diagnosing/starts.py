@@ -125,6 +125,11 @@ def severity_of(member: FailedMember, evidence: ClusterEvidence) -> Severity:
     return Severity.ERROR if member.is_supported and has_margin else Severity.CRITICAL
 
 
+def is_out_of_sight(member: FailedMember, evidence: ClusterEvidence) -> bool:
+    """Tell whether it has served, and only our own handshakes are known to fail."""
+    return member.log.has_served and {x.signs.refuses_tls for x in evidence.members} == {True}
+
+
 def finding(
     member: FailedMember, crash: Crash, failed: tuple[FailedMember, ...], evidence: ClusterEvidence
 ) -> Finding:
@@ -133,6 +138,8 @@ def finding(
         if member.seen.runs is not False and not member.log.crash
         else "does not start"
     )
+    if member.seen.runs and not member.log.crash and is_out_of_sight(member, evidence):
+        state = "runs, and may still serve, but has a fault"
     if member.works:
         state = "works alone" if crash.fault is StartFault.OTHER_CLUSTER else "runs with a fault"
     if member.failure and (member.loop or member.works) and not member.seen.unmounted:

@@ -105,6 +105,10 @@ STALE = beside(
 LOSSES = {
     "more was written since than the copy has": past(),
     "the copy has lost its first WAL file": past(beside(origin=None)),
+    "it was restored before that": past(replace(STALE, origin=None, restored_at=THEN - 100)),
+    "it has other writes at that revision": past(
+        beside(origin=ORIGIN, has_same_origin=True, has_other_writes=True)
+    ),
     "it runs on an earlier copy": past(STALE),
     "it has passed that revision since": past(SAME, noted=(SAME.key_of(OLD),)),
     "we have set it aside": past(beside(is_ours=True), built_at=THEN - 9001),

@@ -18,7 +18,7 @@ from etcdpilot.model.reports.client_paths import ClientAdmission
 from etcdpilot.model.reports.evidence import NOT_ASKED, EditedStart
 from etcdpilot.model.reports.pods import Unreadiness
 from etcdpilot.model.reports.port_access import PortAccess, PortReach
-from etcdpilot.model.spec.containers import Engine
+from etcdpilot.model.spec.containers import ContainerPath, Engine, Storage
 from etcdpilot.model.spec.managers import MANIFEST
 from etcdpilot.model.state.installed import HostView, NextStart
 from etcdpilot.observing.installed.containers import parse_check
@@ -112,6 +112,11 @@ def test_an_edit_is_an_error_only_if_etcd_would_exit(tmp_path, changes, layout, 
         (None, ("not-checked",)),
         (NextStart(is_enabled=False), ("not-checked",)),
         (NextStart(missing=("/usr/bin/etcd",)), ("no", "CLU-081")),
+        (NextStart(unmet=("/usr/bin/etcd is not executable.",)), ("no", "CLU-081")),
+        (replace(CHANGED, changed_launcher="/opt/start.sh"), ("not-checked",)),
+        (replace(CHANGED, other_wal="/srv/wal"), ("no", "DATA-023")),
+        (NextStart(fleeting_wal="in memory (tmpfs)"), ("no", "DATA-023")),
+        (NextStart(manual_mount="/var/lib/etcd"), ("no",)),
         (NextStart(is_masked=True), ("no", "CLU-081")),
         (NextStart(has_other_binary=True), ("not-checked",)),
         (NextStart(fleeting="below /tmp"), ("no", "DATA-023")),
@@ -172,3 +177,42 @@ def test_a_static_pod_outside_its_volumes_gets_the_restored_data_mounted(tmp_pat
     first, *_ = diagnose(cluster_evidence(installed=(second,)))
     assert (first.rule, first.remedy.commands[0].verb) == ("DATA-023", "backup save")
     assert host_mounts(first.remedy.edits[0].after) == {restored: restored}
+
+
+VOLUME = ContainerPath(DATA, DATA, Storage.VOLUME, f"{DATA}:{DATA}")
+OF_UNIT = Engine("store", folders=(VOLUME,), systemd_unit="etcd.service", unit_file="/bin/etcd")
+
+
+@pytest.mark.parametrize(
+    ("engine", "expected"),
+    [
+        (replace(OF_UNIT, unit_sources=frozenset({DATA}), starts_at_boot=False), ("yes",)),
+        (replace(OF_UNIT, unit_sources=frozenset({"/data/etcd"})), ("no", "DATA-023")),
+        (Engine("store", folders=(VOLUME,), starts_at_boot=False), ("not-checked",)),
+    ],
+)
+def test_a_container_must_start_at_boot_and_with_its_volume(tmp_path, engine, expected):
+    first, second, third = with_second(tmp_path).installed
+    evidence = cluster_evidence(installed=(first, replace(second, manager=engine), third))
+    assert judged(evidence, restart_answer) == expected
+
+
+@pytest.mark.parametrize(
+    "engine", [Engine("store", service="etcd"), replace(OF_UNIT, unit_image="etcd:v3.7.3")]
+)
+def test_advice_to_recreate_a_container_names_the_image_that_runs(engine):
+    assert "etcd:v3.5.30" in str(replace(engine, image="etcd:v3.5.30").with_changes)
+
+
+@pytest.mark.parametrize("has_proxy", [True, False])
+def test_a_loopback_listener_behind_a_proxy_is_no_mistake(tmp_path, has_proxy):
+    local = {"listen-client-urls": "https://127.0.0.1:2379"}
+    second = member(tmp_path, 2, local, running=sound(2) | local, has_proxy=has_proxy)
+    findings = diagnose(cluster_evidence(installed=(second,)))
+    assert any(each.severity.is_bad for each in findings) != has_proxy
+
+
+def test_a_pending_peer_url_is_not_taken_for_the_one_in_use(tmp_path):
+    moved = {name: value.replace(":2380", ":7001") for name, value in sound(2).items()}
+    findings = {each.rule: each for each in diagnose(with_second(tmp_path, moved))}
+    assert "CLU-028" not in findings and "member list" in str(findings["CLU-071"].remedy)

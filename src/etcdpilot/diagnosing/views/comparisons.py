@@ -8,10 +8,12 @@ from etcdpilot.diagnosing.option_edits import target_of
 from etcdpilot.diagnosing.options import is_on
 from etcdpilot.diagnosing.views.member import MemberViews, Mistake
 from etcdpilot.model.addresses import MemberUrl
+from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.edits import SwapEdit
 from etcdpilot.model.etcd.etcd_option_table import OptionKind
 from etcdpilot.model.etcd.etcd_options import BY_NAME
 from etcdpilot.model.etcd.peer_urls import urls_in
+from etcdpilot.model.reports.port_access import PortReach
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import listed
 from etcdpilot.rendering.process_options import options_that_differ
@@ -67,10 +69,22 @@ def wrong_urls(member: MemberViews) -> Iterator[Mistake]:
     is_suspect |= not own and any(url.host in theirs for url in advertised)
     if member.installed.engine and member.client_url.is_loopback:
         return  # that leads no client into a container
+    if own and is_local[1] and is_behind_proxy(member):
+        return
     if (is_half_local or is_suspect) and not (
         is_balanced and not own and advertised and not member.crash
     ):
         yield from other_than(member.client_url, member, *CLIENT_URLS)
+
+
+def is_behind_proxy(member: MemberViews) -> bool:
+    """Tell whether something answers at the advertised URL of a member that listens on loopback."""
+    listeners = (member.seen.running or {}).get("listen-client-urls")
+    is_pending = member.installed.has_untried_files and listeners != member.value(CLIENT_URLS[1])
+    if is_pending or member.installed.engine or not member.state.answers:
+        return False  # the port of an engine accepts connections, also if it leads nowhere
+    ports = (each for each in member.evidence.client_ports if each.member == member.name)
+    return member.seen.has_proxy or any(each.reach is PortReach.OPEN for each in ports)
 
 
 def lost_address(member: MemberViews) -> Iterator[Mistake]:
@@ -191,4 +205,14 @@ def not_in_force(member: MemberViews) -> Iterator[Mistake]:
         what = f"The member runs with other values than its files have: {listed(names)}."
         why = "The files take effect at its next start, also at one that nobody has planned."
         is_cause = member.fails and any(name.endswith(("-urls", "-file")) for name in changed)
-        yield Mistake(NOT_IN_FORCE, what, why, is_cause=is_cause)
+        yield Mistake(NOT_IN_FORCE, what, why, is_cause=is_cause, todo=leaving_its_url(member))
+
+
+def leaving_its_url(member: MemberViews) -> Advice:
+    """Warn of a restart after which its peers would call it in vain."""
+    urls = urls_in(*member.entry.peer_urls) if member.entry and member.state.works else ()
+    listeners = member.urls("listen-peer-urls")
+    if not urls or any(member.leads_to(url, each) for url in urls for each in listeners):
+        return ""
+    risk = f"It would no longer listen at {urls[0]}, where its peers call it."
+    return f"{risk} After each restart, correct the member list: " + Command("repair")

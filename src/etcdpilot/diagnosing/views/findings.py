@@ -137,7 +137,8 @@ def with_restart_risks(found: list[Finding], evidence: ClusterEvidence) -> list[
 
 def after_risk(risk: Finding, finding: Finding) -> Finding:
     is_about_options = finding.rule.startswith(("CLU-070", comparisons.NOT_IN_FORCE, "LINT-"))
-    if finding.where == risk.where and is_about_options and not finding.severity.is_bad:
+    is_lesser = risk.severity.is_bad and not finding.severity.is_bad
+    if finding.where == risk.where and is_about_options and is_lesser:
         return waiting_for(risk, finding)
     return finding
 

@@ -14,7 +14,7 @@ from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.sentences import clean, listed
 from etcdpilot.model.spec.managers import Kubeadm
-from etcdpilot.model.state.installed import InstalledMember
+from etcdpilot.model.state.installed import InstalledMember, NextStart
 
 SAVE = Remedy("Leave it running, and first save what it serves:", Command("backup save etcd.db"))
 
@@ -60,7 +60,9 @@ def risks_on_host(member: InstalledMember) -> Iterator[Finding]:
     yield from outside_volumes(member, start.other_data)
     if start.has_changed_files:
         yield from other_data_directory(member, start.other_data)
+        yield from other_wal_directory(member, start)
         yield from dropped_volume(member)
+        yield from other_source_in_unit(member)
         yield from other_path_in_container(member)
     if start.is_masked:
         what = f"The member still runs, but {member.log.unit} is masked."
@@ -68,17 +70,59 @@ def risks_on_host(member: InstalledMember) -> Iterator[Finding]:
             "Unless that is meant:", Command.shell("systemctl unmask {}", member.log.unit)
         )
         yield restart_error(WOULD_FAIL, member.name, what, "systemd would not start it.", remedy)
-    if start.fleeting:
-        what = f"Its data directory {member.data} is {start.fleeting}."
-        task = "Then, one member at a time: stop it, copy its data to a directory on a disk, and start it with that."
-        remedy = Remedy(SAVE, instruct(task, Act.COPY, Act.RESTART))
-        yield restart_error(LOSES_DATA, member.name, what, "A reboot deletes the data.", remedy)
+    yield from fleeting_storage(member, start)
+    if start.unmet:
+        what = " ".join(("Its next start would fail.", *start.unmet))
+        remedy = Remedy("Leave it running. Correct that on its host, or in its files.")
+        yield restart_error(WOULD_FAIL, member.name, what, "", remedy)
     if start.missing:
         what = f"Its next start would fail for lack of {listed(start.missing)}."
         naming = (x.path for x in member.files if any(path in x.text for path in start.missing))
         place = listed(tuple(naming) or (member.where,))
         remedy = Remedy(f"Leave it running. Put that back, or correct the path in {place}.")
         yield restart_error(WOULD_FAIL, member.name, what, "It still runs without that.", remedy)
+
+
+def fleeting_storage(member: InstalledMember, start: NextStart) -> Iterator[Finding]:
+    """Report data that would be gone after a reboot."""
+    if start.fleeting or start.fleeting_wal:
+        part, path = ("data", member.data) if start.fleeting else ("WAL", member.wal)
+        what = f"Its {part} directory {path} is {start.fleeting or start.fleeting_wal}."
+        task = f"Then, one member at a time: stop it, copy its {part} to a directory on a disk, and start it with that."
+        remedy = Remedy(SAVE, instruct(task, Act.COPY, Act.RESTART))
+        yield restart_error(LOSES_DATA, member.name, what, f"A reboot deletes the {part}.", remedy)
+    elif start.manual_mount:
+        what = f"It has data on {start.manual_mount}, which was mounted after the boot, and is in no fstab or mount unit."
+        why = "Unless something else mounts it first, the member starts without that data after a reboot."
+        remedy = Remedy(
+            "Add it to /etc/fstab. To see its source:",
+            Command.shell("findmnt {}", start.manual_mount),
+        )
+        finding = restart_error(LOSES_DATA, member.name, what, why, remedy)
+        yield replace(finding, severity=Severity.WARNING)
+
+
+def other_wal_directory(member: InstalledMember, start: NextStart) -> Iterator[Finding]:
+    is_known = not (member.seen.container or member.has_unknown_options)
+    if start.other_wal and start.uses_its_data and is_known:
+        what = f"It has its WAL in {start.other_wal}, but by its files, `wal-dir` is {member.wal or 'not set'}."
+        why = "At its next start, it would be without its log. It then exits, or applies no writes."
+        is_default = start.other_wal == posixpath.join(member.data, "member/wal")
+        right = None if is_default else start.other_wal
+        change = change_options(member, {"wal-dir": right}, is_guess=True)
+        remedy = Remedy("Unless you are just moving its WAL:", change, reloading(member))
+        yield restart_error(LOSES_DATA, member.name, what, why, remedy)
+
+
+def other_source_in_unit(member: InstalledMember) -> Iterator[Finding]:
+    """Report a unit whose next container would not get the volume that has the data."""
+    if (engine := member.engine) and engine.dropped_mount:
+        what = (
+            f"It has its data on {engine.dropped_mount}, which {engine.unit_file} no longer mounts."
+        )
+        why = "Its unit creates a new container at each start, which would be without that data."
+        task = "Unless you are just moving its data, put that mount back."
+        yield restart_error(LOSES_DATA, member.name, what, why, Remedy(task, reloading(member)))
 
 
 def other_data_directory(member: InstalledMember, in_use: str) -> Iterator[Finding]:

@@ -23,7 +23,7 @@ START_CODES: dict[str, Explanation] = {
     ),
     "CLU-081": Explanation(
         "The next start of a working member would fail",
-        "Since it started, its files have got a mistake at which etcd exits, or a file or Secret that it needs has gone.",
+        "Since it started, its files have got a mistake at which etcd exits, or something that it needs has gone.",
         "The member stays down after the next crash, reboot or upgrade.",
         "Leave it running, and correct what the finding names.",
     ),

@@ -21,9 +21,10 @@ class NearbyCopy:
     written: int  # when its files were last changed, in seconds since 1970
     members: tuple[tuple[int, str], ...] = ()  # ID and name
     is_ours: bool = False  # etcdpilot has set it aside
-    is_on_other_volume: bool = False  # which no container uses
+    is_on_other_volume: bool = False  # or elsewhere, out of reach of the search for kept copies
     has_same_origin: bool = False  # one of the two was copied from the other
     is_ahead: bool = False  # of the files in use, with the same origin
+    has_other_writes: bool = False  # than those have at the same revision
 
 
 @dataclass(frozen=True, slots=True)

@@ -80,6 +80,9 @@ class Engine(Manager):
     systemd_unit: str = ""  # that starts it
     unit_file: str = ""  # if that creates it at each start: the unit's own, or its quadlet
     env_files: tuple[str, ...] = ()  # which that file names
+    unit_sources: frozenset[str] | None = None  # of the volumes in that file, if all are known
+    unit_image: str = ""  # in that file
+    starts_at_boot: bool = True  # by its restart policy
     image: str = ""
     image_id: str = ""
     is_tag_moved: bool = False  # `image` names another one now, as after a pull of `latest`
@@ -100,6 +103,24 @@ class Engine(Manager):
     @property
     def repository(self) -> str:
         return re.sub(r"(:[\w.-]+)?(@.*)?$", "", self.image)
+
+    @property
+    def dropped_mount(self) -> str:
+        """Return a mount of its data whose source the next container of its unit would lack."""
+        if self.unit_sources is None or self.unkept:
+            return ""
+        mounts = (each.mount for each in self.folders)
+        return next((x for x in mounts if x.rpartition(":")[0] not in self.unit_sources), "")
+
+    @property
+    def has_pending_image(self) -> bool:
+        """Tell whether its unit names another tag now. Engines complete the rest of a name."""
+        tags = re.findall(r":([\w.-]+)$", f"{self.image}\n{self.unit_image}", re.MULTILINE)
+        return len(set(tags)) > 1
+
+    @property
+    def same_image(self) -> str:
+        return f"Unless you mean to change its release, its image must be {self.image}: another may refuse its options or data."
 
     def inside(self, on_host: str) -> str:
         """Return the path at which it sees one of the host, or an empty text."""
@@ -165,7 +186,10 @@ class Engine(Manager):
                 "systemctl daemon-reload && systemctl restart {}", self.systemd_unit
             ).doing(Act.RESTART)
             files = " or ".join((self.unit_file, *self.env_files))
-            return Remedy(f"Make any change in {files}, and run:", self.on_its_image(restart))
+            pending = self.same_image if self.has_pending_image else ""
+            return Remedy(
+                pending, f"Make any change in {files}, and run:", self.on_its_image(restart)
+            )
         image = f"Keep its image {self.image_id}: the tag has moved." if self.is_tag_moved else ""
         if not self.service:
             return Remedy(
@@ -180,6 +204,7 @@ class Engine(Manager):
         mounts = " and ".join(dict.fromkeys(x.mount for x in self.folders)) or "its volume"
         risk = f"A new container for {self.unit} starts empty without {mounts} and the same `data-dir`."
         return Remedy(
+            self.same_image if self.image else "",
             instruct(
                 f"{risk} Compose has not confirmed them. Set the variables that it was started with. Only if "
                 f"this shows both, run it with `up -d --no-deps {self.service}` in place of `config`:",

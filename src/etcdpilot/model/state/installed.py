@@ -121,6 +121,11 @@ class NextStart:
     is_enabled: bool = True  # False: it has a unit that no other wants
     is_masked: bool = False
     has_other_binary: bool = False  # than the one that runs
+    unmet: tuple[str, ...] = ()  # a sentence for each other thing that it needs, and lacks
+    changed_launcher: str = ""  # a unit or script among the changed files
+    other_wal: str = ""  # the directory that it uses in place of that of its files
+    fleeting_wal: str = ""  # like `fleeting`, for a separate WAL
+    manual_mount: str = ""  # that has its data or WAL, and was made after the boot without a unit
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,7 +143,9 @@ class HostView:
     resolved: Mapping[str, str] = field(default_factory=dict)  # what `getent` says of other names
     container: Engine | None = None  # that its unit has created
     unused_data: tuple[str, ...] = ()  # of no container, in its mounts or beside them
+    distant_data: tuple[str, ...] = ()  # of no etcd, at the usual path, while it has another
     next_start: NextStart | None = None  # only if one process ran throughout the look
+    has_proxy: bool = False  # it listens on loopback, and yet its host reaches its advertised URL
     has_failed: bool = False  # the host did not answer
     image_tags: tuple[str, ...] = ()  # of its repository, on its host
     keys_inside: int | None = None  # that it serves on the loopback address of its container

@@ -34,6 +34,18 @@ class ContainerUnit(NamedTuple):
     def container(self) -> str:
         return known("".join(self.options["--name"][-1:]) if self.file else self.arguments[0])
 
+    @property
+    def sources(self) -> frozenset[str] | None:
+        """Return the paths and volumes that it mounts, or None unless its text shows them all."""
+        has_others = self.options["--mount"] or self.options["--volumes-from"]
+        is_misread = any(each.startswith(("-v", "--volume")) for each in self.arguments)
+        if not self.file or has_others or is_misread or UNKNOWN in "".join(self.launch.words):
+            return None
+        sources = [each.partition(":")[0] for each in self.options["--volume"]]
+        if any("%" in each or each.startswith(".") for each in sources):
+            return None
+        return frozenset(map(posixpath.normpath, sources))
+
     def may_leave(self, container: Mapping[str, Any]) -> bool:
         """Tell whether a stop of the unit leaves a container with these volumes behind."""
         volumes, binds = self.options["--volume"], container["HostConfig"].get("Binds") or ()

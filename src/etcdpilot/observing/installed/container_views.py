@@ -69,6 +69,7 @@ async def with_inner_view(
         host.free_bytes,
         addresses=engine.aliases,
         data_folders=host.data_folders & {member.data},
+        distant_data=host.distant_data,
         log_files=host.log_files,
         next_start=host.next_start,
         unused_data=tuple(sorted(set(said["data"]) - set(member.data_on_host))),

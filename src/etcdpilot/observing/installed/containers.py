@@ -39,7 +39,7 @@ from etcdpilot.observing.installed.container_units import (
     container_units,
     planned_container,
 )
-from etcdpilot.observing.installed.launches import OF_CLIENTS
+from etcdpilot.observing.installed.launches import OF_CLIENTS, known
 from etcdpilot.observing.installed.machine_files import start_file, text_or_nothing
 from etcdpilot.rendering.process_options import (
     configured_options,
@@ -317,6 +317,7 @@ def engine_of(container: Inspected, program: str) -> Engine:
     bindings = host.get("PortBindings") or {}
     ports = (x["HostPort"] for each in bindings.values() for x in each or ())
     targets = (each.partition("/")[0] for each in bindings)
+    policy = (host.get("RestartPolicy") or {}).get("Name")
     is_on_host = host["NetworkMode"] == "host"
     return Engine(
         name,
@@ -331,6 +332,7 @@ def engine_of(container: Inspected, program: str) -> Engine:
         user=config.get("User", "").partition(":")[0],
         image_id=container.get("Image", "").removeprefix("sha256:")[:12],
         is_up=is_up(container),
+        starts_at_boot=program == "docker" and policy in ("always", "unless-stopped"),
         pid=container["State"].get("Pid", 0),
         check=parse_check(container["State"]),
         has_run=not container["State"].get("StartedAt", "").startswith("0001"),
@@ -380,6 +382,8 @@ def with_creator(
             engine,
             systemd_unit=name,
             unit_file=unit.file,
+            unit_sources=unit.sources,
+            unit_image=known(unit.arguments[0]) if unit.file else "",
             env_files=tuple(unit.options["--env-file"]),
         )
         if unit.file:

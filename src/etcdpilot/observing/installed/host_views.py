@@ -1,5 +1,6 @@
 """Asks the host of an installed member what its files cannot tell. Changes nothing."""
 
+import posixpath
 import re
 from collections.abc import Sequence
 from contextlib import suppress
@@ -9,7 +10,7 @@ from itertools import product
 from etcdpilot.hosts.failed_start_scripts import TLS_FILES
 from etcdpilot.hosts.same_process import SAME_PROCESS
 from etcdpilot.hosts.script_output import UNLESS_KILLED, complete_answers
-from etcdpilot.model.addresses import is_address
+from etcdpilot.model.addresses import is_address, is_own_machine
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.state.installed import HostView, InstalledMember
@@ -17,21 +18,22 @@ from etcdpilot.observing.installed.container_views import with_container, with_i
 from etcdpilot.observing.installed.etcd_processes import is_etcd
 from etcdpilot.observing.installed.next_starts import (
     COMPARE_START,
-    parse_next_start,
+    next_start_from,
     start_arguments,
 )
 from etcdpilot.rendering.process_options import environment_options, flag_options
 
 ENDINGS = (".crt", ".key", ".pem", "-key.pem")
-# Prints pairs of a word and a value. $1 data, $2 working directory, $3 unit, $4 process, four
+# Prints pairs of a word and a value. $1 data, $2 working directory, $3 unit, $4 process, five
 # `start_arguments`; then host names.
 SCRIPT = r"""
 say() { printf '%s\0' "$@"; }
-data=$1 directory=$2 unit=$3 pid=$4 files=$5 needed=$6 inside=$7 flag=$8
-shift 8
+data=$1 directory=$2 unit=$3 pid=$4 files=$5 needed=$6 inside=$7 flag=$8 wal=$9
+shift 9
 disk=$(stat -f -c '%a*%S %T' -- "$data") && say free "$((${disk%% *}))" filesystem "${disk#* }"
 for each in "$data"/member/wal/*.wal "$data"/member/snap/*.snap; do [ -e "$each" ] && say log 1; done
-say addresses "$(hostname -I)"
+addresses=$(hostname -I)
+say addresses "$addresses"
 for each in "$data" "$data"/* "${data%/*}" "${data%/*}"/*etcd* "${directory%/}"/*.etcd /var/lib/etcd /var/lib/etcd/*; do
     [ "$each" -ef "$data" ] && each=$data
     [ -d "$each/member/wal" ] && say data "$each"
@@ -79,17 +81,41 @@ async def with_host_view(member: InstalledMember) -> InstalledMember:
         addresses=frozenset(" ".join(said["addresses"]).split()),
         unresolved=frozenset(said["unresolved"]),
         data_folders=frozenset(said["data"]),
+        distant_data=distant_data(member, said["data"]),
         resolved=dict(zip(said["name"], said["answer"], strict=True)),
         log_files=len(said["log"]),
         running=options if is_comparable and said["same"] else None,
         container=member.seen.container,
-        next_start=parse_next_start(said, member),
+        next_start=await next_start_from(said, member),
     )
     if member.engine:
         with suppress(HostFailed):
             return await with_inner_view(member, member.engine, view)
         return unseen(member)
-    return replace(member, seen=view)
+    try:
+        return replace(member, seen=replace(view, has_proxy=await has_proxy(member)))
+    except (HostFailed, TimeoutError):
+        return replace(member, seen=view)
+
+
+async def has_proxy(member: InstalledMember) -> bool:
+    """Try the advertised URL from the host of a member that listens only on loopback."""
+    listeners = urls_in(*member.urls_or_default("listen-client-urls"))
+    advertised = urls_in(*member.urls("advertise-client-urls"))
+    outer = [x for x in advertised if is_address(x.host) and not is_own_machine(x.host)]
+    if not (member.process and outer and all(each.is_loopback for each in listeners)):
+        return False
+    from etcdpilot.observing.probes.port_access import QUICK_SECONDS, knock_from
+
+    return bool(await knock_from(member.machine.run, outer[0], QUICK_SECONDS))
+
+
+def distant_data(member: InstalledMember, folders: Sequence[str]) -> tuple[str, ...]:
+    """Keep the unused data directories that the search beside its own does not reach."""
+    data = member.data.rstrip("/")
+    near = {data, posixpath.dirname(data)}
+    unused = set(folders) - near - set(member.data_on_host)
+    return tuple(sorted(each for each in unused if posixpath.dirname(each) not in near))
 
 
 def unseen(member: InstalledMember) -> InstalledMember:

@@ -2,13 +2,38 @@
 
 from etcdpilot.hosts.script_output import Answers
 from etcdpilot.model.state.installed import FileRole, InstalledMember, NextStart
+from etcdpilot.observing.installed.start_needs import (
+    CHECK_NEEDS,
+    NeedKind,
+    StartNeed,
+    mismatched_keys,
+    start_needs,
+    unmet_needs,
+)
 
 TICKS = 100  # in a second, for the times in /proc
-# For a script that has $data, $unit and $pid. $files and $needed have a path in each line.
+# For a script that has $data, $unit, $pid, $addresses, and the `start_arguments`.
 # The process of a container is found by $inside, its first process, and a static pod's by $flag.
-COMPARE_START = r"""
-uses_data() {
-    for open in "/proc/$1/fd"/*; do [ "$open" -ef "$data/member/snap/db" ] && return; done
+COMPARE_START = (
+    CHECK_NEEDS
+    + r"""
+has_open() {
+    for open in "/proc/$1/fd"/*; do [ "$open" -ef "$2" ] && return; done
+}
+uses_data() { has_open "$1" "$data/member/snap/db"; }
+compare_wal() {
+    for last in "$wal"/*.wal; do :; done
+    has_open "$own" "$last" && return
+    in_use=$(find "/proc/$own/fd" -lname '*.wal' -printf %l -quit)
+    [ -z "$in_use" ] || [ "${in_use%/*}" -ef "$wal" ] || say wal "${in_use%/*}"
+}
+compare_mount() { # systemd has a file for each mount of fstab too
+    mount=$(findmnt -fn -o TARGET -T "$1") && [ "$mount" != / ] || return
+    findmnt --fstab -M "$mount" >/dev/null || [ $? != 1 ] && return
+    defined=$(systemctl show --value -p FragmentPath -- "$mount") && [ -z "$defined" ] || return
+    booted=$(systemctl show --value -p FinishTimestampMonotonic)
+    mounted=$(systemctl show --value -p ActiveEnterTimestampMonotonic -- "$mount")
+    [ "$booted" -gt 0 ] && [ "$mounted" -gt "$booted" ] && say by-hand "$mount"
 }
 compare_start() {
     own=${inside:-$pid}
@@ -22,85 +47,87 @@ compare_start() {
     set -f
     IFS='
 '
-    [ -z "$files" ] || stat -L --printf 'changed\0%.3Z\0' -- $files || say changed inf
+    [ -z "$files" ] || stat -L --printf 'changed\0%.3Z %n\0' -- $files || say changed inf
+    check_needs $needed
+    set --
     for each in $needed; do
-        [ -e "$each" ] || [ ! -O / ] || say missing "$each"
-        [ ! "$each" -ef "/proc/$own/exe" ] || say binary "$each"
+        case $each in pem*) set -- "$@" "${each#* }" ;; esac
+        [ ! "${each#* }" -ef "/proc/$own/exe" ] || say binary yes
     done
+    [ $# = 0 ] || stat -L --printf 'renewed\0%.3Z %n\0' -- "$@"
     for each in /etc /run; do [ ! "$each/systemd/system/$unit" -ef /dev/null ] || say masked yes; done
     set +f
     unset IFS
-    for each in /etc/systemd/system/*/"$unit" /lib/systemd/system/*/"$unit"; do
+    for each in /etc/systemd/system/*/"$unit" /lib/systemd/system/*/"$unit" /run/systemd/generator/*/"$unit"; do
         [ -L "$each" ] && say wanted yes
     done
+    compare_wal
+    compare_mount "$data"
+    case $wal in "$data"/member/wal) ;; *)
+        compare_mount "$wal"
+        say wal-filesystem "$(stat -f -c %T -- "$wal")" ;;
+    esac
     uses_data "$own" && say uses yes && return
     find "/proc/$own/fd" -lname '*/member/snap/db' -printf 'database\0%l\0'
 }
 """
+)
 
 
-def start_arguments(member: InstalledMember) -> tuple[str, str, str, str]:
-    """Return $files, $needed, $inside and $flag."""
-    files = "\n".join(each.path for each in member.files if each.path.startswith("/"))
+def start_arguments(member: InstalledMember) -> tuple[str, str, str, str, str]:
+    """Return $files and $needed, which have an item in each line, $inside, $flag and $wal."""
+    paths = dict.fromkeys((*(each.path for each in member.files), *launchers_of(member)))
+    files = "\n".join(each for each in paths if each.startswith("/"))
+    needed = "\n".join(map(str, start_needs(member)))
     engine = member.engine or member.seen.container
     flag = f"--name={member.name}" if member.is_static_pod else ""
-    return files, "\n".join(needed_files(member)), str(engine.pid) if engine else "", flag
+    wal = member.path("wal-dir") or f"{member.data.rstrip('/')}/member/wal"
+    return files, needed, str(engine.pid) if engine else "", flag, wal
 
 
-def needed_files(member: InstalledMember) -> list[str]:
-    """Leave out all paths that may not be those of the host, or that a manager writes again."""
-    if not member.files or member.is_data_guessed or member.seen.container:
-        return []
-    options = ["config-file"] if member.path("config-file") else []
-    for side, listen in (("", "listen-client-urls"), ("peer-", "listen-peer-urls")):
-        if "https:" in member.options.get(listen, ""):
-            options += (f"{side}{each}-file" for each in ("cert", "key", "trusted-ca"))
-    paths = [member.program, *next_paths(member, options)]
-    units = [each.text for each in member.files if each.role is FileRole.UNIT]
-    if any("\nBind" in each for each in units):
-        return []
-    if units:
-        from etcdpilot.libs.systemd_files import ServiceUnit
-
-        unit = ServiceUnit(units)  # as a word, an optional file begins with a dash
-        paths += (each for each in unit.environment_files if each in unit.words("EnvironmentFile"))
-    plain = (x for x in paths if x.startswith("/") and set("%$*?").isdisjoint(x))
-    return [each for each in dict.fromkeys(plain) if not each.startswith(("/proc/", "/run/"))]
+def launchers_of(member: InstalledMember) -> list[str]:
+    """List the files that decide more than the options of etcd, such as its user and mounts."""
+    if member.engine and member.engine.unit_file:
+        return [member.engine.unit_file]
+    roles = (FileRole.UNIT, FileRole.SHELL, FileRole.SUPERVISOR)
+    return [each.path for each in member.files if each.role in roles]
 
 
-def next_paths(member: InstalledMember, options: list[str]) -> list[str]:
-    """A container has the options of its creation, and its files may name other paths by now."""
-    engine = member.engine
-    if engine is None or engine.is_reproduced or not options:
-        return [member.path(each) for each in options]
-    from etcdpilot.lint.member_files import MemberFiles
-
-    start, paths = MemberFiles(member.files).in_force, []
-    for option in options:
-        path = (start and start.value(option)) or ""
-        above = (x for x in engine.mounts if f"{path}/".startswith(f"{x.path}/"))
-        if mount := max(above, key=lambda each: len(each.path), default=None):
-            paths.append(mount.on_host + path.removeprefix(mount.path))
-    return paths
+def changed_since(moment: float, lines: list[str]) -> set[str]:
+    """Return the paths of the lines of `stat` that have a later time."""
+    stamped = (each.partition(" ") for each in lines)
+    return {path for time, _, path in stamped if float(time.replace(",", ".")) > moment}
 
 
-def parse_next_start(said: Answers, member: InstalledMember) -> NextStart | None:
+async def next_start_from(said: Answers, member: InstalledMember) -> NextStart | None:
     """Return None unless the process still had a database open at the end of the look."""
     if not (said["uses"] or said["database"]):
         return None
     try:
         age = float(said.first("uptime")) - int(said.first("status").split()[19]) / TICKS
         began = float(said.first("now")) - age
-        has_changed = age < 0 or any(float(x.replace(",", ".")) > began for x in said["changed"])
+        changed, renewed = (changed_since(began, said[each]) for each in ("changed", "renewed"))
     except (ValueError, IndexError):
         return None
     is_contained = member.engine or member.is_static_pod
-    is_compared = not is_contained and member.program in needed_files(member)
+    needs, unmet = start_needs(member), list(unmet_needs(said))
+    is_compared = not is_contained and StartNeed(NeedKind.PROGRAM, member.program) in needs
+    if changed or renewed:
+        unmet += await mismatched_keys(member, needs)
+    is_on_host = said["uses"] and not member.data.startswith("/proc/")
+    is_self_mounting = said.first("filesystem") == "zfs"
     return NextStart(
-        has_changed,
+        age < 0 or bool(changed),
         uses_its_data=bool(said["uses"]),
         other_data=said.first("database").removesuffix("/member/snap/db"),
-        fleeting=fleeting_place(member, said.first("filesystem")) if said["uses"] else "",
+        fleeting=fleeting_place(member, member.data, said.first("filesystem"))
+        if said["uses"]
+        else "",
+        fleeting_wal=fleeting_place(member, member.wal, said.first("wal-filesystem")),
+        other_wal="" if is_contained else said.first("wal"),
+        manual_mount=said.first("by-hand") if is_on_host and not is_self_mounting else "",
+        unmet=tuple(unmet),
+        changed_launcher=min(changed.intersection(launchers_of(member)), default=""),
         missing=tuple(said["missing"]),
         is_enabled=bool(said["wanted"]) or not member.log.unit,
         is_masked=bool(said["masked"]),
@@ -108,9 +135,9 @@ def parse_next_start(said: Answers, member: InstalledMember) -> NextStart | None
     )
 
 
-def fleeting_place(member: InstalledMember, filesystem: str) -> str:
+def fleeting_place(member: InstalledMember, path: str, filesystem: str) -> str:
     if member.engine and member.engine.unkept:
         return ""  # its engine has told more
     if filesystem in ("tmpfs", "ramfs"):
         return f"in memory ({filesystem})"
-    return "below /tmp" if member.data.startswith("/tmp/") and member.log.unit else ""
+    return "below /tmp" if path.startswith("/tmp/") and member.log.unit else ""

@@ -2,12 +2,18 @@
 
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 
-from etcdpilot.hosts.failed_start_scripts import READ_BLOCKS, RunScript
+from etcdpilot.hosts.failed_start_scripts import BLOCK, READ_BLOCKS, RunScript
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.libs.snapshot.bbolt import Corrupt
+from etcdpilot.libs.snapshot.samples import has_other_change
 from etcdpilot.libs.wal.origin import FIRST_FILE, LogOrigin, first_request_time, read_origin
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.past_data import DataStart, NearbyCopy
 from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.observing.starts.data_damage import BoltPieces, ReadPiece
+from etcdpilot.observing.starts.data_files import in_pieces
 from etcdpilot.observing.starts.kept_copies import (
     DEFAULT_PEER_URL,
     DataOwner,
@@ -27,21 +33,20 @@ async def with_nearby_copies(
     unused: Sequence[str],
     project: str,
 ) -> DataStart:
-    """Add the copies, unless the member was restored or has joined later.
+    """Add the copies, unless the member has joined later.
 
-    `unused`: data directories on volumes that no container has. `project`: the directory of its
+    `unused`: data directories elsewhere that no etcd uses. `project`: the directory of its
     Compose file, if it has one. Raises HostFailed.
     """
     layout = await layout_at(run, place, others)
     if layout.live.database is None:
         return replace(start, problem="its own database was not listed")
+    folder = layout.folders.get(f"{place.data}/member")
+    start = replace(start, created=folder.changed if folder else 0)
     if start.restored_at:
-        first_run = first_request_time(*await head_of(run, layout.live))
-        return replace(
-            start, restored_at=min(start.restored_at, int(first_run or start.restored_at))
-        )
-    origin, folder = await origin_of(run, layout.live), layout.folders.get(f"{place.data}/member")
-    start = replace(start, origin=origin, created=folder.changed if folder else 0)
+        return await with_copies_since_restore(start, run, place, others, layout.live)
+    origin = await origin_of(run, layout.live)
+    start = replace(start, origin=origin)
     if origin and origin.member_id not in origin.founders:
         return replace(start, has_rejoined=True)
     copies = []
@@ -55,21 +60,72 @@ async def with_nearby_copies(
         else:
             beside = [*beside, (files, whose)]
     for files, whose in beside:
-        theirs = await origin_of(run, files)
         if files.database is None:
             continue
-        written = max(each.written for each in (files.database, *files.logs))
-        members = tuple((each.id, each.name) for each in whose.members)
-        is_ours = "aside-" in files.path or time_in_name(files.path) is not None
-        copy = await described(run, place, files, whose)
-        nearby = NearbyCopy(copy, theirs, written, members, is_ours, files.path in elsewhere)
-        if not (origin and theirs and theirs.began == origin.began):
+        nearby = await nearby_copy(run, place, files, whose)
+        nearby = replace(nearby, is_on_other_volume=files.path in elsewhere)
+        if not (origin and nearby.origin and nearby.origin.began == origin.began):
             copies.append(nearby)
-        elif copy.revision and not (is_ours or copy.is_estimate):
-            live = await described(run, place, layout.live, whose)  # later: a copy may be growing
-            is_ahead = live.revision is not None and live.revision < copy.revision
-            copies.append(replace(nearby, has_same_origin=True, is_ahead=is_ahead))
+        elif nearby.copy.revision and not nearby.is_ours:
+            copies.append(await compared_with(layout.live, nearby, files, run, place))
     return replace(start, copies=tuple(copies))
+
+
+async def with_copies_since_restore(
+    start: DataStart, run: RunScript, place: StartQuestion, others: Sequence[str], live: KeptFiles
+) -> DataStart:
+    """Add the copies of the restored data. The restore has given up only what was before it."""
+    first_run = first_request_time(*await head_of(run, live))
+    if first_run is None or start.restored_at is None:
+        return start
+    copies = []
+    for files, whose in await kept_files(run, place, others):
+        if files.database is None or is_set_aside(files):
+            continue
+        if first_request_time(*await head_of(run, files)) == first_run:
+            nearby = await nearby_copy(run, place, files, whose)
+            copies.append(await compared_with(live, nearby, files, run, place))
+    return replace(start, restored_at=min(start.restored_at, int(first_run)), copies=tuple(copies))
+
+
+def is_set_aside(files: KeptFiles) -> bool:
+    return "aside-" in files.path or time_in_name(files.path) is not None
+
+
+async def nearby_copy(
+    run: RunScript, place: StartQuestion, files: KeptFiles, whose: DataOwner
+) -> NearbyCopy:
+    written = max(each.written for each in (files.database, *files.logs) if each)
+    members = tuple((each.id, each.name) for each in whose.members)
+    copy = await described(run, place, files, whose)
+    return NearbyCopy(copy, await origin_of(run, files), written, members, is_set_aside(files))
+
+
+async def compared_with(
+    live: KeptFiles, nearby: NearbyCopy, files: KeptFiles, run: RunScript, place: StartQuestion
+) -> NearbyCopy:
+    """Add whether a copy of the same origin has writes that the files in use lack.
+
+    Those are read after the copy, which may be growing. etcd changes them meanwhile, so a
+    difference counts only if it shows twice.
+    """
+    nearby, copy = replace(nearby, has_same_origin=True), nearby.copy
+    revision = (await described(run, place, live, DataOwner())).revision
+    if revision and copy.revision and revision < copy.revision and not copy.is_estimate:
+        return replace(nearby, is_ahead=True)
+    for _ in range(2):
+        if await in_pieces(run, partial(have_forked, live, files)) != Known(True):
+            return nearby
+    return replace(nearby, has_other_writes=True)
+
+
+def have_forked(live: KeptFiles, copy: KeptFiles, read: ReadPiece) -> bool:
+    assert live.database and copy.database
+    try:
+        own, theirs = (BoltPieces(x.listed, read, BLOCK) for x in (live.database, copy.database))
+        return has_other_change(own, theirs)
+    except Corrupt:
+        return False
 
 
 async def with_same_ids(

@@ -83,7 +83,7 @@ def start_refusal(member: CorrectionFacts) -> Refusal | None:
         why = "Its disk is full, so it would not start again."
         remedy = f"Free space for {correction.data}, and run this again."
     elif member.obstacles:
-        why = " ".join(("It works now, but would not start again.", *member.obstacles))
+        why = " ".join(("It works now, but may not start again.", *member.obstacles))
         remedy = "Leave it running. Correct that, and run this again."
     else:
         return None

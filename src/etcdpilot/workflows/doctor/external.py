@@ -86,6 +86,7 @@ async def diagnose_external_cluster(
         if any(each.no_answer is NoAnswer.PERMISSION_DENIED for each in evidence.members):
             await require_permission(connection)
         client_ports = asyncio.ensure_future(look_at_client_ports(config, evidence))
+        peers_in_doubt = asyncio.ensure_future(has_doubtful_peer_ports(config))
         if deep:
             evidence = await look_deeper(evidence, connection)
         admission = known.admission if known else await admission_of(evidence, connection)
@@ -141,7 +142,7 @@ async def diagnose_external_cluster(
             with_right_cas(x, installed) if x.host in failing else x for x in evidence.installed
         )
         evidence = replace(evidence, installed=tuple(compared))
-    if hosts and (failing or deep or probes_ports):
+    if await peers_in_doubt or (hosts and (failing or deep or probes_ports)):
         from etcdpilot.diagnosing.client_access import blocked_peer_ports
         from etcdpilot.workflows.doctor.firewalls import try_peer_ports
 
@@ -170,6 +171,15 @@ async def look_at_client_ports(
     from etcdpilot.workflows.doctor.firewalls import try_listed_ports
 
     return await try_listed_ports(config.installed, evidence)
+
+
+async def has_doubtful_peer_ports(config: ClientConfig) -> bool:
+    remote = [each for each in config.installed if each.machine.login]
+    if not remote:
+        return False
+    from etcdpilot.workflows.doctor.firewalls import may_have_closed_peer_ports
+
+    return await may_have_closed_peer_ports(remote)
 
 
 async def with_compared_cas(evidence: ClusterEvidence, config: ClientConfig) -> ClusterEvidence:

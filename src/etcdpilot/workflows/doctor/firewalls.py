@@ -14,7 +14,12 @@ from etcdpilot.model.addresses import MemberUrl, is_own_machine
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS, urls_in
 from etcdpilot.model.state.member_state import Standing
-from etcdpilot.observing.probes.port_access import AdvertisedPort, best_access
+from etcdpilot.observing.probes.port_access import (
+    QUICK_SECONDS,
+    AdvertisedPort,
+    best_access,
+    knock_from_here,
+)
 
 if TYPE_CHECKING:
     from etcdpilot.hosts.cluster_hosts import ClusterHosts
@@ -69,6 +74,20 @@ async def try_peer_ports(installed: Sequence[InstalledMember]) -> tuple[PortAcce
         own = (port_of(member, url, "listen-peer-urls", installed) for url in urls)
         ports.append([replace(each, is_for_clients=False) for each in own if each.others])
     return await try_all(ports)
+
+
+async def may_have_closed_peer_ports(installed: Sequence[InstalledMember]) -> bool:
+    """Tell whether two peer ports are closed to this machine, so that the hosts should try.
+
+    Established connections outlast a new firewall, so a quorum does not prove them open.
+    """
+    urls = [
+        x for each in installed for x in outer_urls(each, each.peer_urls) if x.host == each.host
+    ]
+    if len(urls) < 2:
+        return False
+    knocks = await asyncio.gather(*(knock_from_here(each, QUICK_SECONDS) for each in urls))
+    return knocks.count(False) > 1
 
 
 async def try_behind_tunnels(hosts: ClusterHosts, names: Collection[str]) -> tuple[PortAccess, ...]:

@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
+from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import unquote
 
@@ -47,7 +48,7 @@ class DataShell(NamedTuple):
     run: RunScript
     place: StartQuestion
     others: tuple[str, ...]  # the data directories of other etcds on its host
-    unused: tuple[str, ...] = ()  # those on volumes without a container
+    unused: tuple[str, ...] = ()  # those of no etcd, on other volumes or at the usual path
     project: str = ""  # the directory of its Compose file
 
 
@@ -90,7 +91,23 @@ async def with_newest_looked_up(backups: Backups) -> Backups:
     path = unquote(where.removeprefix("file://")) if where.startswith("file://") else where
     if not path.startswith("/"):
         return backups
-    return replace(backups, is_newest_present=await asyncio.to_thread(os.path.exists, path))
+    is_present = await asyncio.to_thread(os.path.exists, path)
+    if is_present and (fault := await asyncio.to_thread(wrong_size, Path(path))):
+        is_noted = any(where.startswith(each) for each, _ in backups.damage)
+        if not is_noted:
+            backups = replace(backups, damage=(*backups.damage, (where, fault)))
+    return replace(backups, is_newest_present=is_present)
+
+
+def wrong_size(backup: Path) -> str:
+    """Say how its size differs from that in its manifest, if both can be read."""
+    from etcdpilot.backups.verification import manifest_beside
+
+    with suppress(OSError, EtcdpilotError):
+        manifest, size = manifest_beside(backup), backup.stat().st_size
+        if manifest and manifest.stored_size != size:
+            return f"it has {size} bytes, but its manifest says {manifest.stored_size}"
+    return ""
 
 
 def note_losses(evidence: ClusterEvidence, state: StateFolder) -> None:
@@ -124,7 +141,7 @@ def installed_shells(evidence: ClusterEvidence) -> list[DataShell]:
             x.machine.run,
             question_about(x),
             tuple(x.data_on_host),
-            x.seen.unused_data,
+            tuple(sorted({*x.seen.unused_data, *x.seen.distant_data})),
             project_of(x),
         )
         for x in members_with_shell(evidence)
@@ -152,7 +169,7 @@ async def start_of(shell: DataShell, *, needs_age: bool = False) -> DataStart:
                 has_rejoined=bool(said["rejoined"]),
                 is_accepted=bool(said["accepted"]),
             )
-            is_chosen = start.restored_at or start.has_rejoined or start.is_accepted
+            is_chosen = start.has_rejoined or start.is_accepted
             has_doubt = bool(said["beside"] or unused) and not is_chosen
             if start.is_closed or not (needs_age or has_doubt):
                 return start

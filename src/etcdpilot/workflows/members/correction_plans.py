@@ -1,6 +1,5 @@
 """Collects what the planner must know of members whose own files are to be edited."""
 
-import posixpath
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
@@ -13,7 +12,7 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.lint.member_files import MemberFiles
 from etcdpilot.lint.start_rules import service_findings
 from etcdpilot.model.corrections import CorrectionFacts, MemberCorrection, merged_edits
-from etcdpilot.model.edits import MemberEdit
+from etcdpilot.model.edits import AccessEdit, MemberEdit
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.etcd.peer_urls import may_lead_to, urls_in
 from etcdpilot.model.etcd.versions import PATTERN, Version
@@ -25,8 +24,8 @@ from etcdpilot.model.state.member_state import Standing
 from etcdpilot.model.state.membership import MemberState, Quorum
 from etcdpilot.model.steps.correction_steps import CorrectMembers, RecordCorrections
 from etcdpilot.observing.installed.edited_members import after_edits
-from etcdpilot.observing.installed.next_starts import needed_files
 from etcdpilot.observing.installed.routes import distinct_url
+from etcdpilot.observing.installed.start_needs import obstacles_on_host
 from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.planning.commands.corrections import correction_plan
@@ -111,20 +110,29 @@ async def describe(
         unmounted="" if is_working else start.unmounted,
         switches_data=place.data != question_about(member).data,
         is_static_pod=member.is_static_pod,
-        obstacles=tuple(start_obstacles(edited, correction, inputs)) if is_working else (),
+        obstacles=await start_obstacles(edited, correction, inputs) if is_working else (),
     )
 
 
-def start_obstacles(
+async def start_obstacles(
     edited: InstalledMember, correction: MemberCorrection, inputs: PlanningInput
-) -> Iterator[str]:
+) -> tuple[str, ...]:
     """Say why etcd would exit with the corrected files. A rollback would not start it either."""
-    written = {*correction.replaced, *(each.path for each in correction.files)}
-    for path in (each for each in needed_files(edited) if each not in written):
-        folder, name = posixpath.split(path)
-        if name not in edited.machine.names(folder):
-            yield f"{path} is missing."
-    status = dict(inputs.observed.etcd.statuses).get(correction.name)
+    corrected = {*correction.replaced, *(each.path for each in correction.files)}
+    corrected.update(each.path for each in correction.edits if isinstance(each, AccessEdit))
+    obstacles = await obstacles_on_host(edited, corrected)
+    if (engine := edited.engine) and engine.unit_file not in corrected:
+        if engine.dropped_mount:
+            obstacles.append(f"{engine.unit_file} no longer mounts {engine.dropped_mount}.")
+        if engine.has_pending_image:
+            obstacles.append(
+                f"No start has tried the image {engine.unit_image} of {engine.unit_file}."
+            )
+    return (*map(clean, obstacles), *fatal_lines(edited, correction.name, inputs))
+
+
+def fatal_lines(edited: InstalledMember, name: str, inputs: PlanningInput) -> Iterator[str]:
+    status = dict(inputs.observed.etcd.statuses).get(name)
     if isinstance(status, Known) and PATTERN.fullmatch(status.value.version):
         releases = (Version.parse(status.value.version),)
         for finding in service_findings(MemberFiles(edited.files).texts, releases):
