@@ -41,3 +41,25 @@ def test_a_spare_host_replaces_one_that_is_lost(lab: Lab, tmp_path: Path) -> Non
     assert site.healthy() and spare in site.file.read_text()
     assert "nothing to repair" in site.run(*repair).stdout
     assert not site.json_output("plan", "-o", "json")["steps"]
+
+
+@only_long
+def test_a_host_whose_ssh_key_has_changed_is_reported_until_it_is_reached(lab: Lab, tmp_path: Path):
+    lab.clean(3)
+    first, second, third = (host.address for host in lab.hosts[:3])
+    site = Site(lab, tmp_path / "prod").init(first, second, third)
+    site.apply()
+    known = lab.home / ".ssh/known_hosts"
+    before = known.read_text()
+    others = [line for line in before.splitlines() if not line.startswith(third)]
+    key = next(line for line in others if line.startswith(second)).partition(" ")[2]
+    words = ("upkeep", "run", "--only", "repair", "--only", "doctor", "-o", "json")
+    known.write_text("\n".join([*others, f"{third} {key}\n"]))
+    try:
+        report = json.loads(site.run(*words, code=None).stdout)
+    finally:
+        known.write_text(before)
+    warnings = {each["key"]: each["remedy"] for each in report["warnings"]}
+    assert f"ssh-keygen -R {third}" in warnings["unchecked etcd-2"]
+    assert report["tasks"][0]["text"] == "nothing to repair"
+    assert "unchecked etcd-2" not in site.run(*words, code=None).stdout

@@ -135,7 +135,7 @@ def status_text(
     for task in every:
         found = record.of(task)
         if found is None:
-            lines.append(f"-  {task.value:{WIDTH}}  never run")
+            lines.append(f"- {task.value:{WIDTH}}  never run")
             continue
         lines.append(result_text(found.result))
         when = [

@@ -27,7 +27,7 @@ OF_ALARMS = ("DATA-004", "DATA-005")
 OF_PAST = (BEHIND_BACKUP, STARTED_EMPTY)
 OF_AVAILABILITY = ("CLU-003", "CLU-004", "CLU-022", "CLU-026", "DATA-001", CHANGING)
 OUTDATED = "TOOL-005"
-CHECK_AGAIN = Remedy("Remove the cause. Then check again:", Command("doctor"))
+CHECK_AGAIN = Remedy("Remove the cause. Then check again:", Command("upkeep run --only doctor"))
 
 
 def doctor_result(diagnosis: Diagnosis) -> TaskResult:
