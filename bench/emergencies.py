@@ -1,95 +1,167 @@
-"""Measures how soon `repair` lets clients write again, and how soon all three members are healthy.
-The alternative is a script with etcdctl that knows the fault, and checks nothing.
+"""Measures how soon `repair` lets clients write again, and how soon all members are healthy.
+The alternative is a script with etcd's tools that knows the fault, and checks nothing.
 
-    python -m bench.emergencies [--rounds 3] [--only PLATFORM ...] [--timelines]
+    python -m bench.emergencies [--rounds 3] [--only PLATFORM ...] [--faults FAULT ...]
+                                [--timelines]
 
-Each run has a new cluster with 100 keys, without TLS. The clock starts 6 s after the fault. All
-platforms but `local` need root on Linux. Containers and the chart only lose their majority.
+Each `repair` gets a new cluster with 100 keys, without TLS. The clock starts 6 s after the fault.
+All platforms but `local` need root on Linux. Containers and the chart only lose their majority.
+
+The first write may take 1.5 times as long as with the script, plus three looks: to diagnose, to
+plan and to verify. A look is the time of a released `doctor` on that cluster before the fault, so
+a slower diagnosis does not raise its own budget. Unplugged hosts add 10 s.
 """
 
 from __future__ import annotations
 
+import os
 import sys
 import time
-from collections.abc import Callable, Mapping
-from functools import partial
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from statistics import median
 
 from bench.budgets import WITH_CHECKS, Budget
-from bench.harness import Report, command_line, in_turns
+from bench.harness import LAST_RELEASE, Report, command_line, scratch, sources
 from bench.outage_clusters import (
+    FAULTS,
     HUNG,
     LOST_DATA,
     LOST_MAJORITY,
     NOSPACE,
     PLATFORMS,
     STOPPED,
+    UNPLUGGED,
+    OutageCluster,
     platform,
 )
-from bench.outage_timeline import Timeline, until_healthy
+from bench.outage_timeline import SECONDS_TO_NOTICE, Timeline, until_healthy
 from lab.hosts import why_not
 
 FOUR = (HUNG, STOPPED, LOST_DATA, LOST_MAJORITY)
-CONSENT = {LOST_MAJORITY: ["--rebuild"], NOSPACE: ["--delete-history"]}
+FAULTS_OF = {
+    "local": (*FOUR, NOSPACE),
+    "hosts": (*FOUR, NOSPACE, UNPLUGGED),
+    "containers": (LOST_MAJORITY,),
+    "chart": (LOST_MAJORITY,),
+}
+STOP_WRITES = (STOPPED, LOST_MAJORITY, NOSPACE, UNPLUGGED)
+CONSENT = {
+    LOST_MAJORITY: ["--rebuild"],
+    NOSPACE: ["--delete-history"],
+    UNPLUGGED: ["--rebuild", "--lost", "etcd-1", "--lost", "etcd-2"],
+}
+SCRIPT = "an expert's script"
 DELAY = Budget(5, "one timeout of a client", "`repair`, first write after the script's")
 REBUILD_DELAY = Budget(10, "two timeouts of a client")
 SILENCE = Budget(5, "then people press Ctrl-C", "`repair`, longest silence")
-SECONDS_TO_NOTICE = 6
+SECONDS_FOR_SILENT_HOSTS = 10
 
 
-def outage(build: Callable, fault: str, mebibytes: int = 0, *, by_hand: bool = False) -> Timeline:
-    quota = 2**33 if mebibytes else 0
-    with build(2**24 if fault == NOSPACE else quota) as cluster:
-        cluster.fill(mebibytes)
-        script = ["sh", "-ec", cluster.cause(fault)]
-        repair = cluster.command("repair", "--yes", *CONSENT.get(fault, ()))
-        time.sleep(SECONDS_TO_NOTICE)
-        timeline = until_healthy(script if by_hand else repair, cluster.writes, **cluster.how)
-        cluster.require_keys()
+@dataclass(frozen=True)
+class OutageRound:
+    look: float  # seconds; 0 if the fault does not stop writes
+    ours: Timeline
+    script: Timeline
+
+
+def outage(cluster: OutageCluster, fault: str, *, by_hand: bool = False) -> Timeline:
+    """Cause a fault, cure it, and check that the keys are still there."""
+    script = ["sh", "-ec", cluster.cause(fault)]
+    repair = cluster.command("repair", "--yes", *CONSENT.get(fault, ()))
+    noticed_at = time.monotonic() + SECONDS_TO_NOTICE
+    os.sync()  # or the first fsync of the cure would wait for the files of the set-up
+    time.sleep(max(0, noticed_at - time.monotonic()))
+    # `repair` exits with 1 while lost members have no new hosts.
+    codes = (0, 1) if fault == UNPLUGGED and not by_hand else (0,)
+    words = script if by_hand else repair
+    timeline = until_healthy(words, cluster.writes, cluster.members, codes, **cluster.how)
+    cluster.require_keys()
     return timeline
 
 
-def report_fault(
-    report: Report, work: str, runs: Mapping[str, list[Timeline]], delay: Budget | None
-) -> tuple[float, float]:
-    """Return the seconds until health, of `repair` and of the script."""
-    ours, theirs = (median(x.healthy for x in each) for each in runs.values())
-    write, their_write = (median(x.first_write for x in each) for each in runs.values())
-    report.figure(
-        f"{work}: write, healthy",
-        f"{write:.1f} s, {ours:.1f} s (script: {their_write:.1f} s, {theirs:.1f} s)",
-    )
-    if delay:
-        report.limit(f"{work}, first write after the script's", write - their_write, delay, "s")
-    report.limit(f"{work}, silence", max(x.longest_silence for x in runs["ours"]), SILENCE, "s")
-    return ours, theirs
+def time_look(cluster: OutageCluster, released: Mapping[str, str]) -> float:
+    """Return the seconds of the `doctor` that the variables in `released` select."""
+    how = cluster.how | {"env": cluster.how["env"] | released}
+    timeline = Timeline().follow(cluster.command("doctor"), **how)
+    if timeline.code not in (0, 1) or "Traceback" in timeline.drawn():
+        raise ChildProcessError(timeline.drawn())
+    if timeline.code:
+        print(f"The look has findings:\n{timeline.drawn()}")
+    return timeline.ended
 
 
-def measure(report: Report, name: str, rounds: int, *, draws: bool) -> None:
-    has_budgets, healthy = name in ("local", "hosts"), {}
-    delays = dict.fromkeys(FOUR, DELAY) | {LOST_MAJORITY: REBUILD_DELAY} if has_budgets else {}
-    with platform(name) as build:
-        for fault in (*FOUR, NOSPACE) if has_budgets else (LOST_MAJORITY,):
-            ours = partial(outage, build, fault)
-            runs = in_turns(rounds, {"ours": ours, "script": partial(ours, by_hand=True)})
-            for timeline in runs["ours"] if draws else ():
-                print(timeline.drawn())
-            healthy[fault] = report_fault(report, f"{name}, {fault}", runs, delays.get(fault))
-    if has_budgets:
-        sums = ([sum(each)] for each in zip(*map(healthy.get, FOUR), strict=True))
-        report.ratio(f"repair, four emergencies, {name}", *sums, "an expert's script", WITH_CHECKS)
+def measure_round(build: Callable, fault: str, released: Mapping[str, str]) -> OutageRound:
+    quota = 2**24 if fault == NOSPACE else 0
+    with build(quota) as cluster:
+        cluster.fill()
+        look = time_look(cluster, released) if fault in STOP_WRITES else 0
+        ours = outage(cluster, fault)
+        if fault not in (NOSPACE, UNPLUGGED):
+            return OutageRound(look, ours, outage(cluster, fault, by_hand=True))
+    with build(quota) as cluster:  # the repair has left fewer members, or perhaps another quota
+        cluster.fill()
+        return OutageRound(look, ours, outage(cluster, fault, by_hand=True))
+
+
+def first_write_budget(fault: str, script: float, look: float) -> Budget:
+    """Return the budget as a multiple of the script's seconds."""
+    seconds = WITH_CHECKS.most * script + 3 * look
+    reason = f"1.5 × the script, plus three looks of {look:.2g} s"
+    if fault == UNPLUGGED:
+        seconds += SECONDS_FOR_SILENT_HOSTS
+        reason += f", plus {SECONDS_FOR_SILENT_HOSTS} s"
+    return Budget(seconds / script, reason)
+
+
+def report_fault(report: Report, name: str, fault: str, rounds: Sequence[OutageRound]) -> None:
+    work = f"{name}, {fault}"
+    ours, script = [x.ours.first_write for x in rounds], [x.script.first_write for x in rounds]
+    if fault in STOP_WRITES:
+        budget = first_write_budget(fault, median(script), median(x.look for x in rounds))
+        report.ratio(f"{work}, first write", ours, script, SCRIPT, budget)
+        report.detail("that budget", f"{budget.most * median(script):.3g} s = {budget.reason}")
+    if name in ("local", "hosts") and fault in FOUR:
+        budget = REBUILD_DELAY if fault == LOST_MAJORITY else DELAY
+        delay = median(ours) - median(script)
+        report.limit(f"{work}, first write after the script's", delay, budget, "s")
+    ours, script = [x.ours.healthy for x in rounds], [x.script.healthy for x in rounds]
+    report.ratio(f"{work}, healthy", ours, script, SCRIPT)
+    report.limit(f"{work}, silence", max(x.ours.longest_silence for x in rounds), SILENCE, "s")
+
+
+def measure(report: Report, name: str, faults: Sequence[str], rounds: int, *, draws: bool) -> None:
+    results: dict[str, list[OutageRound]] = {fault: [] for fault in faults}
+    with scratch() as tree, platform(name) as build:
+        released = sources(LAST_RELEASE, tree)["released"]
+        for fault in faults:
+            for _ in range(rounds):
+                result = measure_round(build, fault, released)
+                results[fault].append(result)
+                if draws:
+                    print(f"repair:\n{result.ours.drawn()}\nscript:\n{result.script.drawn()}")
+            report_fault(report, name, fault, results[fault])
+    if set(FOUR) <= set(faults):
+        ours = sum(median(x.ours.healthy for x in results[fault]) for fault in FOUR)
+        script = sum(median(x.script.healthy for x in results[fault]) for fault in FOUR)
+        report.ratio(f"repair, four emergencies, {name}", [ours], [script], SCRIPT, WITH_CHECKS)
 
 
 def main() -> int:
     parser = command_line(__doc__, rounds=3)
     parser.add_argument("--only", nargs="+", choices=PLATFORMS, default=PLATFORMS)
-    parser.add_argument("--timelines", action="store_true", help="draw each run of repair")
+    parser.add_argument("--faults", nargs="+", choices=FAULTS, default=list(FAULTS))
+    parser.add_argument("--timelines", action="store_true", help="draw each run")
     options, report = parser.parse_args(), Report()
-    for name in options.only:
+    wanted = {FAULTS[each] for each in options.faults}
+    selected = {name: [x for x in FAULTS_OF[name] if x in wanted] for name in options.only}
+    if not any(selected.values()):
+        parser.error("these platforms have none of these faults")
+    for name, faults in selected.items():
         if name != "local" and (reason := why_not()):
             report.figure(f"repair, {name}", f"not measured: {reason}")
-        else:
-            measure(report, name, options.rounds, draws=options.timelines)
+        elif faults:
+            measure(report, name, faults, options.rounds, draws=options.timelines)
     return report.exit_code
 
 

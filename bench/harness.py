@@ -33,6 +33,7 @@ FLOOR = [
     "import asyncio, click, grpc.aio, google.protobuf.descriptor_pool, os; os._exit(0)",
 ]
 RELEASE = "3.6.16"
+LAST_RELEASE = "e70a02a2"  # a commit of etcdpilot
 PATIENCE = 1800.0  # seconds for one command
 MISSED = 3  # the exit code for a missed budget; Python exits with 1 after a crash
 ROWS_VARIABLE = "BENCH_ROWS"  # names a file that gets each result as a line of JSON
@@ -138,11 +139,11 @@ sys.exit(os.waitstatus_to_exitcode(status))
 """
 
 
-def cost(words: Words, **how: Any) -> Cost:
-    """Like `seconds`, and also the memory."""
+def cost(words: Words, *, start: Callable[..., object] = run, **how: Any) -> Cost:
+    """Like `seconds`, and also the memory. `start` runs the command."""
     with tempfile.TemporaryFile() as figures:
         parent = [sys.executable, "-I", "-S", "-c", SMALL_PARENT, str(figures.fileno())]
-        run([*parent, *words], pass_fds=[figures.fileno()], **how)
+        start([*parent, *words], pass_fds=[figures.fileno()], **how)
         figures.seek(0)
         took, peak = figures.read().split()
     return Cost(float(took), int(peak) / (2**20 if sys.platform == "darwin" else 2**10))
@@ -202,6 +203,7 @@ class Row:
     value: float | None = None
     unit: str = ""
     budget: Budget | None = None
+    their_text: str = ""  # the alternative's result
 
     @property
     def is_missed(self) -> bool:
@@ -241,11 +243,16 @@ class Report:
         else:
             ratio = median(ours) / median(theirs)
         text = f"{spread(ours)} = {ratio:.3g} × {alternative}, {spread(theirs)}"
-        self._add(Row(work, spread([median(ours)]), ratio, f"× {alternative}", budget), text)
+        mine, other = duration(median(ours)), duration(median(theirs))
+        self._add(Row(work, mine, ratio, f"× {alternative}", budget, other), text)
 
-    def limit(self, what: str, value: float, budget: Budget, unit: str = "") -> None:
-        """An absolute limit: for a pause of writes, for memory, or for a count."""
-        self._add(Row(what, "", value, unit, budget), f"{value:.4g} {unit}".strip())
+    def limit(
+        self, what: str, value: float, budget: Budget, unit: str = "", *, beside: str = ""
+    ) -> None:
+        """An absolute limit: for a pause of writes, for memory, or for a count. `beside` names the
+        alternative and its result."""
+        text = f"{value:.4g} {unit}".strip() + (f" ({beside})" if beside else "")
+        self._add(Row(what, "", value, unit, budget, their_text=beside), text)
 
     def figure(self, what: str, text: str) -> None:
         """A result without a budget."""
@@ -266,6 +273,10 @@ class Report:
         if path := os.environ.get(ROWS_VARIABLE):
             with Path(path).open("a") as file:
                 print(json.dumps(asdict(row)), file=file)
+
+
+def duration(seconds: float) -> str:
+    return f"{seconds * 1000:.3g} ms" if seconds < 0.1 else f"{seconds:.3g} s"
 
 
 def spread(times: Sequence[float]) -> str:

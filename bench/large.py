@@ -1,7 +1,7 @@
 """Measures commands on large databases: their time, their memory, and how long writes pause.
 
     python -m bench.large [--mebibytes 400 4096] [--value-size 7400] [--cold] [--etcd 3.6.16]
-                          [--only kv health]
+                          [--only backup repair restore] [--members 3] [--timelines]
 
 Three members on this machine, with etcd's default timers. Each member has a writer of its own, so
 the pause of one member counts even if the others go on. `--cold` takes the databases out of the
@@ -9,7 +9,10 @@ page cache before each command (Linux 5.10, as root), as on hosts with little me
 
 4096 MiB need about 45 GB of disk. From that size on, `kv ls` and the comparison of the members
 (`health`) have budgets in times of `etcdctl snapshot save`. Writes may pause for two seconds.
-`restore` stops the cluster, so its pause has no limit.
+`restore` stops the cluster, so its pause has no limit. `repair` replaces a follower that has lost
+its data, while the others get writes. Backups go to the members' disk.
+
+8192 MiB need about 40 GB for `--only backup repair`, and as much for `--only restore --members 1`.
 """
 
 from __future__ import annotations
@@ -21,13 +24,29 @@ import shutil
 import sys
 import threading
 import time
-from collections.abc import Iterator
+from argparse import Namespace
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
 
 from bench.budgets import MB_PER_MIB, MEMORY, Budget
-from bench.harness import ETCDPILOT, RELEASE, Report, command_line, cost, release, scratch, seconds
+from bench.harness import (
+    ETCDPILOT,
+    RELEASE,
+    Cost,
+    Report,
+    Words,
+    command_line,
+    cost,
+    release,
+    run,
+    scratch,
+    spread,
+)
+from bench.outage_timeline import SECONDS_TO_NOTICE, follow_successful
 from etcdpilot.etcd.sync_client import SyncClient
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.testing.local_cluster import LocalCluster
@@ -44,6 +63,19 @@ BETWEEN_WRITES = 0.02
 AFTERMATH = 1.0  # seconds: etcd goes on with a request whose caller has ended
 # Without `snapshot-count`, the members keep all that was loaded in their memory as raft entries.
 OPTIONS = {"quota-backend-bytes": str(16 << 30), "snapshot-count": "1000"}
+# etcd also keeps 5,000 entries for slow followers, which here is 3.7 GB in each member. Needs 3.6.
+FEWER_ENTRIES = {"snapshot-catchup-entries": "1000"}
+COMMANDS = {  # the title, and the arguments; the first one is the name for --only
+    "status": ("status",),
+    "doctor": ("doctor",),
+    "health": ("health",),
+    "kv ls": ("kv", "ls", "/bulk"),
+    "backup save": ("backup", "save"),
+    "upkeep run, all tasks": ("upkeep", "run"),
+    "repair of a lost member": ("repair", "--yes"),
+    "restore": ("restore", "bench.db", "--yes"),
+}
+BESIDE_ETCDCTL = ("health", "kv ls", "backup save")
 PROCESS_MADVISE, MADV_PAGEOUT = 440, 21
 
 
@@ -69,8 +101,8 @@ class Writer(threading.Thread):
 
 
 @contextmanager
-def writing(cluster: LocalCluster, pauses: list[float]) -> Iterator[None]:
-    writers = [Writer(SyncClient((url,), cluster.tls)) for url in cluster.endpoints]
+def writing(cluster: LocalCluster, endpoints: Sequence[str], pauses: list[float]) -> Iterator[None]:
+    writers = [Writer(SyncClient((url,), cluster.tls)) for url in endpoints]
     for writer in writers:
         writer.start()
     try:
@@ -112,62 +144,76 @@ def leave_page_cache(cluster: LocalCluster) -> None:
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
-def measure(
-    cluster: LocalCluster,
-    report: Report,
-    mebibytes: int,
-    *,
-    rounds: int,
-    cold: bool,
-    only: list[str] | None,
-) -> None:
-    folder = Folder.at(cluster.directory, ETCDPILOT_FILE=str(cluster.file))
-    snapshot = cluster.directory / "bench.db"
+@dataclass(frozen=True)
+class LargeRun:
+    cost: Cost
+    pause: float  # seconds
 
-    def one(title: str, *words: str, limited: bool = True) -> list[float]:
-        if only and words[0] not in only:
-            return []
-        costs, pauses = [], list[float]()
-        for _ in range(rounds):
-            if cold:
-                leave_page_cache(cluster)
-            os.sync()
-            with writing(cluster, pauses):
-                costs.append(cost([ETCDPILOT, *words], cwd=folder.path, env=folder.environment))
-            forget_results(cluster.directory)
-        took, memory = max(each.seconds for each in costs), max(each.mebibytes for each in costs)
-        what = f"{title}, {mebibytes} MiB"
-        report.figure(what, f"{took:.3g} s")
-        report.figure(what, f"memory {memory:.0f} MiB")
-        if limited:
-            report.limit(f"{what}, pause", max(pauses), LONGEST_PAUSE, "s")
-        else:
-            report.figure(what, f"pause {max(pauses):.3g} s")
-        if title in BUDGETS:
-            report.limit(f"{what}, memory", memory * MB_PER_MIB, MEMORY, "MB")
-        return [each.seconds for each in costs]
 
-    one("status", "status")
-    one("doctor", "doctor")
-    times = {
-        "health": one("health", "health"),
-        "kv ls": one("kv ls", "kv", "ls", "/bulk"),
-        "backup save": one("backup save", "backup", "save"),
-    }
-    one("upkeep run, all tasks", "upkeep", "run")
-    if only and "restore" not in only and not any(times.values()):
-        return
-    if cold:
+def run_beside_writers(
+    cluster: LocalCluster, words: Words, endpoints: Sequence[str], options: Namespace, **env: str
+) -> LargeRun:
+    folder = Folder.at(cluster.directory, ETCDPILOT_FILE=str(cluster.file), **env)
+    if options.cold:
         leave_page_cache(cluster)
+    os.sync()
+    pauses: list[float] = []
+    start = partial(follow_successful, draws=True) if options.timelines else run
+    with writing(cluster, endpoints, pauses):
+        spent = cost(words, start=start, cwd=folder.path, env=folder.environment)
+    forget_results(cluster.directory)
+    return LargeRun(spent, max(pauses))
+
+
+def save_with_etcdctl(cluster: LocalCluster, options: Namespace) -> LargeRun:
     only_one = cluster.environment | {"ETCDCTL_ENDPOINTS": cluster.endpoints[0]}
-    with writing(cluster, []):
-        by_etcdctl = seconds([cluster.etcdctl, "snapshot", "save", snapshot], env=only_one)
-    for work in filter(times.get, times):
-        budget = BUDGETS.get(work) if mebibytes >= BUDGETS_FROM else None
-        report.ratio(
-            f"{work}, {mebibytes} MiB", times[work], [by_etcdctl], "etcdctl snapshot save", budget
-        )
-    one("restore", "restore", str(snapshot), "--yes", limited=False)
+    words = [cluster.etcdctl, "snapshot", "save", "bench.db"]
+    return run_beside_writers(cluster, words, cluster.endpoints, options, **only_one)
+
+
+def lose_follower(cluster: LocalCluster) -> list[str]:
+    """Kill a follower, and delete its data. Returns the endpoints of the others."""
+    name = next(row.name for row in cluster.status().members if not row.is_leader)
+    cluster.kill(name)
+    shutil.rmtree(Path(cluster.wanted.member(name).paths.data, "member"))
+    time.sleep(SECONDS_TO_NOTICE)
+    return [member.client_url for member in cluster.members if member.name != name]
+
+
+def measure(cluster: LocalCluster, report: Report, mebibytes: int, options: Namespace) -> None:
+    titles = [title for title, words in COMMANDS.items() if words[0] in options.only]
+    by_etcdctl = None
+    if set(titles) & {*BESIDE_ETCDCTL, "restore"}:
+        by_etcdctl = save_with_etcdctl(cluster, options)
+    if "restore" not in titles:
+        (cluster.directory / "bench.db").unlink(missing_ok=True)
+    for title in titles:
+        words, runs = COMMANDS[title], []
+        for _ in range(options.rounds):
+            endpoints = lose_follower(cluster) if words[0] == "repair" else cluster.endpoints
+            runs.append(run_beside_writers(cluster, [ETCDPILOT, *words], endpoints, options))
+        report_command(report, title, mebibytes, runs, by_etcdctl)
+
+
+def report_command(
+    report: Report, title: str, mebibytes: int, runs: list[LargeRun], by_etcdctl: LargeRun | None
+) -> None:
+    what, times = f"{title}, {mebibytes} MiB", [each.cost.seconds for each in runs]
+    memory, pause = max(each.cost.mebibytes for each in runs), max(each.pause for each in runs)
+    their_pause = ""
+    if title in BESIDE_ETCDCTL:
+        budget = BUDGETS.get(title) if mebibytes >= BUDGETS_FROM else None
+        report.ratio(what, times, [by_etcdctl.cost.seconds], "etcdctl snapshot save", budget)
+        their_pause = f"etcdctl snapshot save: {by_etcdctl.pause:.3g} s"
+    else:
+        report.figure(what, spread(times))
+    report.figure(what, f"memory {memory:.0f} MiB")
+    if title == "restore":
+        report.figure(what, f"pause {pause:.3g} s")
+    else:
+        report.limit(f"{what}, pause", pause, LONGEST_PAUSE, "s", beside=their_pause)
+    if title in BUDGETS:
+        report.limit(f"{what}, memory", memory * MB_PER_MIB, MEMORY, "MB")
 
 
 def forget_results(state: Path) -> None:
@@ -182,28 +228,31 @@ def main() -> int:
     parser = command_line(__doc__, rounds=1)
     parser.add_argument("--mebibytes", type=int, nargs="+", default=[400, 4096])
     parser.add_argument("--value-size", type=int, default=7400, help="bytes")
-    parser.add_argument("--only", nargs="+", metavar="COMMAND", help="such as: health upkeep")
+    names = [words[0] for words in COMMANDS.values()]
+    parser.add_argument("--only", nargs="+", choices=names, default=names)
+    parser.add_argument("--members", type=int, choices=(1, 3), default=3)
+    parser.add_argument("--timelines", action="store_true", help="draw each run")
     parser.add_argument("--cold", action="store_true")
     parser.add_argument("--etcd", default=RELEASE, help=f"default: {RELEASE}")
     options, report = parser.parse_args(), Report()
+    if options.members == 1 and "repair" in options.only:
+        parser.error("repair needs three members; select other commands with --only")
     etcd = release(options.etcd)
     for mebibytes in options.mebibytes:
+        settings = OPTIONS | FEWER_ENTRIES if mebibytes > BUDGETS_FROM else OPTIONS
         with (
             scratch() as folder,
             LocalCluster(
-                etcd=str(etcd.directory), directory=folder, timers="default", options=OPTIONS
+                members=options.members,
+                etcd=str(etcd.directory),
+                directory=folder,
+                timers="default",
+                options=settings,
             ) as cluster,
         ):
             fill(cluster, mebibytes, options.value_size)
             report.detail("database", f"{mebibytes} MiB, etcd {etcd}")
-            measure(
-                cluster,
-                report,
-                mebibytes,
-                rounds=options.rounds,
-                cold=options.cold,
-                only=options.only,
-            )
+            measure(cluster, report, mebibytes, options)
     return report.exit_code
 
 

@@ -1,33 +1,64 @@
-"""Measures how the time and the memory of `repair` grow with ten times the data.
+"""Measures `repair` of a large database until all members are healthy: beside an expert's script,
+and beside a tenth of the data. Memory is that of etcdpilot's own process.
 
-python -m bench.large_repair [--rounds 1] [--mebibytes 2048]
+    python -m bench.large_repair [--rounds 3] [--mebibytes 2048] [--faults FAULT ...] [--timelines]
+
+Three members on this machine. 2048 MiB need about 25 GB of disk and 12 GB of memory. For more, and
+for the pause of writes, see `python -m bench.large --only repair`.
 """
 
 from __future__ import annotations
 
+import os
 import sys
-from functools import partial
+from collections.abc import Iterator
+from contextlib import contextmanager
 
-from bench.budgets import LINEAR, MEMORY
-from bench.emergencies import SILENCE, outage
-from bench.harness import Report, command_line, in_turns, positive
-from bench.outage_clusters import LOST_DATA, LOST_MAJORITY, local_members
+from bench.budgets import LINEAR, MEMORY, Budget
+from bench.emergencies import SCRIPT, SILENCE, outage
+from bench.harness import Report, command_line, positive
+from bench.outage_clusters import FAULTS, OutageCluster, local_members
+from etcdpilot.etcd.sync_client import SyncClient
+
+OVER_SCRIPT = Budget(2, "as much again for verifying the data")
+LOSSES = ("lost-member", "lost-majority")
+
+
+@contextmanager
+def filled_cluster(mebibytes: int) -> Iterator[OutageCluster]:
+    with local_members(16 << 30) as cluster:
+        cluster.fill()
+        with SyncClient(cluster.urls, timeout=120) as client:
+            for number in range(mebibytes * 2):
+                client.put(f"/large/{number}", os.urandom(2**19), repeat=True)
+        yield cluster
+
+
+def measure(report: Report, fault: str, mebibytes: int, rounds: int, *, draws: bool) -> None:
+    small, large, script = [], [], []
+    for _ in range(rounds):
+        with filled_cluster(mebibytes // 10) as cluster:
+            small.append(outage(cluster, fault))
+        with filled_cluster(mebibytes) as cluster:
+            large.append(outage(cluster, fault))
+            script.append(outage(cluster, fault, by_hand=True))
+        if draws:
+            print(f"repair:\n{large[-1].drawn()}\nscript:\n{script[-1].drawn()}")
+    work, times = f"repair, {fault}, {mebibytes} MiB", [x.healthy for x in large]
+    report.ratio(work, times, [x.healthy for x in script], SCRIPT, OVER_SCRIPT)
+    report.ratio(work, times, [x.healthy for x in small], "a tenth of the data", LINEAR)
+    report.limit(f"{work}, memory", max(x.megabytes for x in small + large), MEMORY, "MB")
+    report.limit(f"{work}, silence", max(x.longest_silence for x in large), SILENCE, "s")
 
 
 def main() -> int:
-    parser = command_line(__doc__, rounds=1)
+    parser = command_line(__doc__, rounds=3)
     parser.add_argument("--mebibytes", type=positive, default=2048, help="of the larger database")
+    parser.add_argument("--faults", nargs="+", choices=LOSSES, default=LOSSES)
+    parser.add_argument("--timelines", action="store_true", help="draw each large run")
     options, report = parser.parse_args(), Report()
-    sizes = {"small": options.mebibytes // 10, "large": options.mebibytes}
-    for fault in (LOST_DATA, LOST_MAJORITY):
-        ways = {name: partial(outage, local_members, fault, x) for name, x in sizes.items()}
-        small, large = in_turns(options.rounds, ways).values()
-        work = f"repair, {fault}, {options.mebibytes} MiB"
-        print(large[-1].drawn())
-        times = ([x.healthy for x in each] for each in (large, small))
-        report.ratio(work, *times, "a tenth of the data", LINEAR)
-        report.limit(f"{work}, memory", max(x.megabytes for x in small + large), MEMORY, "MB")
-        report.limit(f"{work}, silence", max(x.longest_silence for x in large), SILENCE, "s")
+    for name in options.faults:
+        measure(report, FAULTS[name], options.mebibytes, options.rounds, draws=options.timelines)
     return report.exit_code
 
 

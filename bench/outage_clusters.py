@@ -10,7 +10,7 @@ import shlex
 import shutil
 import signal
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager
 from functools import partial
 from http.client import HTTPConnection, HTTPException
@@ -33,6 +33,15 @@ PLATFORMS = ("local", "hosts", "containers", "chart")
 KEYS = 100
 HUNG, STOPPED, LOST_DATA = "a hung member", "a stopped majority", "lost data"
 LOST_MAJORITY, NOSPACE = "a lost majority", "NOSPACE"
+UNPLUGGED = "two unplugged hosts"
+FAULTS = {  # by their names in options
+    "hung": HUNG,
+    "stopped": STOPPED,
+    "lost-member": LOST_DATA,
+    "lost-majority": LOST_MAJORITY,
+    "nospace": NOSPACE,
+    "unplugged": UNPLUGGED,
+}
 RETRY = (
     'retry() { for _ in $(seq 3000); do "$@" >/dev/null 2>&1 && return; sleep 0.1; done; false; }'
 )
@@ -46,12 +55,19 @@ def program(name: str) -> Path:
     return release(VERSION).directory / name
 
 
+def in_parallel(scripts: Iterable[str]) -> str:
+    """Return a script that runs all at once, and under `sh -e` fails if one of them does."""
+    starts = [f'({each}) & started="$started $!"' for each in scripts]
+    return "\n".join(("started=", *starts, "for job in $started; do wait $job; done"))
+
+
 class OutageCluster:
     """Member 0 survives each fault."""
 
     urls: list[str]
     how: dict[str, Any]  # of starting a command
     selection: tuple[str, ...] = ()
+    members: Sequence[int] = MEMBERS  # those that can return
 
     def command(self, *words: str) -> list[str]:
         return [ETCDPILOT, *words, *self.selection]
@@ -73,15 +89,13 @@ class OutageCluster:
     def writes(self, member: int) -> bool:
         return self.put("probe", 1, member, 0.3)
 
-    def fill(self, mebibytes: int) -> None:
+    def fill(self) -> None:
         assert all(self.put(f"/app/{number}", 10) for number in range(KEYS))
-        for number in range(mebibytes * 2):
-            wait_for(lambda at=number: self.put(f"/large/{at}", 2**19), "a large write")
 
     def require_keys(self) -> None:
         body = {"key": encoded(b"/app/"), "range_end": encoded(b"/app0"), "count_only": True}
-        counts = [self.call(each, "kv/range", body).get("count") for each in MEMBERS]
-        assert counts == [str(KEYS)] * 3, counts
+        counts = [self.call(each, "kv/range", body).get("count") for each in self.members]
+        assert counts == [str(KEYS)] * len(self.members), counts
 
     def pid(self, member: int) -> int:
         raise NotImplementedError
@@ -94,9 +108,13 @@ class OutageCluster:
 class Processes(OutageCluster):
     """Local members, or systemd's on the hosts of a `lab`."""
 
-    def __init__(self, pids: list[int], lab: Lab | None, **how: Any) -> None:
-        self.pids, self.lab, self.how = pids, lab, how
-        self.options = [options_of(each) for each in pids]
+    def __init__(self, find_pids: Callable[[], list[int]], lab: Lab | None, **how: Any) -> None:
+        self.find_pids, self.lab, self.how = find_pids, lab, how
+        self.read_processes()
+
+    def read_processes(self) -> None:
+        self.pids = self.find_pids()
+        self.options = [options_of(each) for each in self.pids]
         self.urls = [each["advertise-client-urls"].split(",")[0] for each in self.options]
         self.etcdctl = f"{program('etcdctl')} --endpoints {self.urls[0]}"
 
@@ -119,18 +137,46 @@ class Processes(OutageCluster):
         flags = shlex.join(f"--{name}={value}" for name, value in options.items())
         if self.lab is None:
             return f"setsid -f {program('etcd')} {flags} >/dev/null 2>&1"
-        if more:
+        if more:  # a plain unit: that of etcdpilot starts only the data that it knows
             return f"systemd-run -q --uid=etcd /usr/local/bin/etcd {flags}"
         return "systemctl start --no-block etcd"
 
+    @property
+    def initial_cluster(self) -> str:
+        return ",".join(f"{x['name']}={x['initial-advertise-peer-urls']}" for x in self.options)
+
     def joining(self, member: int) -> list[str]:
-        peers = [(x["name"], x["initial-advertise-peer-urls"]) for x in self.options[: member + 1]]
-        listed = ",".join(map("=".join, peers))
-        more = {"initial-cluster": listed, "initial-cluster-state": "existing"}
+        name, url = (self.options[member][x] for x in ("name", "initial-advertise-peer-urls"))
+        more = {"initial-cluster": self.initial_cluster, "initial-cluster-state": "existing"}
         return [
-            f"retry {self.etcdctl} member add {peers[-1][0]} --peer-urls {peers[-1][1]}",
+            f"retry {self.etcdctl} member add {name} --peer-urls {url}",
             self.at(member, self.starting(member, more)),
         ]
+
+    def rebuilding(self) -> list[str]:
+        """Return the lines that restore the survivor's database to all members at once.
+
+        `--force-new-cluster` with two `member add` takes over ten seconds longer: the first new
+        voter costs the quorum until it runs, often waits 7 s to publish itself, and etcd refuses
+        the second one for 5 s more."""
+        database = f"{self.options[0]['data-dir']}/member/snap/db"
+        if self.lab is None:
+            restores = [self.restarting_from(x, "survivor.db") for x in MEMBERS]
+            return [self.killing(0), f"mv {database} survivor.db", in_parallel(restores)]
+        fetch = self.at(0, f"{self.killing(0)}; cat {database}")
+        receive = "set -e; cat >/var/tmp/db"
+        restores = [
+            self.at(x, f"{receive}; {self.restarting_from(x, '/var/tmp/db')}") + " <survivor.db"
+            for x in MEMBERS
+        ]
+        return [f"{fetch} >survivor.db", in_parallel(restores)]
+
+    def restarting_from(self, member: int, database: str) -> str:
+        own = self.options[member]
+        etcdutl = "etcdutl" if self.lab else program("etcdutl")
+        peer = (own["name"], own["initial-advertise-peer-urls"])
+        restore = restoring_one(etcdutl, database, own["data-dir"], peer, self.initial_cluster)
+        return f"{restore}; {self.starting(member, {'initial-cluster-token': 'restored'})}"
 
     def kill(self, *members: int, with_data: bool = False) -> None:
         for each in members:
@@ -138,20 +184,26 @@ class Processes(OutageCluster):
             run(["sh", "-c", self.at(each, self.killing(each) + wipe)], **self.how)
 
     def cause(self, fault: str) -> str:
+        self.read_processes()
         if fault == HUNG:
             os.kill(self.pids[2], signal.SIGSTOP)
             lines = [self.at(2, f"{self.killing(2)}; {self.starting(2)}")]
         elif fault == STOPPED:
             self.kill(1, 2)
-            lines = [self.at(each, self.starting(each)) for each in (1, 2)]
+            lines = [in_parallel(self.at(each, self.starting(each)) for each in (1, 2))]
         elif fault == LOST_DATA:
             old = int(self.call(2, "maintenance/status", {})["header"]["member_id"])
             self.kill(2, with_data=True)
             lines = [f"retry {self.etcdctl} member remove {old:x}", *self.joining(2)]
         elif fault == LOST_MAJORITY:
             self.kill(1, 2, with_data=True)
+            lines = self.rebuilding()
+        elif fault == UNPLUGGED:
+            self.members = (0,)
+            for host in self.lab.hosts[1:]:
+                host.unplug()
             alone = self.starting(0, {"force-new-cluster": "true"})
-            lines = [self.at(0, f"{self.killing(0)}; {alone}"), *self.joining(1), *self.joining(2)]
+            lines = [self.at(0, f"{self.killing(0)}; {alone}")]
         else:
             wait_for(lambda: not self.put("churn", 2**18), "NOSPACE", 0)
             revision = self.call(0, "maintenance/status", {})["header"]["revision"]
@@ -184,7 +236,10 @@ def local_members(quota: int) -> Iterator[OutageCluster]:
             if quota:
                 with_quota(next(root.rglob("cluster.yaml")), quota)
                 folder.run("apply", "--yes")
-            pids = [pid for _, pid in sorted(folder.members().items())]
+
+            def pids() -> list[int]:
+                return [pid for _, pid in sorted(folder.members().items())]
+
             yield Processes(pids, None, cwd=root, env=folder.environment)
         finally:
             kill_members(folder)
@@ -202,25 +257,37 @@ def host_members(lab: Lab, quota: int, *, has_tls: bool = False) -> Iterator[Out
         if quota:
             with_quota(site.file, quota)
         site.apply()
+
+        def pids() -> list[int]:
+            return [host.pids("etcd")[0] for host in lab.hosts]
+
         with lab.inside_controller():
-            pids = [host.pids("etcd")[0] for host in lab.hosts]
             yield Processes(pids, lab, cwd=folder, env=lab.environment())
 
 
-def restoring(folders: dict[str, Path], domain: str, token: str) -> str:
+def restoring_one(
+    etcdutl: Path | str, database: str, folder: Path | str, peer: tuple[str, str], cluster: str
+) -> str:
+    """Return a script that replaces the data of a stopped member. `peer` has its name and URL."""
+    name, url = peer
+    return (
+        f"{etcdutl} snapshot restore {database} --skip-hash-check --name {name}"
+        f" --data-dir {folder}/new --initial-cluster {cluster} --initial-cluster-token restored"
+        f" --initial-advertise-peer-urls {url} >/dev/null 2>&1;"
+        f" rm -rf {folder}/member; mv {folder}/new/member {folder}; rmdir {folder}/new;"
+        f" chown -R --reference {folder} {folder}/member"
+    )
+
+
+def restoring(folders: dict[str, Path], domain: str) -> str:
     """Return a script that gives all stopped members the database of the first one."""
     peers = {name: f"http://{name}{domain}:2380" for name in folders}
     listed = ",".join(map("=".join, peers.items()))
-    lines = [f"cp {next(iter(folders.values()))}/member/snap/db survivor.db"]
-    for name, folder in folders.items():
-        lines += (
-            f"{program('etcdutl')} snapshot restore survivor.db --skip-hash-check --name {name}"
-            f" --data-dir {folder}/new --initial-cluster {listed} --initial-cluster-token {token}"
-            f" --initial-advertise-peer-urls {peers[name]} >/dev/null 2>&1",
-            f"rm -rf {folder}/member; mv {folder}/new/member {folder}; rmdir {folder}/new",
-            f"chown -R --reference {folder} {folder}",
-        )
-    return "\n".join(lines)
+    restores = (
+        restoring_one(program("etcdutl"), "survivor.db", folder, (name, peers[name]), listed)
+        for name, folder in folders.items()
+    )
+    return f"cp {next(iter(folders.values()))}/member/snap/db survivor.db\n{in_parallel(restores)}"
 
 
 class ComposeMembers(OutageCluster):
@@ -238,10 +305,10 @@ class ComposeMembers(OutageCluster):
         self.engine.damage(*names[1:])
         stop, start = (
             shlex.join(self.engine.lab.ssh_argv(host, "docker", verb, *names))
-            for verb in ("stop", "start")
+            for verb in ("stop -t 0", "start")
         )
         folders = {name: host.root / containers.APP[1:] / name for name in names}
-        return "\n".join((stop, restoring(folders, "", "restored"), start))
+        return "\n".join((stop, restoring(folders, ""), start))
 
 
 @contextmanager
@@ -267,8 +334,10 @@ class ChartMembers(OutageCluster):
         time.sleep(0 if has_written else 1)  # kubectl is costly
         return has_written
 
-    def fill(self, mebibytes: int) -> None:
+    def fill(self) -> None:
         self.chart.write()
+        ready = "--for=jsonpath={.status.readyReplicas}=3"
+        self.namespace.kubectl("wait", "statefulset/etcd", ready, "--timeout=120s")
 
     def require_keys(self) -> None:
         self.chart.require_key()
@@ -291,7 +360,7 @@ class ChartMembers(OutageCluster):
         lines = (
             f"{kubectl} scale statefulset etcd --replicas 0",
             f"{kubectl} wait --for delete pod --all --timeout 5m",
-            restoring(folders, f".etcd-headless.{namespace.name}.svc.cluster.local", "restored"),
+            restoring(folders, f".etcd-headless.{namespace.name}.svc.cluster.local"),
             f"{kubectl} scale statefulset etcd --replicas 3",
         )
         return "\n".join(lines)

@@ -6,16 +6,17 @@ import re
 import subprocess
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import pairwise
 from pathlib import Path
 
-from bench.harness import PATIENCE, Words, wait_for
+from bench.harness import PATIENCE, Words, plain_environment, wait_for
 
 MEMBERS = range(3)
+SECONDS_TO_NOTICE = 6  # between a fault and its cure
 WIDTH = 30  # of a bar
 
 
@@ -74,8 +75,25 @@ class Timeline:
         process.kill()
 
 
-def until_healthy(words: Words, writes: Callable[[int], bool], **how: object) -> Timeline:
-    """The clock stops when the command has ended, and each member has acknowledged a write."""
+def follow_successful(words: Words, *, draws: bool, **how: object) -> float:
+    """Return the seconds of a command, which must succeed. `draws` prints its timeline."""
+    timeline = Timeline().follow(words, **{"env": plain_environment(), **how})
+    if timeline.code:
+        raise ChildProcessError(timeline.drawn())
+    if draws:
+        print(timeline.drawn())
+    return timeline.ended
+
+
+def until_healthy(
+    words: Words,
+    writes: Callable[[int], bool],
+    members: Sequence[int],
+    codes: Sequence[int],
+    **how: object,
+) -> Timeline:
+    """Follow a command until it has exited with one of `codes`, and each of the members has
+    acknowledged a write."""
     timeline, has_written = Timeline(), threading.Event()
 
     def client(member: int) -> None:
@@ -86,11 +104,12 @@ def until_healthy(words: Words, writes: Callable[[int], bool], **how: object) ->
             has_written.wait(0.05)
 
     with ThreadPoolExecutor() as clients:
-        clients.map(client, MEMBERS)
+        clients.map(client, members)
         try:
-            if timeline.follow(words, **how).code:
+            if timeline.follow(words, **how).code not in codes:
                 raise ChildProcessError(timeline.drawn())
-            wait_for(lambda: all(map(writes, MEMBERS)), "a write through each member")
+            what = f"a write through each member, after:\n{timeline.drawn()}"
+            wait_for(lambda: all(map(writes, members)), what)
             timeline.healthy = timeline.now()
         finally:
             has_written.set()

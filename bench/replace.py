@@ -5,7 +5,7 @@ By hand: etcdctl removes the member, its data directory is renamed, and etcdctl 
 starts with the same certificates and flags as before. etcdctl promotes the learner as soon as etcd
 allows it. The work is done when the new member answers a linearizable read.
 
-    python -m bench.replace [--rounds 3] [--megabytes 500]
+    python -m bench.replace [--rounds 3] [--megabytes 500] [--timelines]
 """
 
 from __future__ import annotations
@@ -17,12 +17,14 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from bench.budgets import WITH_CHECKS
 from bench.harness import Report, command_line, in_turns, release, run, timed, wait_for
 from bench.local_cluster import etcdpilot_command
+from bench.outage_timeline import follow_successful
 from etcdpilot.clusterfile.local_cluster import is_free
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.testing.local_cluster import LocalCluster
@@ -34,9 +36,10 @@ PIECE = 1_000_000
 def main() -> int:
     parser = command_line(__doc__, rounds=3)
     parser.add_argument("--megabytes", type=int, default=500)
+    parser.add_argument("--timelines", action="store_true", help="draw each run of etcdpilot")
     options = parser.parse_args()
     ways = {
-        "ours": lambda: once(ours, options.megabytes),
+        "ours": lambda: once(partial(ours, draws=options.timelines), options.megabytes),
         "script": lambda: once(by_hand, options.megabytes),
     }
     times = in_turns(options.rounds, ways)
@@ -54,14 +57,23 @@ def main() -> int:
 def once(replace: Callable[[LocalCluster, list[str]], None], megabytes: int) -> float:
     etcd = release()
     with LocalCluster(timers="default", etcd=str(etcd.directory / "etcd")) as cluster:
+        settled_at = time.monotonic() + 5  # until then, etcd rejects changes: `unhealthy cluster`
         asyncio.run(filled(cluster, megabytes))
-        time.sleep(5)  # a new cluster rejects changes of members with `unhealthy cluster`
+        time.sleep(max(0, settled_at - time.monotonic()))
+        make_follower(cluster)
         command = running_as(cluster, DEAD)
         cluster.kill(DEAD)
         until_its_ports_are_free(cluster)
         took = timed(lambda: replace(cluster, command))
         until_it_reads(cluster)
         return took
+
+
+def make_follower(cluster: LocalCluster) -> None:
+    """Move the leadership away from the member that will fail, so that no round has an election."""
+    endpoints = list(cluster.endpoints)
+    other = next(each["ID"] for each in members_of(cluster, endpoints) if each["name"] != DEAD)
+    etcdctl(cluster, endpoints, "move-leader", f"{other:x}")
 
 
 def until_its_ports_are_free(cluster: LocalCluster) -> None:
@@ -86,8 +98,8 @@ def running_as(cluster: LocalCluster, name: str) -> list[str]:
     return [process.executable, *words]
 
 
-def ours(cluster: LocalCluster, _: list[str]) -> None:
-    run(etcdpilot_command(cluster, "member", "replace", DEAD, "--yes"))
+def ours(cluster: LocalCluster, _: list[str], *, draws: bool) -> None:
+    follow_successful(etcdpilot_command(cluster, "member", "replace", DEAD, "--yes"), draws=draws)
 
 
 def by_hand(cluster: LocalCluster, command: list[str]) -> None:
@@ -116,7 +128,7 @@ def members_of(cluster: LocalCluster, endpoints: list[str]) -> list[dict[str, An
 
 def until_it_reads(cluster: LocalCluster) -> None:
     own = next(member for member in cluster.members if member.name == DEAD)
-    get = ("get", "/bench/0", "--keys-only")
+    get = ("get", "/bench/0", "--keys-only", "--command-timeout=500ms")
     wait_for(lambda: etcdctl(cluster, [own.client_url], *get, check=False) is not None, "a read")
 
 

@@ -1,8 +1,8 @@
 """Measures `restore` and `recover quorum`, and compares them with the steps of etcd's guide.
 
-    python -m bench.restore [--rounds 3] [--megabytes 150] [--hosts]
+    python -m bench.restore [--rounds 3] [--megabytes 150] [--only WORK ...] [--timelines] [--hosts]
 
-By hand: stop all members, run `snapshot restore` for all three at the same time, start them, and
+By hand: kill all members, run `snapshot restore` for all three at the same time, start them, and
 wait until they are healthy. After the loss of the quorum, the guide has the same steps, with the
 database of the survivor as the snapshot. etcdpilot also checks the snapshot, keeps the old data,
 gives the cluster a new identity, and verifies the result.
@@ -29,12 +29,12 @@ from bench.harness import (
     plain_environment,
     run,
     scratch,
-    seconds,
     timed,
     until_it_succeeds,
     wait_for,
 )
 from bench.local_cluster import etcdpilot_command
+from bench.outage_timeline import follow_successful
 from etcdpilot.hosts.processes import is_running, processes_of
 from etcdpilot.model.state.observation import Process
 from etcdpilot.testing.local_cluster import LocalCluster
@@ -43,6 +43,7 @@ from lab.hosts.installations.own_cluster import ETCD, Site
 from lab.support.local.snapshot_lab import fill_in_bulk
 
 RECOVER_OVER_SSH = Budget(6, "also proves the loss, and compares and keeps all copies")
+WORK = {"restore": ("restore", WITH_CHECKS), "recover": ("recover quorum", SAME_WORK)}
 OPTIONS = {"quota-backend-bytes": str(8 << 30)}
 
 
@@ -50,15 +51,17 @@ def main() -> int:
     parser = command_line(__doc__, rounds=3)
     parser.add_argument("--megabytes", type=int, default=150)
     parser.add_argument("--hosts", action="store_true")
+    parser.add_argument("--only", nargs="+", choices=WORK, default=list(WORK))
+    parser.add_argument("--timelines", action="store_true", help="draw each local run of etcdpilot")
     options = parser.parse_args()
     report = Report()
-    locally(report, options.megabytes, options.rounds)
+    locally(report, options.megabytes, options.rounds, options.only, draws=options.timelines)
     if options.hosts:
         over_ssh(report, options.megabytes, options.rounds)
     return report.exit_code
 
 
-def locally(report: Report, megabytes: int, rounds: int) -> None:
+def locally(report: Report, megabytes: int, rounds: int, only: list[str], *, draws: bool) -> None:
     with scratch() as folder, LocalCluster(timers="default", options=OPTIONS) as cluster:
         fill(cluster, megabytes)
         snapshot = folder / "snapshot.db"
@@ -66,12 +69,13 @@ def locally(report: Report, megabytes: int, rounds: int) -> None:
         report.figure("snapshot", f"{snapshot.stat().st_size / 2**20:.0f} MiB")
         ways = {
             "script": lambda: by_script(cluster, snapshot),
-            "restore": lambda: with_etcdpilot(cluster, "restore", snapshot),
-            "recover": lambda: lose_quorum_and_recover(cluster),
+            "restore": lambda: with_etcdpilot(cluster, "restore", snapshot, draws=draws),
+            "recover": lambda: lose_quorum_and_recover(cluster, draws=draws),
         }
-        times = in_turns(rounds, ways)
-    report.ratio("restore", times["restore"], times["script"], "a script", WITH_CHECKS)
-    report.ratio("recover quorum", times["recover"], times["script"], "a script", SAME_WORK)
+        times = in_turns(rounds, {name: ways[name] for name in ("script", *only)})
+    for name in only:
+        work, budget = WORK[name]
+        report.ratio(work, times[name], times["script"], "a script", budget)
 
 
 def fill(cluster: LocalCluster, megabytes: int) -> None:
@@ -82,18 +86,18 @@ def fill(cluster: LocalCluster, megabytes: int) -> None:
     cluster._run(put)
 
 
-def with_etcdpilot(cluster: LocalCluster, *words: str | Path) -> float:
-    took = seconds(etcdpilot_command(cluster, *words, "--yes"))
+def with_etcdpilot(cluster: LocalCluster, *words: str | Path, draws: bool) -> float:
+    took = follow_successful(etcdpilot_command(cluster, *words, "--yes"), draws=draws)
     for path in cluster.directory.glob("members/*/data.aside-*"):
         shutil.rmtree(path)
     return took
 
 
-def lose_quorum_and_recover(cluster: LocalCluster) -> float:
+def lose_quorum_and_recover(cluster: LocalCluster, *, draws: bool) -> float:
     for member in cluster.members[1:]:
         cluster.kill(member.name)
         shutil.rmtree(cluster.wanted.member(member.name).paths.data)
-    return with_etcdpilot(cluster, "recover", "quorum")
+    return with_etcdpilot(cluster, "recover", "quorum", draws=draws)
 
 
 def by_script(cluster: LocalCluster, snapshot: Path) -> float:
@@ -104,12 +108,13 @@ def by_script(cluster: LocalCluster, snapshot: Path) -> float:
 
     def restore(folder: Path) -> None:
         for host in hosts.values():
-            host.kill(signal.SIGTERM)
+            host.kill(signal.SIGKILL)  # after SIGTERM, a leader may wait 7 s for a successor
         wait_for(lambda: not any(is_running(each.pid) for each in running.values()), "etcd", 0.01)
         with ThreadPoolExecutor(3) as threads:
             list(threads.map(lambda name: restore_one(cluster, snapshot, folder / name), running))
         started.extend(start(process, folder / name) for name, process in running.items())
-        until_it_succeeds([cluster.etcdctl, "endpoint", "health"], env=cluster.environment)
+        healthy = [cluster.etcdctl, "--command-timeout=300ms", "endpoint", "health"]
+        until_it_succeeds(healthy, env=cluster.environment)
 
     with scratch() as folder:
         try:
