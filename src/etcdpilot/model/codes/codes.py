@@ -317,7 +317,7 @@ FINDINGS: dict[str, Explanation] = {
     ),
     "TLS-022": Explanation(
         "A renewed client certificate is not known to be delivered",
-        "The files of `etcdpilot pki client NAME` were renewed, and nobody has confirmed that the client uses them.",
+        "The files of a client were renewed on this machine, and nobody has confirmed that the client uses them.",
         "A client that has a copy of the former certificate is locked out when that expires.",
         "Copy the three files to the client, then run `etcdpilot pki delivered NAME`. Add `--in-place` if the client "
         "reads them where they were written. For a retired client: `etcdpilot pki forget NAME`.",

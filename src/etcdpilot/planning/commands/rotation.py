@@ -8,7 +8,7 @@ phase needs no restart.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from datetime import datetime, timedelta
 
@@ -84,7 +84,7 @@ def renewal_plan(inputs: PlanningInput, clients: Clients = ()) -> Plan:
     if rest.refusals:
         return rest
     recorded = replace(inputs.recorded, rotation=None)
-    edits = without_starts(rest)
+    edits = steps_of_edits(rest)
     if refusal := other_change_refusal(edits, wanted, recorded) or as_found_refusal(inputs):
         return plan_of(inputs, refusals=[refusal], warnings=rest.warnings)
     reached = [member.name for member in wanted.members if not is_absent(member.name, inputs)]
@@ -105,13 +105,13 @@ def is_absent(name: str, inputs: PlanningInput) -> bool:
     return name in observed.unreachable and name in observed.membership.voters and not is_moving
 
 
-def without_starts(rest: Plan) -> Plan:
+def steps_of_edits(rest: Plan) -> list[Step]:
     """Leave out the start of a minority. It is no edit of the cluster file, and the member may be
     silent only because its certificates have expired."""
+    steps = [each.step for each in rest.steps]
     if rest.continues or not rest.start.quorum.holds:
-        return rest
-    steps = tuple(each for each in rest.steps if not isinstance(each.step, StartMembers))
-    return replace(rest, steps=steps)
+        return steps
+    return [step for step in steps if not isinstance(step, StartMembers)]
 
 
 def without_learners_of_others(inputs: PlanningInput) -> PlanningInput:
@@ -211,13 +211,13 @@ def leaves_of(files: tuple[FileSpec, ...]) -> tuple[FileSpec, ...]:
 
 
 def other_change_refusal(
-    rest: Plan, wanted: ClusterSpec, recorded: RecordedState
+    steps: Iterable[Step], wanted: ClusterSpec, recorded: RecordedState
 ) -> Refusal | None:
     """Refused if there are other changes in the cluster file, which the user may not expect."""
     if not wanted.issues_certificates:
         return none_of_ours(wanted)
     expected = is_of_certificates if recorded.rotation is None else may_belong_to_phase
-    others = [each.step for each in rest.steps if not expected(each.step)]
+    others = [step for step in steps if not expected(step)]
     if not others:
         return None
     return Refusal(
@@ -290,9 +290,9 @@ def rotation_plan(
             f"The CAs were replaced at {time_text(recorded.rotated)}. To replace them again, run: "
         )
         return plan_of(inputs, warnings=[done + Command("pki rotate-ca --again")])
-    if refusal := other_change_refusal(rest, wanted, recorded) or no_rotation_now(inputs):
-        return plan_of(inputs, refusals=[refusal], warnings=rest.warnings)
     steps = tuple(each.step for each in rest.steps)
+    if refusal := other_change_refusal(steps, wanted, recorded) or no_rotation_now(inputs):
+        return plan_of(inputs, refusals=[refusal], warnings=rest.warnings)
     known = {(each.name, each.directory): each for each in (*recorded.clients, *clients)}
     old = clients_of_old_authority(wanted, recorded, tuple(known.values()), now)
     renewable = tuple(client for client in clients if client in old)
