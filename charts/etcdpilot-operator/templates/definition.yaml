@@ -38,6 +38,12 @@ spec:
     - name: Approve
       type: string
       jsonPath: .status.conditions[?(@.type=="ApprovalNeeded")].status
+    - name: Warnings
+      type: integer
+      jsonPath: .status.warningCount
+    - name: Backup
+      type: date
+      jsonPath: .status.lastBackup.time
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp

@@ -11,12 +11,18 @@ from typing import Any
 import yaml
 
 from etcdpilot.rendering.pods import NO_DATA
-from lab.hosts.installations.operated import OPERATOR, Operated, store_on_node
+from lab.hosts.installations.operated import EXAMPLE, OPERATOR, Operated, merged, store_on_node
 from lab.hosts.kubernetes.namespaces import Namespace
 from lab.support.local.s3_server import KEY, SECRET
 from tests.support.guides import Guide
 
 HOME = "etcdpilot"  # the namespace of the operator
+# Before an upgrade to 3.7, the log is filled up to the next raft snapshot.
+IN_THE_LAB = {
+    "hosts": {"kubernetes": {"image": "lab.invalid/etcd"}},
+    "etcd": {"watch-after-change": "0s", "options": {"snapshot-count": 1000}},
+    "upkeep": {"repair-after": "1s"},
+}
 
 
 class GuidedCluster(Operated):
@@ -41,6 +47,52 @@ class GuidedCluster(Operated):
 
     def printed(self, containing: str) -> dict[str, Any]:
         return yaml.safe_load(self.guide.example(containing))
+
+    def install(self) -> None:
+        command = self.guide.command("etcdpilot operator manifests")
+        if self.namespace.playground.is_kept:  # it must not take the clusters of other users
+            command = command.replace(" | ", f" --watch-namespace {self.namespace.name} | ")
+        self.shell(command)
+        self.wait_for_definition()
+
+    def create_example(self) -> None:
+        resource = yaml.safe_load(EXAMPLE.read_text())
+        assert merged(resource, self.printed("kind: EtcdCluster")) == resource
+        resource = merged(merged(resource, self.printed("one-per-node")), {"spec": IN_THE_LAB})
+        copy = self.namespace.laptop.folder / "examples/kubernetes/cluster.yaml"
+        copy.parent.mkdir(parents=True)
+        copy.write_text(yaml.safe_dump(resource))
+        self.type("kubectl apply -f examples")
+        self.type("kubectl wait etcdcluster demo --for=condition=Available")
+
+    def create_logins(self) -> None:
+        self.type("kubectl create secret generic backups")
+        self.type("kubectl create secret generic other")
+
+    def prepare_backups(self) -> dict[str, Any]:
+        """Create the logins and the key, and return the section `backup` with that key."""
+        self.create_logins()
+        self.type("ssh-keygen")
+        printed_key = self.printed("schedule: hourly")["spec"]["backup"]["recovery-key"]
+        self.guide.in_the_lab[printed_key] = self.shell("cat recovery.key.pub").strip()
+        return self.printed("schedule: hourly")["spec"]["backup"]
+
+    def add_signer(self) -> None:
+        beginnings = ("signer=", 'kubectl patch etcdcluster demo --type=merge -p "spec: {backup')
+        self.shell(" && ".join(map(self.guide.command, beginnings)))
+
+    def back_up_now(self) -> str:
+        self.type("kubectl annotate --overwrite etcdcluster demo etcdpilot.invalid/backup")
+        self.type("kubectl wait etcdcluster demo --for=jsonpath={.status.tasks.backup")
+        name = self.type("kubectl get etcdcluster demo -o jsonpath={.status.tasks.backup")
+        assert name.startswith("demo/")
+        return name
+
+    def listed_backups(self) -> str:
+        return self.type("kubectl get etcdcluster demo -o jsonpath='{range .status.backups")
+
+    def warnings(self) -> str:
+        return self.type("kubectl get etcdcluster demo -o jsonpath='{range .status.warnings")
 
     def next_step(self) -> str:
         return self.type("kubectl get etcdcluster demo -o jsonpath={.status.nextStep}")

@@ -74,8 +74,7 @@ def test_the_spec_or_one_command_brings_back_all_writes_and_the_cas(namespace, t
         keys = record(demo, "blue")
 
         lose_namespace(demo, "s3://backups/empty-2")
-        advice = re.search("etcdpilot restore .*", demo.condition("Degraded")["message"])[0]
-        words = advice.replace("FILE", "key.txt").split()[1:]
+        words = ["restore", "-f", demo.file, "--at", "latest", "--decrypt-with", "key.txt"]
         # Nobody has said that the first cluster has ended, so the store has two histories.
         question = namespace.laptop.run(*words, "--yes-i-mean", "demo", code=3).stderr
         _, of_restored_cluster = re.findall("etcdpilot (restore .*)", question)

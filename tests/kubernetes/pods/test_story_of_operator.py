@@ -12,16 +12,9 @@ from collections.abc import Iterator
 import pytest
 import yaml
 
-from lab.hosts.installations.operated import EXAMPLE, OPERATOR, merged
+from lab.hosts.installations.operated import OPERATOR
 from lab.hosts.kubernetes.namespaces import Namespace
 from tests.kubernetes.pods.guided_cluster import HOME, GuidedCluster, guided_cluster
-
-# Before an upgrade to 3.7, the log is filled up to the next raft snapshot.
-IN_THE_LAB = {
-    "hosts": {"kubernetes": {"image": "lab.invalid/etcd"}},
-    "etcd": {"watch-after-change": "0s", "options": {"snapshot-count": 1000}},
-    "upkeep": {"repair-after": "1s"},
-}
 
 
 @pytest.fixture
@@ -32,7 +25,7 @@ def demo(namespace: Namespace, tmp_path_factory: pytest.TempPathFactory) -> Iter
 
 @pytest.mark.timeout(2400)
 def test_a_cluster_keeps_every_write_from_its_installation_to_its_restore(demo: GuidedCluster):
-    install(demo)
+    demo.install()
     create_the_cluster(demo)
     with demo.writing():
         read_the_metrics(demo)
@@ -50,25 +43,8 @@ def test_a_cluster_keeps_every_write_from_its_installation_to_its_restore(demo: 
     regret(demo, kept_claim)
 
 
-def install(demo: GuidedCluster) -> None:
-    command = demo.guide.command("etcdpilot operator manifests")
-    if demo.namespace.playground.is_kept:  # it must not take the clusters of other users
-        command = command.replace(" | ", f" --watch-namespace {demo.namespace.name} | ")
-    demo.shell(command)
-    demo.wait_for_definition()
-
-
 def create_the_cluster(demo: GuidedCluster) -> None:
-    resource = yaml.safe_load(EXAMPLE.read_text())
-    assert merged(resource, demo.printed("kind: EtcdCluster")) == resource
-    resource = merged(merged(resource, demo.printed("one-per-node")), {"spec": IN_THE_LAB})
-    copy = demo.namespace.laptop.folder / "examples/kubernetes/cluster.yaml"
-    copy.parent.mkdir(parents=True)
-    copy.write_text(yaml.safe_dump(resource))
-
-    demo.type("kubectl apply -f examples")
-    demo.type("kubectl wait etcdcluster demo --for=condition=Available")
-
+    demo.create_example()
     demo.wait_until_healthy()
     assert demo.type("etcdpilot status").count("https://") == 3
     assert demo.condition("BackupReady")["reason"] == "NotConfigured"
@@ -106,10 +82,7 @@ def make_a_mistake_in_the_spec(demo: GuidedCluster) -> None:
 
 
 def back_up_and_drill(demo: GuidedCluster) -> None:
-    secret = demo.guide.command("kubectl create secret generic backups")
-    demo.shell(secret)
-    demo.shell(secret.replace("generic backups", "generic other"))
-    section = demo.printed("schedule: hourly")["spec"]["backup"]
+    section = demo.prepare_backups()
     demo.change(backup=section | {"stream": None})  # so that the first backup is the scheduled one
     demo.type("kubectl wait etcdcluster demo --for=condition=BackupReady")
 
@@ -117,8 +90,13 @@ def back_up_and_drill(demo: GuidedCluster) -> None:
     demo.wait_until_healthy()
     assert demo.status["lastBackup"]["name"].partition("/")[2] in demo.type("etcdpilot backup list")
 
+    demo.wait("the warning", lambda: "BAK-009" in demo.warnings())
+    name = demo.back_up_now()
+    assert name in demo.listed_backups()
+
     # Backups follow the clock. One at the full hour would fall into the outages of some runs.
     demo.change(backup=section | {"schedule": "daily"})
+    demo.add_signer()
     demo.put_and_wait_for_recorder("start")
 
 
@@ -142,6 +120,8 @@ def upgrade_once_that_volume_is_safe(demo: GuidedCluster) -> None:
     demo.wait("the upgrade", lambda: demo.status.get("version") == release)
     demo.wait_until_healthy()
     assert demo.member_ids() == ids
+    demo.wait("the end of the warning", lambda: "BAK-009" not in demo.warnings())
+    assert demo.status["recording"]["revision"] > 1
 
 
 def lose_a_claim(demo: GuidedCluster) -> None:
@@ -164,6 +144,8 @@ def lose_the_majority(demo: GuidedCluster) -> str:
     assert demo.wait_for_plan()["request"] == "recover quorum"
     demo.wait("the outage", lambda: demo.condition("Available")["status"] == "False")
     assert demo.status["clusterID"] == cluster_id
+    demo.wait("the advice to approve it", lambda: "invalid/approve=" in demo.next_step())
+    assert "etcdpilot repair" not in str(demo.status["problems"])
 
     # Without a terminal to ask on, it prints the command with the digest.
     demo.see_through(lambda: demo.follow(demo.type("etcdpilot operator approve", code=3)))

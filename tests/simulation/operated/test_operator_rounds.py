@@ -205,18 +205,3 @@ def test_pending_pods_of_a_first_start_get_advice_about_their_nodes(site):
     assert "nodes are available" in status["problems"][0]["why"]
     assert "state import" not in str(status) and "DNS" not in str(status)
     settle(owner)
-
-
-def test_the_advised_request_restores_a_lost_namespace(owner, monkeypatch):
-    site = owner.site
-    world = world_with_resource(Variant())
-    world.databases, world.seconds = owner.world.databases, owner.world.seconds
-    site.stage.enter(world, 2)
-    owner = Owner(site)
-    monkeypatch.setattr(owner.judge, "after_round", owner.judge.check_metrics)
-    status = after(owner, "restart")
-    assert "request=restore latest #" in status["problems"][0]["remedy"], status
-    assert "approval" in after(owner, "request"), owner.transcript
-    after(owner, "approve")
-    settle(owner)
-    assert world.leader.data.source

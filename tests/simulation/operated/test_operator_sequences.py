@@ -6,8 +6,9 @@ import pytest
 
 from etcdpilot.features.operator import conditions, lookout, proposals, status_writer
 from etcdpilot.features.operator.round import Round
+from etcdpilot.features.operator.verdict import RoundVerdict
 from etcdpilot.workflows.context import resources
-from lab.generators.simulate.operated.sequences import draw, live
+from lab.generators.simulate.operated.sequences import draw, draw_story, live
 from lab.generators.simulate.sequence import FAILED, story
 from lab.support.extent import LONG, QUICK, only_long
 
@@ -31,7 +32,7 @@ RARE = {
 @only_long
 @pytest.mark.parametrize("situation", RARE)
 def test_the_operator_finds_its_way_in_a_rare_situation(site, situation):
-    run = live(site, draw(RARE[situation]))
+    run = live(site, draw_story(RARE[situation]))
     assert run.ending != FAILED, run.transcript
 
 
@@ -42,7 +43,7 @@ def nothing(*_):
 @only_long
 def test_the_status_does_not_quote_the_refusal_of_a_repair_that_edits_the_spec(site, monkeypatch):
     monkeypatch.setattr(Round, "regain_quorum", nothing)
-    transcript = live(site, draw(RARE["a fatal option without a quorum"])).transcript
+    transcript = live(site, draw_story(RARE["a fatal option without a quorum"])).transcript
     assert "The change was stopped" in transcript and "This command" not in transcript
 
 
@@ -51,6 +52,10 @@ def maintain_if_valid(self, real=Round.maintain):
 
 
 DEFECTS = {
+    "One outage has more than one next step.": [
+        (RoundVerdict, "problems", RoundVerdict.distinct_problems)
+    ],
+    "A cured finding is still shown.": [(Round, "recheck_errors", nothing)],
     "The backups have stopped.": [(Round, "maintain", maintain_if_valid)],
     "After a round, workingVoters is wrong.": [
         (resources, "last_valid_spec", lambda _: {}),

@@ -21,8 +21,7 @@ REWORDING = {
     "workflows/context/stored_copies.py",
     "planning/checks/general_checks.py:with_safe_advice",
     "planning/commands/external.py:for_external_cluster",
-    "features/operator/conditions.py:in_line_with",
-    "features/operator/round.py:advises_rebuild",
+    "features/operator/conditions.py:repairs_in",
     "features/operator/sources.py:with_newest_data",
 }
 READERS = "first_repair|member_edits|names_repair|agrees|cautions_in"

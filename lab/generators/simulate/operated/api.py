@@ -11,6 +11,8 @@ FORBIDDEN_CLASS = "missing"
 
 class AdmittingKubernetes(Kubernetes):
     used_up = ()  # the kinds of which a quota allows no new objects
+    is_store_down = False
+    operator_events = ()  # of the present round
 
     def refusal(self, kind, spec):
         if kind in self.used_up:
@@ -29,6 +31,7 @@ class AdmittingKubernetes(Kubernetes):
 class OperatorKube(MemoryKube):
     async def create(self, document, **options):
         if document["kind"] == "Event":
+            self.kubernetes.operator_events += (document,)
             return document
         if why := self.kubernetes.refusal(document["kind"], document.get("spec", {})):
             raise KubeForbidden(SERVER, "Kubernetes forbids it.", why=why)

@@ -6,6 +6,7 @@ import contextvars
 import io
 import json
 import pickle
+import shlex
 import shutil
 from contextlib import contextmanager, redirect_stderr, suppress
 from functools import lru_cache
@@ -15,6 +16,7 @@ import pytest
 
 from etcdpilot.backups import store_urls
 from etcdpilot.backups.directory import DirectoryStore
+from etcdpilot.backups.interface import StoreFailed
 from etcdpilot.features.operator import round as rounds
 from etcdpilot.features.operator import status_writer
 from etcdpilot.features.operator.agenda import RoundOrder, RoundResult
@@ -30,7 +32,7 @@ from lab.generators.simulate.operated.api import AdmittingKubernetes, OperatorKu
 from lab.generators.simulate.operated.judge import Judge
 from lab.generators.simulate.site import open_site
 from lab.generators.simulate.terminal import CLUSTER, Command
-from lab.generators.simulate.user import User
+from lab.generators.simulate.user import Failure, User
 from lab.generators.simulate.variants import HOSTS
 from lab.generators.simulate.world.kubernetes.objects import NAMESPACE, merged
 from lab.generators.simulate.world.world import Controller, World
@@ -45,7 +47,7 @@ def operated_site(workplace=None):
     with open_site(workplace) as site, pytest.MonkeyPatch.context() as patch:
         site.stage.kube = OperatorKube(site.stage)
         patch.setattr(api_factory, "open_api", lambda *_, **__: site.stage.kube)
-        patch.setattr(store_urls, "_object_store", lambda *_: DirectoryStore(site.home / "bucket"))
+        patch.setattr(store_urls, "_object_store", lambda *_, **__: bucket_of(site))
         patch.setattr(rounds, "confine", lambda *_, **__: None)
         patch.setattr(rounds, "signal", SimpleNamespace(alarm=lambda _: None))
         patch.setattr(
@@ -56,6 +58,12 @@ def operated_site(workplace=None):
         as_text = lru_cache(1024)(lambda text, real=pods.as_text: real(json.loads(text)))
         patch.setattr(pods, "as_text", lambda document: as_text(json.dumps(document)))  # for speed
         yield site
+
+
+def bucket_of(site):
+    if site.world.kubernetes.is_store_down:
+        raise StoreFailed("s3://bucket", "s3://bucket does not answer.")
+    return DirectoryStore(site.home / "bucket")
 
 
 class RoundProcess(Command):
@@ -137,6 +145,20 @@ class Owner(User):
     def approve(self):
         if self.conditions["ApprovalNeeded"] == "True":
             self.annotate("approve", self.status["approval"]["digest"])
+
+    def follow(self, advice):
+        """Type the first command of this advice that changes the resource, with kubectl."""
+        for line in advice.replace("$(date +%s)", str(int(self.world.now))).splitlines():
+            if line.strip().startswith("kubectl annotate"):
+                note = shlex.split(line)[-1].removeprefix("etcdpilot.invalid/")
+                name, _, value = note.partition("=")
+                self.annotate(name.removesuffix("-"), value or None)
+                return
+            if line.strip().startswith("kubectl patch") and " etcdcluster " in line:
+                self.edit(json.loads(shlex.split(line)[-1])["spec"])
+                return
+        if "etcdpilot " in advice:
+            raise Failure(f"The next step needs more than kubectl: {advice}")
 
     def edit(self, change=None, mistake=None, *, is_invalid=False):
         """Write the intended spec, which takes an earlier mistake back."""

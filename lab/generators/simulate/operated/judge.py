@@ -10,6 +10,7 @@ from typing import NamedTuple
 from etcdpilot.model.plans.events import Started
 from etcdpilot.model.steps.restore_steps import SwitchToRestoredCluster
 from lab.generators.simulate.health import faults
+from lab.generators.simulate.operated import advice_judge
 from lab.generators.simulate.world.ledger import EVERYTHING
 from lab.generators.simulate.world.machine import FATAL_OPTION
 
@@ -33,6 +34,7 @@ class Judge:
     def __init__(self, owner):
         self.owner, self.world = owner, owner.world
         self.is_invalid = False
+        self.store_retried_by = 0  # after an outage of the store
         self.truths = {}  # when each was last seen
         self.spent = set()  # digests that were approved in a round after which the old cluster ran
         self.has_switched = False  # old members were stopped, and no cluster has served since
@@ -66,6 +68,8 @@ class Judge:
         self.truths.clear()
         self.began, self.first_truth = self.world.seconds, self.see_world()
         self.first_wishes, self.first_backups = self.wishes(), self.backups()
+        self.first_status = self.owner.resource.get("status", {})
+        self.world.kubernetes.operator_events = ()
         self.first_settings = self.settings()
         self.has_switched &= self.world.leader is None
 
@@ -87,6 +91,8 @@ class Judge:
         if not (promises.may_stop and isinstance(event, Started)) or self.has_switched:
             return
         self.has_switched = True
+        if "start" in owner.resource["spec"] and "clusterID" not in owner.status:
+            return  # a first start replaces no data
         plan = owner.status["approval"]
         is_asked = plan["asked"] in ("", owner.annotation("request"))
         is_approved = is_asked and owner.annotation("approve") == plan["digest"]
@@ -133,12 +139,15 @@ class Judge:
         texts = [text for each in status.get("problems", ()) for text in each.values()]
         wording = FOR_COMMAND_LINE.search("\n".join((*texts, status.get("nextStep", ""))))
         self.require(not wording, f"The status says: {wording and wording[0]}")
+        for objection in self.objections_to_advice(is_steady=is_steady):
+            self.require(False, objection)
         if self.wishes() != self.first_wishes or owner.annotation("paused"):
             return  # the next round answers for that
         if self.world.leader and said["Progressing"] == "False":
             self.spent.add(owner.annotation("approve"))
         if is_steady:
-            self.require(is_fresh or said["Progressing"] == "True", "The backups have stopped.")
+            may_wait = said["Progressing"] == "True" or self.world.seconds < self.store_retried_by
+            self.require(is_fresh or may_wait, "The backups have stopped.")
             self.require(said["Available"] == "True", "A sound cluster is not available.")
         if is_fresh and all(each.is_sound for each in self.recent(AFTER_ROUND)):
             (reason,) = (x["reason"] for x in status["conditions"] if x["type"] == "Degraded")
@@ -153,6 +162,20 @@ class Judge:
             is_left_alone = self.settings() == self.first_settings or owner.annotation("approve")
             if self.first_truth.is_sound and "fault" not in owner.notes:
                 self.require(is_left_alone, "An invalid spec has not stopped a change.")
+
+    def objections_to_advice(self, *, is_steady):
+        owner, status, kubernetes = self.owner, self.owner.status, self.world.kubernetes
+        yield from advice_judge.about_events(self.first_status, status, kubernetes.operator_events)
+        if owner.conditions["Degraded"] != str("problems" in status):
+            yield "Degraded does not follow from the errors."
+        truth = self.see_world()
+        if truth.is_sound and truth.working >= owner.intended["members"]:
+            yield from advice_judge.after_cure(status)
+        elif not any(each.is_sound for each in self.recent(AFTER_ROUND)):
+            yield from advice_judge.in_outage(status)
+        is_done = self.wishes() == self.first_wishes and owner.conditions["Progressing"] == "False"
+        if is_steady and is_done and not kubernetes.is_store_down:
+            yield from advice_judge.about_requests(owner)
 
     def check_metrics(self):
         samples = (sample for family in self.owner.metrics.collect() for sample in family.samples)

@@ -1,5 +1,6 @@
 """Draws what happens to an operated cluster, lives through it, and then corrects the spec."""
 
+import math
 import random
 import traceback
 from dataclasses import dataclass, replace
@@ -9,6 +10,7 @@ import yaml
 
 from etcdpilot.model.plans.events import Done, Started
 from lab.generators.simulate import actions
+from lab.generators.simulate.in_pods import NODES
 from lab.generators.simulate.operated.api import FORBIDDEN_CLASS
 from lab.generators.simulate.operated.installation import AUTOMATIC, owner_of
 from lab.generators.simulate.sequence import FAILED, HEALTHY, Run
@@ -60,6 +62,12 @@ STORIES = (
     (tuple(CHANGES), ALL),
     (ALL, ALL, ALL),
 )
+TASKS = ("backup", "drill", "repair-backups", "diagnose")
+REQUESTS = ("member replace etcd-0", "recover nospace", "repair --accept-data-loss")
+ACCEPTING = {"accept": "BAK-008, CLU-003, CLU-004", "accept nothing": None}  # only the first counts
+STORE = {"store fails": True, "store returns": False}
+RETRY_SECONDS = 150  # of an hourly backup that has failed
+BESIDES = (*TASKS, "backup", *REQUESTS, *ACCEPTING, *STORE, "hours pass", "lose", "wipe")
 PAUSES = (2, 60, 400, 3600, 60, 3600, 60, 60)  # between the last rounds; a retry can take an hour
 
 
@@ -79,9 +87,19 @@ class Happening:
 class OperatorSequence:
     happenings: tuple[Happening, ...]
     variant: Variant
+    follows_advice: bool = False  # at the end, the owner does only what `nextStep` says
 
 
 def draw(seed):
+    """Draw a story, and up to three things that happen besides."""
+    story, chance = draw_story(seed), random.Random(f"besides {seed}")
+    happenings = list(story.happenings)
+    for name in chance.sample(BESIDES, chance.choice((0, 1, 1, 2, 3))):
+        happenings.insert(chance.randint(0, len(happenings)), draw_happening(chance, name))
+    return replace(story, happenings=tuple(happenings), follows_advice=chance.random() < 0.6)
+
+
+def draw_story(seed):
     chance = random.Random(f"operator {seed}")
     names = [chance.choice(part) for part in chance.choice(STORIES)]
     if chance.random() < 0.5:
@@ -117,6 +135,14 @@ def happen(owner, name, pick=0):
         owner.edit(mistake=(INVALID | UNWORKABLE)[name], is_invalid=name in INVALID)
     elif name in ANNOTATIONS:
         owner.annotate(*ANNOTATIONS[name])
+    elif name in TASKS:
+        owner.annotate(name, f"number-{pick}")
+    elif name in REQUESTS:
+        owner.annotate("request", name)
+    elif name in ACCEPTING:
+        owner.annotate("accept", ACCEPTING[name])
+    elif name in STORE:
+        set_store(owner, is_down=STORE[name])
     elif name in QUOTAS:
         owner.say(name)
         owner.world.kubernetes.used_up = QUOTAS[name]
@@ -137,6 +163,13 @@ def happen(owner, name, pick=0):
         {"approve": owner.approve, "restart": owner.restart_operator}[name]()
 
 
+def set_store(owner, *, is_down):
+    if owner.world.kubernetes.is_store_down != is_down:
+        owner.say("the store fails" if is_down else "the store returns")
+        owner.world.kubernetes.is_store_down = is_down
+        owner.judge.store_retried_by = math.inf if is_down else owner.world.seconds + RETRY_SECONDS
+
+
 def act(owner, happening):
     """Faults come between two steps, where a plan must notice them. Edits also come within one."""
     happen(owner, happening.name, happening.pick)
@@ -152,6 +185,7 @@ def act(owner, happening):
 def settle(owner):
     """The owner corrects the spec, and approves what is proposed. They type no command."""
     owner.world.kubernetes.used_up = ()
+    set_store(owner, is_down=False)
     actions.bring_back(owner, [each for each in owner.world.machines.values() if not each.is_on])
     owner.world.settle()
     owner.edit()
@@ -168,15 +202,40 @@ def settle(owner):
     raise Failure(f"The corrected spec leads nowhere: {problem}")
 
 
+def follow_next_steps(owner):
+    """The owner corrects the spec, and then only follows `nextStep`. Lost nodes stay lost, as long
+    as each member can have one."""
+    world = owner.world
+    world.kubernetes.used_up = ()
+    set_store(owner, is_down=False)
+    lost = [each for each in world.machines.values() if not each.is_on]
+    needed = max(owner.intended["members"], owner.status.get("voters", 0))
+    if len(NODES) - len(lost) < needed:
+        actions.bring_back(owner, lost)
+    world.settle()
+    owner.edit()
+    for pause in (*PAUSES, *PAUSES):
+        owner.round(after=pause)
+        if owner.status["phase"] == "Healthy":
+            return "healthy by the next steps"
+        if owner.status["phase"] == "Paused":
+            owner.annotate("paused", None)
+        else:
+            owner.follow(owner.status.get("nextStep", ""))
+    raise Failure(f"The next step does not work: {owner.status.get('nextStep', '')[:80]}")
+
+
 def live(site, sequence):
     owner, problem = owner_of(site, sequence.variant), ""
     try:
         for happening in sequence.happenings:
             act(owner, happening)
-        ending = settle(owner)
+        ending = follow_next_steps(owner) if sequence.follows_advice else settle(owner)
     except Failure as failure:
         ending, problem = FAILED, str(failure)
-        owner.transcript.append(yaml.safe_dump(owner.status.get("problems"), width=1000))
+        owner.transcript.append(
+            yaml.safe_dump({x: owner.status.get(x) for x in ("nextStep", "problems")}, width=1000)
+        )
     except (Exception, Endless, NotSimulated) as error:
         owner.transcript.append(traceback.format_exc())
         ending, problem = FAILED, f"The simulation raises {type(error).__name__}."

@@ -153,10 +153,12 @@ def run(
 @click.argument("words", nargs=-1, required=True, metavar="COMMAND…")
 @shared(OUTPUT, DRY_RUN)
 def request(call: Invocation, resource: str, words: tuple[str, ...]) -> None:
-    """Ask the operator to plan a restore, a recovery or `destroy`.
+    """Ask the operator to plan a restore, a repair or `destroy`.
 
     COMMAND is `restore NAME`, `restore latest`, `restore --at TIME`, `recover quorum` or `destroy`,
-    with its options. Nothing is changed until the plan is approved.
+    with its options. It can also be `member replace NAME`, `recover nospace`, `repair
+    --accept-data-loss` or `backup prune --old-cluster-ended`. Nothing is changed until the plan is
+    approved.
     """
     from etcdpilot.features.operator.requests import read_request
     from etcdpilot.model.spec.resources import REQUEST

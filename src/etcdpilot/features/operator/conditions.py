@@ -10,12 +10,13 @@ from typing import Any
 
 from etcdpilot.clusterfile.resource import section
 from etcdpilot.features.operator.approval import Approval, ApprovalState
-from etcdpilot.features.operator.kubectl_advice import for_reader
+from etcdpilot.features.operator.kubectl_advice import LONGEST, for_reader
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, Refused, SpecError
 from etcdpilot.model.facts import Ailment
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.next_step import NextStep, agrees, first_repair
+from etcdpilot.model.next_step import PURPOSES
+from etcdpilot.model.reports.maintenance import Trouble
 from etcdpilot.model.reports.status import Status
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.resources import APPROVE, ResourceName
@@ -23,7 +24,8 @@ from etcdpilot.model.state.membership import Quorum
 from etcdpilot.workflows.context.resources import last_valid_spec
 
 UNSEEN = dict.fromkeys(("workingVoters", "tolerance", "version", "leader", "members", "nextStep"))
-MOST_PROBLEMS = 10
+MOST_PROBLEMS = 40  # of errors, and of warnings: a resource must stay below 1.5 MB
+FOLLOW_NEXT_STEP = "Follow status.nextStep."
 Document = dict[str, Any]
 
 
@@ -47,30 +49,58 @@ class StatusProblem:
     remedy: Advice = ""
     code: str = ""
     ailment: Ailment | None = None
+    key: str = ""  # the same from round to round; by default, `reason`
+    is_outage: bool = False  # it ends when all members work again
+    advised_earlier: tuple[str, ...] = ()  # the `repairs` of a remedy that was stored as text
 
     @classmethod
     def of_error(cls, reason: str, error: EtcdpilotError) -> StatusProblem:
         problems = error.problems if isinstance(error, SpecError) else ()
         why = Remedy(error.why, *(f"{each.path} — {each.what}" for each in problems))
         code = error.code if isinstance(error, Refused) else ""
-        return cls(reason, error.what, why, error.advice, code, error.ailment)
+        return cls(reason, error.what, why, error.advice, code, error.ailment, reason)
 
     @classmethod
     def of_finding(cls, finding: Finding) -> StatusProblem:
-        what = f"{finding.where}: {finding.what}"
-        return cls("Unhealthy", what, finding.why, finding.remedy, finding.rule)
+        trouble = Trouble.of(finding)
+        texts = (trouble.what, trouble.why, trouble.remedy)
+        return cls("Unhealthy", *texts, finding.rule, key=trouble.key)
 
-    def in_line_with(self, step: NextStep | None) -> StatusProblem:
-        if step is None or first_repair(self.remedy) is None or agrees(self.remedy, step):
-            return self
-        return replace(self, remedy=step.remedy)
+    @property
+    def repairs(self) -> set[str]:
+        return repairs_in(self.remedy).union(self.advised_earlier)
+
+    @property
+    def instruction(self) -> Remedy:
+        """Word it as a next step, which is read without the list of problems."""
+        return Remedy(self.what, self.why, self.remedy)
 
     def document(self, name: ResourceName) -> Document:
         texts = {"code": self.code, "what": self.what, "why": self.why, "remedy": self.remedy}
-        return {key: for_reader(text, name) for key, text in texts.items() if text}
+        document: Document = {key: for_reader(text, name) for key, text in texts.items() if text}
+        identity = {"key": self.key or self.reason, "reason": self.reason}
+        return document | identity | {"kind": "outage" if self.is_outage else "other"}
 
-    def message(self, name: ResourceName) -> str:
-        return for_reader(Remedy(self.what, self.why, self.remedy), name)
+
+def repairs_in(advice: Advice) -> set[str]:
+    """Return the verbs of its commands that change members."""
+    return {each.verb for each in Remedy(advice).commands} & {*PURPOSES, "repair"}
+
+
+def message_of(problem: Document) -> str:
+    return "\n".join(filter(None, map(problem.get, ("what", "why", "remedy"))))[:LONGEST]
+
+
+def is_same_problem(problem: Document, other: Document) -> bool:
+    """Compare two of the status. A finding stays the same while its numbers change."""
+    is_finding = problem["key"].startswith(f"{problem.get('code')} ")
+    return bool(
+        problem["what"] == other.get("what") or (is_finding and problem["key"] == other.get("key"))
+    )
+
+
+def problem_fields(problems: Sequence[Document]) -> Document:
+    return {"problems": list(problems[:MOST_PROBLEMS]) or None, "problemCount": len(problems)}
 
 
 def destroyed(name: ResourceName) -> StatusProblem:
@@ -181,10 +211,12 @@ def available(quorum: Quorum, alarms: Sequence[str] = ()) -> ResourceCondition:
     return ResourceCondition("Available", quorum.holds, reason, working)
 
 
-def degraded(problems: Sequence[StatusProblem], name: ResourceName) -> ResourceCondition:
+def degraded(problems: Sequence[Document]) -> ResourceCondition:
     if not problems:
         return ResourceCondition("Degraded", False, "Healthy")
-    return ResourceCondition("Degraded", True, problems[0].reason, problems[0].message(name))
+    return ResourceCondition(
+        "Degraded", True, problems[0].get("reason", "Unhealthy"), message_of(problems[0])
+    )
 
 
 def backup_ready(wanted: ClusterSpec, status: Status) -> ResourceCondition:
@@ -212,8 +244,12 @@ def approval_needed(approval: Approval | None, name: ResourceName) -> ResourceCo
 def problems_of(status: Status) -> list[StatusProblem]:
     """At least one if `status` would exit with an error."""
     found = [StatusProblem.of_finding(each) for each in status.findings if each.severity.is_bad]
-    if found or status.healthy:
+    if status.healthy:
         return found
-    states = ", ".join(f"{row.name} is {row.state}" for row in status.members if not row.is_fine)
-    what = f"The cluster is not healthy: {states or 'it has no leader'}."
-    return [StatusProblem("Unhealthy", what, remedy=Remedy("To see the cause:", Command("doctor")))]
+    if not found:
+        failed = (row for row in status.members if not row.is_fine)
+        faults = [f"{row.name}: {', '.join(row.errors) or row.state}" for row in failed]
+        what = f"The cluster is not healthy: {'; '.join((*faults, *status.alarms)) or 'it has no leader'}."
+        remedy = Remedy("If this lasts, look for the cause:", Command("upkeep run --only doctor"))
+        found = [StatusProblem("Unhealthy", what, remedy=remedy)]
+    return [replace(each, is_outage=True) for each in found]

@@ -12,6 +12,8 @@ COLUMNS = (
     ("Working", "integer", ".status.workingVoters"),
     ("Version", "string", ".status.version"),
     ("Approve", "string", '.status.conditions[?(@.type=="ApprovalNeeded")].status'),
+    ("Warnings", "integer", ".status.warningCount"),
+    ("Backup", "date", ".status.lastBackup.time"),
     ("Age", "date", ".metadata.creationTimestamp"),
 )
 

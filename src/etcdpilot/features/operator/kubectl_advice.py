@@ -5,13 +5,14 @@ import shlex
 from contextlib import suppress
 from functools import partial
 
-from etcdpilot.features.operator.requests import read_request
+from etcdpilot.features.operator.requests import WITHOUT_PLAN, read_request
 from etcdpilot.model.advice import Advice, Command, Remedy, ShellSyntax, rendered
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.selection import Selection
-from etcdpilot.model.spec.resources import PAUSED, REQUEST, ResourceName
+from etcdpilot.model.spec.resources import ACCEPT, PAUSED, REQUEST, ResourceName
 
 LONGEST = 2000  # characters of a message
+OWN_WORK = ("apply", "up")
 AGAIN = r"(?:un (?:the same |this |the )(?:etcdpilot )?(?:command )?again|epeat the command)"
 WORDING = {
     f"R{AGAIN}": "The operator tries again",
@@ -34,17 +35,30 @@ def for_reader(advice: Advice, name: ResourceName) -> str:
 def with_kubectl(name: ResourceName, command: Command) -> Remedy | None:
     """Return what takes the place of a command, or None if it stays."""
     words = command.without_host().line().removeprefix("etcdpilot ")
+    words = words.removesuffix(" --yes")
+    if task := WITHOUT_PLAN.get(words):
+        return with_new_value(name, f"{task.annotation}=")
     match command.verb:
-        case "apply" | "up" | "upkeep run" if not command.arguments:
+        case verb if verb == "upkeep run" or words in OWN_WORK:
             return Remedy(
                 "Wait for the operator, which does that. To follow it:", name.kubectl("describe")
             )
         case "upgrade" | "member add" | "member remove":
             return Remedy(f"Change the spec ({words}):", name.kubectl("edit"))
+        case "upkeep accept":
+            warning = " ".join(map(str, command.arguments))
+            return Remedy(f"Add `{warning}` to the annotation {ACCEPT}.")
+        case "state new-key":
+            return Remedy(Command.shell("ssh-keygen -t ed25519 -N {} -f recovery.key", ""))
         case "down":
             return Remedy(name.annotate(PAUSED, "true"), command, name.annotate(PAUSED, None))
     with suppress(SpecError):
         request = read_request(words.replace("restore FILE", "restore latest"))
-        unique = ShellSyntax(shlex.quote(f"{REQUEST}={request.text} # ") + "$(date +%s)")
-        return Remedy(name.kubectl("annotate", "--overwrite").plus("{}", unique))
+        return with_new_value(name, f"{REQUEST}={request.text} # ")
     return None
+
+
+def with_new_value(name: ResourceName, beginning: str) -> Remedy:
+    """Return the command that sets an annotation, with the time at the end of its value."""
+    unique = ShellSyntax(shlex.quote(beginning) + "$(date +%s)")
+    return Remedy(name.kubectl("annotate", "--overwrite").plus("{}", unique))

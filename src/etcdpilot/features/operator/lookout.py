@@ -5,6 +5,7 @@ from collections.abc import Awaitable
 from contextlib import suppress
 
 from etcdpilot.features.operator import conditions
+from etcdpilot.features.operator.backup_status import write_protection
 from etcdpilot.features.operator.status_writer import ResourceReport
 from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.kube.errors import KubeFailed
@@ -56,6 +57,9 @@ async def write_status(report: ResourceReport, cluster: SelectedCluster) -> None
         unknown = conditions.unknown("CannotLook", "Available", "Degraded", "BackupReady")
         report.write(conditions.UNSEEN, *unknown)
         return
+    write_protection(report, StateFolder(cluster.state), status)
+    if status.healthy:
+        report.end_outage()
     backup = conditions.backup_ready(cluster.wanted, status)
     judged = report.judge(status.quorum, status.alarms)
     report.write(conditions.cluster_fields(status), backup, *judged)

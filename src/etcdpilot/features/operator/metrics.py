@@ -18,6 +18,8 @@ NUMBERS = {
     "voters": ("voters", "Members that vote."),
     "working_voters": ("workingVoters", "Voters that work together."),
     "tolerance": ("tolerance", "How many more voters may fail. Negative without a quorum."),
+    "problems": ("problemCount", "Open errors. They set the condition Degraded."),
+    "warnings": ("warningCount", "Open warnings that nobody has accepted."),
 }
 
 

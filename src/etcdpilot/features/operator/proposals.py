@@ -21,19 +21,40 @@ from etcdpilot.features.operator.approval import (
     digest_of,
     plan_digest,
 )
-from etcdpilot.features.operator.conditions import approval_needed, timestamp
+from etcdpilot.features.operator.conditions import (
+    FOLLOW_NEXT_STEP,
+    approval_needed,
+    degraded,
+    timestamp,
+)
+from etcdpilot.features.operator.consents import (
+    PendingConsent,
+    consent_to_ended_cluster,
+    consent_to_lost_writes,
+)
 from etcdpilot.features.operator.kubectl_advice import for_reader
-from etcdpilot.features.operator.requests import DESTROY, RESTORE, OperatorRequest, read_request
+from etcdpilot.features.operator.requests import (
+    ACCEPT_LOSS,
+    DESTROY,
+    END_OLD_CLUSTER,
+    NOSPACE,
+    REPLACE,
+    RESTORE,
+    OperatorRequest,
+    read_request,
+)
 from etcdpilot.features.operator.sources import source_of, with_newest_data
 from etcdpilot.features.operator.status_writer import ResourceReport, StatusDialog
 from etcdpilot.kube.interface import CLAIM, KubeObject
 from etcdpilot.kube.objects import annotations_of
+from etcdpilot.model.advice import Remedy
 from etcdpilot.model.codec import encode
-from etcdpilot.model.errors import EtcdpilotError, StalePlanError
+from etcdpilot.model.errors import EtcdpilotError, SpecError, StalePlanError
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.survivors import RECOVER_QUORUM
 from etcdpilot.model.spec.pods import CLUSTER_LABEL, GROUP
 from etcdpilot.model.spec.resources import APPROVE, REQUEST
+from etcdpilot.model.spec.upkeep_policy import NEW_VOLUME, Action, AutomaticChange
 from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.state.directory import StateFolder
@@ -47,6 +68,7 @@ from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.resources import is_paused
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.members.destroy import destroy
+from etcdpilot.workflows.members.membership import NO_MEMBER
 from etcdpilot.workflows.upkeep.unattended import Proposed, change_for
 
 WAITING, RUNNING = ApprovalState.WAITING, ApprovalState.RUNNING
@@ -82,6 +104,7 @@ class ApprovalGate(StatusDialog):
             if self.report.annotation(APPROVE) != known.digest:
                 raise Proposed("The plan still waits for a person.")
             record(self.report, replace(known, state=RUNNING), version)
+            withdraw_advice(self.report, known)
             self.report.event("Approved", f"The plan {known.digest} begins: {known.request}")
             return
         self.propose(context, plan, known, version)
@@ -213,12 +236,66 @@ def record(report: ResourceReport, approval: Approval | None, version: str = "")
     report.write(fields, approval_needed(approval, report.name), version=version)
 
 
+def withdraw_advice(report: ResourceReport, approved: Approval) -> None:
+    """Stop asking for an approval that was given."""
+    asking = approval_needed(approved, report.name).message
+    if report.status.get("nextStep") != asking:
+        return
+    problems = [
+        {**each, "remedy": FOLLOW_NEXT_STEP} if each.get("remedy") == asking else each
+        for each in report.status.get("problems", ())
+    ]
+    waiting = Remedy("Wait for the approved plan. To follow it:", report.name.kubectl("describe"))
+    fields = {"nextStep": for_reader(waiting, report.name), "problems": problems}
+    report.write(fields, degraded(problems))
+
+
 def finish(report: ResourceReport, wish: Approval) -> None:
     """It may have had nothing to do, and then has needed no approval."""
     known = approval_in(report.resource)
     done = known if known is not None and known.state is RUNNING else wish
     record(report, replace(done, state=ApprovalState.DONE))
     report.event("Completed", f"Completed: {done.request}")
+
+
+async def wish_for(asked: str, cluster: SelectedCluster) -> Approval | None:
+    """Return what to plan for a request. None for a repair whose fault is gone.
+
+    A repair is the same change as that of the maintenance, without its wait.
+    """
+    request = read_request(asked)
+    if request.verb not in (REPLACE, NOSPACE):
+        return Approval(asked, asked)
+    async with cluster.open() as context:
+        status = await status_of_cluster(context)
+    if request.verb == NOSPACE:
+        return None if status.healthy else Approval(asked, asked, AutomaticChange(Action.NOSPACE))
+    members = {row.name: row for row in status.members}
+    if (member := members.get(request.member)) is None:
+        names = f"Name one of these: {', '.join(members)}."
+        raise SpecError(f"The cluster has no member {request.member[:80]}.", remedy=names)
+    change = AutomaticChange(Action.REPLACE, member.name, member.id or NO_MEMBER, NEW_VOLUME)
+    return None if member.is_fine else Approval(asked, asked, change)
+
+
+async def record_if_approved(
+    consent: PendingConsent | None, report: ResourceReport, wish: Approval
+) -> None:
+    """Raises Proposed unless the digest of this very consent is approved."""
+    if consent is None:
+        report.event("NothingToDo", f"There is nothing to accept: {wish.request}")
+        return
+    revision = revision_of(report.resource)
+    subject = digest_of(revision, wish.asked, consent.subject)
+    if wish.subject == subject and wish.digest == report.annotation(APPROVE):
+        await consent.record()
+        return
+    salt = secrets.token_hex(16)
+    plan = replace(wish, steps=(consent.step,), warnings=consent.warnings, revision=revision)
+    plan = replace(plan, digest=digest_of(salt, subject), salt=salt, subject=subject)
+    record(report, plan)
+    report.event("ApprovalNeeded", approval_needed(plan, report.name).message)
+    raise Proposed("The plan waits for a person.")
 
 
 async def plan_or_carry_out(
@@ -234,6 +311,10 @@ async def plan_or_carry_out(
         await destroy(cluster.file, cluster.state, frozenset(request.values("--lost")), gate)
     elif request.verb == RECOVER_QUORUM:
         await recover(request, cluster, gate)
+    elif request.verb == ACCEPT_LOSS:
+        await record_if_approved(await consent_to_lost_writes(cluster), report, wish)
+    elif request.verb == END_OLD_CLUSTER:
+        await record_if_approved(await consent_to_ended_cluster(cluster), report, wish)
     else:
         await restore(request, cluster, gate)
     finish(report, wish)

@@ -9,13 +9,27 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.moments import LATEST, PastMoment, moment_of
 from etcdpilot.model.reports.survivors import RECOVER_QUORUM
+from etcdpilot.model.spec.resources import OnDemand
 
 RESTORE, DESTROY = "restore", "destroy"
+REPLACE, NOSPACE = "member replace", "recover nospace"
+ACCEPT_LOSS, END_OLD_CLUSTER = "repair --accept-data-loss", "backup prune --old-cluster-ended"
 AT, REVISION = "--at", "--revision"
-OPTIONS = {
+OPTIONS: dict[str, tuple[str, ...]] = {
     RESTORE: (AT, REVISION, "--ignore-hash", "--lost", "--keep-revisions", "--of-another-cluster"),
     RECOVER_QUORUM: ("--lost", "--member", "--keep-revisions", "--accept-data-loss"),
     DESTROY: ("--lost",),
+    REPLACE: (),
+    NOSPACE: (),
+    ACCEPT_LOSS: (),
+    END_OLD_CLUSTER: (),
+}
+WITHOUT_PLAN = {
+    "backup save": OnDemand.BACKUP,
+    "backup verify --repair": OnDemand.REPAIR_BACKUPS,
+    "backup drill": OnDemand.DRILL,
+    "upkeep run --only test-restore": OnDemand.DRILL,
+    "upkeep run --only doctor": OnDemand.DIAGNOSE,
 }
 TAKE_VALUES = dict.fromkeys(("--lost", "--member"), "a member") | {
     AT: "a time",
@@ -32,6 +46,7 @@ class OperatorRequest:
     verb: str
     backup: str = ""
     options: tuple[tuple[str, str], ...] = ()
+    member: str = ""
 
     def values(self, option: str) -> tuple[str, ...]:
         return tuple(value for name, value in self.options if name == option)
@@ -52,7 +67,12 @@ class OperatorRequest:
 
     @property
     def text(self) -> str:
-        words = (self.verb, self.backup, *(word for pair in self.options for word in pair))
+        words = (
+            self.verb,
+            self.backup,
+            self.member,
+            *(word for pair in self.options for word in pair),
+        )
         return " ".join(filter(None, words))
 
 
@@ -60,13 +80,17 @@ def read_request(text: str) -> OperatorRequest:
     """What follows `#` is a remark, which makes a request different from the one before."""
     words = text.partition("#")[0].replace("=", " ").split()
     verb = next((each for each in OPTIONS if words[: len(each.split())] == each.split()), None)
+    if task := WITHOUT_PLAN.get(" ".join(words)):
+        raise wrong(text, f"This needs no plan. Give the annotation {task.annotation} a new value.")
     if verb is None:
-        raise wrong(
-            text,
-            "The operator plans: restore NAME, restore latest, restore --at TIME, recover quorum, destroy.",
-        )
+        raise wrong(text, f"The operator plans: {', '.join(OPTIONS)}.")
     del words[: len(verb.split())]
     backup = words.pop(0) if verb == RESTORE and words and words[0][:2] != "--" else ""
+    member = words.pop(0) if verb == REPLACE and words else ""
+    if verb == REPLACE and not re.fullmatch(r"[a-z0-9][a-z0-9-]*", member):
+        raise wrong(text, f"Name a member after {REPLACE}.")
+    if words and not OPTIONS[verb]:
+        raise wrong(text, f"Leave out {words[0][:40]!r}.")
     options = []
     while words:
         name = words.pop(0)
@@ -82,7 +106,7 @@ def read_request(text: str) -> OperatorRequest:
     is_name = BACKUP.fullmatch(backup or "x") or KEPT_CLAIM.fullmatch(backup)
     if verb == RESTORE and (len(moments) + bool(backup) != 1 or not is_name):
         raise wrong(text, f"Name one of these: a backup in the store, latest, {AT} or {REVISION}.")
-    return OperatorRequest(verb, backup, tuple(options))
+    return OperatorRequest(verb, backup, tuple(options), member)
 
 
 def checked(text: str, option: str, value: str) -> str:

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from etcdpilot.clusterfile.resource import revision_of
 from etcdpilot.console.errors import unforeseen
-from etcdpilot.features.operator import conditions, proposals, upkeep
+from etcdpilot.features.operator import backup_status, conditions, on_demand, proposals, upkeep
 from etcdpilot.features.operator.agenda import RoundOrder, RoundResult
 from etcdpilot.features.operator.approval import Approval, ApprovalState, approval_in
 from etcdpilot.features.operator.conditions import ResourceCondition, StatusProblem
@@ -27,16 +27,25 @@ from etcdpilot.features.operator.lookout import run_with_status_updates, write_s
 from etcdpilot.features.operator.requests import DESTROY
 from etcdpilot.features.operator.setback import Setback
 from etcdpilot.features.operator.sources import newest_restore
+from etcdpilot.features.operator.status_warnings import open_problems, write_warnings
 from etcdpilot.features.operator.status_writer import ResourceReport, SpecDialog, StatusDialog
+from etcdpilot.features.operator.verdict import (
+    CHANGE_FAILED,
+    PROPOSAL_FAILED,
+    REQUEST_FAILED,
+    START_FAILED,
+    RoundVerdict,
+)
 from etcdpilot.kube import api_factory
 from etcdpilot.kube.interface import STATEFUL_SET
-from etcdpilot.model.advice import Advice, Remedy
+from etcdpilot.model.advice import Remedy
 from etcdpilot.model.codec import encode
 from etcdpilot.model.errors import Busy, EtcdpilotError, Refused, SpecError, StalePlanError
 from etcdpilot.model.facts import LOST_DATA, LOST_QUORUM
-from etcdpilot.model.next_step import RESTORES, ManualTask, NextStep, Repair
+from etcdpilot.model.next_step import Repair
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.repair_picture import Cure
+from etcdpilot.model.reports.problems import ProblemList
 from etcdpilot.model.reports.status import Status
 from etcdpilot.model.reports.survivors import RECOVER_QUORUM
 from etcdpilot.model.spec.pods import CLUSTER_LABEL
@@ -56,6 +65,7 @@ from etcdpilot.workflows.repair.advice import advised_status
 from etcdpilot.workflows.upkeep.unattended import Proposed
 
 SILENT_SECONDS = 3600  # without a step, a round is killed
+RECORDER_SECONDS = 15.0  # between rounds, while a recorder starts
 PASSING = (Busy, StalePlanError)
 
 
@@ -96,29 +106,14 @@ def leave_alone(report: ResourceReport, phase: str, problem: StatusProblem) -> R
     for."""
     false = ("Progressing", "Available") if phase == "Destroyed" else ("Progressing",)
     known = (ResourceCondition(kind, False, problem.reason) for kind in false)
-    unknown = conditions.unknown(problem.reason, *sorted({"Available", "BackupReady"} - {*false}))
-    publish(report, {"phase": phase, **conditions.UNSEEN}, [problem], *known, *unknown)
+    unseen = sorted({"Available", "BackupReady", "Recording"} - {*false})
+    problems = [problem.document(report.name)]
+    fields = {"phase": phase, **conditions.UNSEEN, "nextStep": conditions.message_of(problems[0])}
+    if phase != "Destroyed":  # no evidence has ended them
+        earlier = report.status.get("problems", ())
+        problems += (each for each in earlier if each.get("reason") == "UpkeepFailed")
+    report.write_problems(problems, fields, *known, *conditions.unknown(problem.reason, *unseen))
     return RoundResult(settled=phase in ("Invalid", "Destroyed"), changed=True)
-
-
-def publish(
-    report: ResourceReport,
-    fields: dict[str, object],
-    problems: list[StatusProblem],
-    *others: ResourceCondition,
-) -> None:
-    """Write the status, and an event if what is wrong has changed."""
-    name, before = report.name, report.condition("Degraded")
-    degraded = conditions.degraded(problems, name)
-    documents = [each.document(name) for each in problems[: conditions.MOST_PROBLEMS]]
-    known = [each.get("what") for each in report.status.get("problems", ())]
-    fields = {**fields, "problems": documents or None, "observedGeneration": report.generation}
-    approval = conditions.approval_needed(approval_in(report.resource), name)
-    report.write({"plan": None, **fields}, *others, degraded, approval)
-    if problems and documents[0]["what"] not in known:
-        report.event(degraded.reason, degraded.message, is_warning=True)
-    elif not problems and before.get("status") != "False":
-        report.event("Healthy", "The cluster is healthy.")
 
 
 @dataclass
@@ -131,41 +126,55 @@ class Round:
     waits_for: str = ""  # another command, or a new plan
     changed: bool = False
     failed_request: str = ""
-    request_problems: tuple[StatusProblem, ...] = ()  # their remedies are about that request
-    failed_proposal: StatusProblem | None = None
+    diagnosed: Status | None = None  # the look that has followed this round's diagnosis
     not_started: StatusProblem | None = None
     status: Status | None = None  # if nothing was changed since it was seen
 
     def __post_init__(self) -> None:
         self.is_new = self.report.status.get("observedGeneration") != self.report.generation
+        self.retries = self.is_new  # the cause of a failed task may be gone
         self.state = StateFolder(self.cluster.state)
 
     async def run(self) -> RoundResult:
         report = self.report
         if self.invalid is None:
             spec = json.dumps(report.resource["spec"], sort_keys=True)
-            warnings = [f"spec.{each.path} — {each.what}" for each in self.cluster.warnings]
-            valid = {"validSpec": spec, "validGeneration": report.generation}
-            report.write({**valid, "warnings": warnings or None})
+            report.write({"validSpec": spec, "validGeneration": report.generation})
         if self.is_new or is_paused(report.resource):
             report.write({"setback": None, "requestSetback": None})
-        if not is_paused(report.resource):
-            with self.noting("RoundFailed"):
-                await run_with_status_updates(self.work(), report, self.cluster)
+        with self.noting("RoundFailed"):
+            work = self.work_in_pause() if is_paused(report.resource) else self.work()
+            await run_with_status_updates(work, report, self.cluster)
         if obstacle := self.why_gone() or self.not_started:
+            if obstacle.reason != "StateLost":
+                write_warnings(report, self.cluster, ProblemList())
+            await backup_status.list_backups_if_due(report, self.cluster)
             return leave_alone(report, obstacle.reason, obstacle)
         is_settled = await self.publish() and not self.waits_for
         if is_paused(report.resource):
-            return RoundResult(settled=True)
-        return RoundResult(is_settled, self.changed, due_in=upkeep.due_in(self.cluster))
+            return RoundResult(settled=not self.waits_for)
+        due_in = upkeep.due_in(self.cluster)
+        if report.condition("Recording")["reason"] == "Starting":
+            due_in = min(due_in, RECORDER_SECONDS)
+        return RoundResult(
+            is_settled, self.changed or self.retries or self.diagnosed is not None, due_in=due_in
+        )
+
+    async def work_in_pause(self) -> None:
+        """Change no member, but keep the status true, and take a backup that is asked for."""
+        if self.has_formed():
+            await self.run_requested_tasks(retries=self.is_new)
+            await self.review()
 
     async def work(self) -> None:
         if "plan" in self.report.status:  # a round was killed, and its lock may have to expire
             await write_status(self.report, self.cluster)
-        with self.noting("RequestFailed"):
+        await self.run_requested_tasks(retries=self.is_new)  # a backup comes before each change
+        if self.waits_for:
+            return
+        with self.noting(REQUEST_FAILED):
             await self.follow_request()
         self.failed_request = self.report.annotation(REQUEST) if self.problems else ""
-        self.request_problems = tuple(self.problems)
         if self.why_gone():
             return
         try:
@@ -174,20 +183,66 @@ class Round:
         except EtcdpilotError as error:
             self.not_started = StatusProblem.of_error("NotStarted", error)
             return
-        with self.noting("ChangeFailed"):
+        with self.noting(CHANGE_FAILED):
             await self.match_spec()
-        if self.state.identity() is not None and not self.waits_for:
-            await self.publish()  # the maintenance may take long
-            without_data = members_without_data(self.status)
-            with self.noting("StartFailed"):
-                await self.start_members()
-            with self.noting("UpkeepFailed"):
-                await self.maintain()
-            earlier = len(self.problems)
-            with self.noting("ProposalFailed"):
-                await self.follow_own_proposal(without_data)
-            if len(self.problems) > earlier:
-                self.failed_proposal = self.problems[-1]
+        if self.state.identity() is None:
+            return
+        if not self.waits_for:
+            await self.care()
+        await self.review()
+
+    async def care(self) -> None:
+        """Start stopped members, run the maintenance, and propose what needs a person."""
+        was_sick = upkeep.healthy_since(self.report) is None
+        await self.recheck_errors()
+        status = await self.look()
+        # The maintenance may take long. But only the end of the round knows of a failed proposal.
+        if status.healthy or all(x.get("key") != PROPOSAL_FAILED for x in self.report.announced):
+            await self.publish()
+        with self.noting(START_FAILED):
+            await self.start_members()
+        if was_sick and status.healthy:
+            await self.run_requested_tasks(retries=True)
+        with self.noting("UpkeepFailed"):
+            await self.maintain()
+        with self.noting(PROPOSAL_FAILED):
+            await self.follow_own_proposal(members_without_data(status))
+
+    async def review(self) -> None:
+        """Bring the list of backups and the open problems up to date, after all changes."""
+        await backup_status.list_backups_if_due(self.report, self.cluster)
+        await self.recheck_errors()
+        is_due = upkeep.RoundUpkeep(self.report, self.cluster).is_diagnosis_due(await self.look())
+        if is_due and self.has_formed() and not self.waits_for:
+            await self.diagnose()
+
+    async def recheck_errors(self) -> None:
+        """Diagnose again if an error may be cured, so that no status shows it beside its cure."""
+        work, status = upkeep.RoundUpkeep(self.report, self.cluster), await self.look()
+        if status is not self.diagnosed and work.has_unconfirmed_errors(status):
+            await self.diagnose()
+
+    async def diagnose(self) -> None:
+        await upkeep.RoundUpkeep(self.report, self.cluster).renew_diagnosis(await self.look())
+        self.status = None
+        self.diagnosed = await self.look()
+
+    async def look(self) -> Status:
+        if self.status is None:
+            async with self.cluster.open() as context:
+                self.status = await advised_status(self.cluster, context)
+        return self.status
+
+    def has_formed(self) -> bool:
+        identity = self.state.identity()
+        return identity is not None and identity.formed
+
+    async def run_requested_tasks(self, *, retries: bool) -> None:
+        if not self.has_formed():
+            return
+        with self.noting("TaskFailed"):
+            if await on_demand.run_pending(self.report, self.cluster, retries=retries):
+                self.retries, self.status = True, None
 
     @contextmanager
     def noting(self, reason: str) -> Iterator[None]:
@@ -197,8 +252,9 @@ class Round:
         except PASSING as error:
             self.waits_for, self.status = error.what, None
         except Exception as error:
-            reason = "Refused" if isinstance(error, Refused) else reason
-            self.problems.append(StatusProblem.of_error(reason, unforeseen(error)))
+            problem = StatusProblem.of_error(reason, unforeseen(error))
+            is_refused = isinstance(error, Refused)
+            self.problems.append(replace(problem, reason="Refused") if is_refused else problem)
 
     async def follow_request(self) -> None:
         """Plan what the annotation asks for, and carry out or continue an approved plan."""
@@ -221,9 +277,13 @@ class Round:
         is_open = asked and "finishedRequest" not in report.status
         if not is_open or report.status.get("failedRequest") != asked:
             report.write({"requestSetback": None})
-        if is_open and self.may_try("requestSetback", "RequestFailed"):
+        if is_open and self.may_try("requestSetback", REQUEST_FAILED):
             with self.trying("requestSetback"):
-                await self.keep_proposed(Approval(asked, asked))
+                if wish := await proposals.wish_for(asked, self.cluster):
+                    await self.keep_proposed(wish)
+                else:
+                    proposals.record(report, Approval(asked, asked, state=ApprovalState.DONE))
+                    report.event("NothingToDo", f"The fault is gone, or was never there: {asked}")
 
     def may_try(self, key: str, reason: str) -> bool:
         """Tell whether the wait after a setback is over. Until then, that is reported."""
@@ -289,15 +349,17 @@ class Round:
         change = changes.apply()
         spec = status["validSpec"]
         is_in_force = not self.invalid or status.get("runningSpec", spec) == spec
-        applied = {"setback": None}
+        applied = {"setback": None, "triedInOutage": None}
         if is_in_force:
             applied |= {"appliedGeneration": status["validGeneration"], "runningSpec": spec}
         is_held = self.invalid and status.get("appliedGeneration") != status["validGeneration"]
         has_work = any(each.restore is None for each in self.state.operations())
+        is_complete: bool | None = None
         if self.state.identity() is not None and not has_work:
             async with cluster.open() as context:
                 plan = await plan_if_allowed(context, change)
-                if is_held and plan.start.quorum.is_complete:
+                is_complete = plan.start.quorum.is_complete
+                if is_held and is_complete:
                     return
                 require_no_refusals(plan)
                 if is_held and is_in_force and plan.start.quorum.holds:
@@ -306,8 +368,11 @@ class Round:
                     self.report.write(applied)
                     self.status = await advised_status(cluster, context)
                     return
-        if self.may_try("setback", "ChangeFailed"):
+        # A change that has caused an outage must wait. One that has only met an outage need not.
+        has_recovered = is_complete and status.get("triedInOutage")
+        if has_recovered or self.may_try("setback", CHANGE_FAILED):
             self.changed = True
+            self.report.write({"triedInOutage": is_complete is False or None})
             dialog = StatusDialog(self.report) if self.invalid else SpecDialog(self.report)
             with self.trying("setback", lambda: dialog.has_begun):
                 await self.regain_quorum()
@@ -341,7 +406,7 @@ class Round:
     async def maintain(self) -> None:
         is_sick = self.status is None or not self.status.healthy or bool(self.problems)
         work = upkeep.RoundUpkeep(self.report, self.cluster)
-        if await work.run(is_sick=is_sick, is_new=self.is_new):
+        if await work.run(is_sick=is_sick, retries=self.retries):
             self.changed, self.status = True, None
         if work.has_repaired:
             self.plan_again()
@@ -368,7 +433,7 @@ class Round:
             needs_backup = error.ailment == LOST_DATA
             if not error.facts.get("no_data", needs_backup) or self.cluster.wanted.backup is None:
                 raise
-            self.problems.append(StatusProblem.of_error("ProposalFailed", error))
+            self.problems.append(StatusProblem.of_error(PROPOSAL_FAILED, error))
             await self.keep_proposed(Approval(" ".join(await newest_restore(self.cluster))))
 
     def own_wish(self, without_data: tuple[str, ...]) -> Approval | None:
@@ -381,62 +446,56 @@ class Round:
             return Approval(f"restore {data}") if restore.verb == "restore" else recovery
         if any(each.ailment == LOST_QUORUM for each in self.problems):
             return recovery
-        for proposal in read_proposals(self.state):
+        for proposal in sorted(
+            read_proposals(self.state), key=lambda x: not x.change.action.is_repair
+        ):
             change = proposal.change
             return Approval(f"{change.action.value} {change.member}".strip(), change=change)
         return None
 
     async def publish(self) -> bool:
         """Look at the cluster, and write the status. Whether nothing is wrong."""
-        cluster, problems = self.cluster, list(self.problems)
-        if self.status is None:
-            async with cluster.open() as context:
-                self.status = await advised_status(cluster, context)
-        status, identity = self.status, self.state.identity()
-        if problems and not (identity and identity.formed):  # a diagnosis would only guess
+        report, status, identity = self.report, await self.look(), self.state.identity()
+        if self.problems and not self.has_formed():  # a diagnosis would only guess
             status = replace(status, findings=(), next_step=None)
-        own_step = self.step_after_proposal(status.next_step)
-        step = own_step or status.next_step
-        problems = [x if x in self.request_problems else x.in_line_with(step) for x in problems]
-        said = {each.what for each in problems}
-        found = conditions.problems_of(status)
-        found += upkeep.left_to_people(cluster, is_sick=not status.healthy)
-        for problem in found:  # the present findings come before the stored ones
-            if problem.what not in said:
-                said.add(problem.what)
-                is_superseded = advises_rebuild(problem.remedy)
-                problems.append(problem.in_line_with(own_step) if is_superseded else problem)
-        available = conditions.available(status.quorum, status.alarms)
-        progressing = self.progressing()
+        stored = open_problems(report, self.state, upkeep.open_record(self.cluster))
+        healthy_since = upkeep.healthy_since(report) or datetime.now(UTC)
+        verdict = RoundVerdict(
+            report.name,
+            status,
+            self.problems,
+            stored.errors,
+            on_demand.task_problems(report),
+            report.annotation(REQUEST),
+            approval_in(report.resource),
+            is_paused(report.resource),
+            healthy_since if status.healthy else None,
+        )
+        problems, step = verdict.problems(), verdict.next_step()
         phase = "Degraded" if problems else "Waiting" if self.waits_for else "Healthy"
         is_sound = not problems
         if self.invalid is not None:
-            phase = "Invalid"
-            problems.insert(0, conditions.invalid_spec(self.invalid, self.report.resource))
+            problems.insert(0, conditions.invalid_spec(self.invalid, report.resource))
+            phase, step = "Invalid", verdict.step_for_outage() or problems[0].instruction
         fields = conditions.cluster_fields(status) | {
-            "phase": "Paused" if progressing.reason == "Paused" else phase,
-            "nextStep": for_reader(step.remedy, self.report.name) if step else None,
+            "phase": "Paused" if verdict.is_paused else phase,
+            "nextStep": for_reader(step, report.name) or None,
+            "healthySince": healthy_since.isoformat() if status.healthy else None,
             "toolsImage": self.image or None,
             "failedRequest": self.failed_request or None,
         }
         if identity is not None and identity.formed:
             fields["clusterID"] = identity.cluster_id
-        backup = conditions.backup_ready(cluster.wanted, status)
-        publish(self.report, fields, problems, available, progressing, backup)
+        backup_status.write_protection(report, self.state, status)
+        write_warnings(report, self.cluster, stored, status.backups if self.has_formed() else None)
+        report.write_problems(
+            [each.document(report.name) for each in problems],
+            fields,
+            conditions.available(status.quorum, status.alarms),
+            self.progressing(),
+            conditions.backup_ready(self.cluster.wanted, status),
+        )
         return is_sound
-
-    def step_after_proposal(self, diagnosed: NextStep | None) -> ManualTask | None:
-        """Return the next step if the operator's own proposal knows better than the diagnosis,
-        which has read neither the volumes nor the store."""
-        if diagnosed is None:
-            return None
-        plan = approval_in(self.report.resource)
-        if plan and plan.state is ApprovalState.WAITING and not plan.asked:
-            how = conditions.approval_needed(plan, self.report.name).message
-            return ManualTask(diagnosed.cause, Remedy(how))
-        if (failure := self.failed_proposal) and advises_rebuild(diagnosed.remedy):
-            return ManualTask(diagnosed.cause, Remedy(failure.remedy or failure.what))
-        return None
 
     def progressing(self) -> ResourceCondition:
         name, reason, message = self.report.name, "MatchesSpec", ""
@@ -455,10 +514,6 @@ class Round:
 def members_without_data(status: Status | None) -> tuple[str, ...]:
     desired = status.diagnosis.evidence.desired if status and status.diagnosis else None
     return tuple(name for name, _ in desired.lost) if desired else ()
-
-
-def advises_rebuild(advice: Advice) -> bool:
-    return any(each.verb in RESTORES for each in Remedy(advice).commands)
 
 
 def only_waits(plan: Plan) -> bool:

@@ -6,10 +6,10 @@ whole backup again. So the tries become rare, while the rounds go on with everyt
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 
-from etcdpilot.features.operator.conditions import StatusProblem, timestamp
+from etcdpilot.features.operator.conditions import StatusProblem, repairs_in, timestamp
 from etcdpilot.features.operator.kubectl_advice import for_reader
 from etcdpilot.model.codec import decode
 from etcdpilot.model.errors import EtcdpilotError
@@ -25,6 +25,7 @@ class Setback:
     what: str
     why: str
     remedy: str
+    repairs: tuple[str, ...] = ()  # the verbs of those that the remedy advises
 
     @classmethod
     def after(
@@ -32,8 +33,10 @@ class Setback:
     ) -> Setback:
         earlier = before.failures if before else 0
         until = now + min(FIRST_WAIT * 2 ** min(earlier, 10), LONGEST_WAIT)
-        texts = (for_reader(each, name) for each in (error.what, error.why, error.advice))
-        return cls(earlier + 1, until, *texts)
+        what, why, remedy = (
+            for_reader(each, name) for each in (error.what, error.why, error.advice)
+        )
+        return cls(earlier + 1, until, what, why, remedy, tuple(sorted(repairs_in(error.advice))))
 
     @classmethod
     def read(cls, document: object) -> Setback | None:
@@ -45,4 +48,5 @@ class Setback:
 
     def problem(self, reason: str) -> StatusProblem:
         why = f"{self.why}\nThe operator tries again after {timestamp(self.until)}.".strip()
-        return StatusProblem(reason, self.what, why, self.remedy)
+        problem = StatusProblem(reason, self.what, why, self.remedy, key=reason)
+        return replace(problem, advised_earlier=self.repairs)

@@ -10,7 +10,14 @@ from typing import Any
 
 from etcdpilot.clusterfile.resource import revision_of
 from etcdpilot.features.operator import conditions
-from etcdpilot.features.operator.conditions import ResourceCondition, available, timestamp, unknown
+from etcdpilot.features.operator.approval import approval_in
+from etcdpilot.features.operator.conditions import (
+    Document,
+    ResourceCondition,
+    available,
+    timestamp,
+    unknown,
+)
 from etcdpilot.features.operator.kubectl_advice import LONGEST, for_reader
 from etcdpilot.features.operator.log import log
 from etcdpilot.features.operator.manifests import NAME
@@ -41,6 +48,9 @@ class ResourceReport:
     on_progress: Callable[[], object] = lambda: None
     in_step: StatusDialog | None = None  # that of the step that runs
 
+    def __post_init__(self) -> None:
+        self.announced: list[Document] = list(self.status.get("problems", ()))
+
     @property
     def status(self) -> dict[str, Any]:
         found: dict[str, Any] = self.resource.get("status", {})
@@ -68,7 +78,8 @@ class ResourceReport:
         is_planned = is_changing and serving.holds and quorum.answering == quorum.voters - 1
         if before.get("status") == "True":
             is_current = before["observedGeneration"] == self.generation
-            if is_current and before["reason"] != "Unhealthy":
+            is_unchanged = self.condition("Available").get("message") == serving.message
+            if is_current and (is_unchanged or before["reason"] != "Unhealthy"):
                 return [serving]
             is_planned = False
         if not (is_fine or is_planned) and "clusterID" in self.status:
@@ -90,6 +101,39 @@ class ResourceReport:
             self.api.patch(ETCD_CLUSTER, self.name.namespace, self.name.name, change, part="status")
         )
         self.resource = {**self.resource, "status": written.get("status", {})}
+
+    def write_problems(
+        self, problems: Sequence[Document], fields: Mapping[str, Any], *others: ResourceCondition
+    ) -> None:
+        """Write the verdict of a round, and an event for each new problem."""
+        was_healthy = self.condition("Degraded").get("status") == "False"
+        dated, new, now = [], [], timestamp(datetime.now(UTC))
+        for problem in problems:
+            same = (each for each in self.announced if conditions.is_same_problem(problem, each))
+            earlier = next(same, {})
+            dated.append({**problem, "since": earlier.get("since", now)})
+            if not earlier and len(dated) <= conditions.MOST_PROBLEMS:
+                new.append(dated[-1])
+        fields = {
+            **fields,
+            **conditions.problem_fields(dated),
+            "observedGeneration": self.generation,
+        }
+        approval = conditions.approval_needed(approval_in(self.resource), self.name)
+        self.write({"plan": None, **fields}, *others, conditions.degraded(dated), approval)
+        self.announced += new
+        for problem in new:
+            self.event(problem["reason"], conditions.message_of(problem), is_warning=True)
+        if not (problems or was_healthy):
+            self.event("Healthy", "The cluster is healthy.")
+
+    def end_outage(self) -> None:
+        """Drop the problems of an outage in the middle of a round, because all members work."""
+        before, degraded = self.status.get("problems", []), self.condition("Degraded")
+        left = [each for each in before if each.get("kind") == "other"]
+        if left != before or (not left and degraded.get("status") == "True"):
+            verdict = [conditions.degraded(left)] if left else unknown("Recovering", "Degraded")
+            self.write({**conditions.problem_fields(left), "nextStep": None}, *verdict)
 
     def event(self, reason: str, message: str, *, is_warning: bool = False) -> None:
         """It also goes to the log. No change fails because its event could not be written."""
@@ -136,6 +180,8 @@ class StatusDialog:
     async def ask(self, context: ClusterContext, plan: Plan) -> None:
         if self.policy is not None:
             await self.policy.ask(context, plan)
+        for warning in plan.warnings:
+            self.report.event("PlanWarning", for_reader(warning, self.report.name), is_warning=True)
 
     def show_event(self, event: Event) -> None:
         self.report.on_progress()

@@ -22,7 +22,7 @@ from etcdpilot.kube.interface import CLAIM, POD, KubeChange, KubeKind, KubeObjec
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import InternalError, SpecError
 from etcdpilot.model.spec.pods import CLUSTER_LABEL, COMPONENT_LABEL
-from etcdpilot.model.spec.resources import APPROVE, PAUSED, REQUEST
+from etcdpilot.model.spec.resources import ANNOTATIONS, REQUEST
 from etcdpilot.workflows.context.resources import ETCD_CLUSTER
 
 WATCH_AGAIN_SECONDS = 5.0
@@ -106,7 +106,7 @@ class Supervisor:
         is_known = key in self.agenda.entries
         self.agenda.add(key, now)
         notes = about.get("annotations", {})
-        wishes = (about["uid"], about["generation"], *map(notes.get, (PAUSED, REQUEST, APPROVE)))
+        wishes = (about["uid"], about["generation"], *map(notes.get, ANNOTATIONS))
         is_done = status.get("observedGeneration") == about["generation"]
         can_wait = is_done and status.get("phase") != "Changing" and REQUEST not in notes
         if self.is_new((ETCD_CLUSTER.name, key, ""), wishes) and (is_known or not can_wait):

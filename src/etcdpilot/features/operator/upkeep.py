@@ -1,15 +1,25 @@
 """`upkeep run` within a round: the operator takes the place of its timer."""
 
+from collections.abc import Collection
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from math import inf
 
 from etcdpilot.console.errors import unforeseen
-from etcdpilot.features.operator.conditions import StatusProblem
+from etcdpilot.features.operator.approval import digest_of
+from etcdpilot.features.operator.backup_status import write_backup_list
 from etcdpilot.features.operator.kubectl_advice import for_reader
 from etcdpilot.features.operator.status_writer import ResourceReport, StatusDialog
 from etcdpilot.model.reports.diagnosis import Diagnosis
-from etcdpilot.model.reports.maintenance import EVERY_RUN, Outcome, Task, TaskResult, UpkeepRecord
+from etcdpilot.model.reports.maintenance import (
+    EVERY_RUN,
+    Outcome,
+    Task,
+    TaskResult,
+    Trouble,
+    UpkeepRecord,
+)
+from etcdpilot.model.reports.status import Status
 from etcdpilot.model.spec.backups import interval_of
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.planning.commands.maintenance import (
@@ -37,24 +47,74 @@ class RoundUpkeep:
     cluster: SelectedCluster
     has_repaired: bool = False
 
-    async def run(self, *, is_sick: bool, is_new: bool) -> bool:
-        """Whether a task was due. In a sick cluster, repairs are looked for in every round. A task
-        that has failed is tried at once if its cause may be gone: if the spec `is_new`, or the
-        members have recovered."""
-        cluster, state = self.cluster, StateFolder(self.cluster.state)
-        record = state.read(TASKS)
-        due = set(due_tasks(every(cluster.wanted), record, datetime.now(UTC)))
-        if is_sick or state.read(HISTORY).problems:
-            due |= {Task.REPAIR}
-        failed = {x.result.task for x in record.tasks if x.result.outcome is Outcome.FAILED}
-        if not is_sick:
-            due |= (failed if is_new else failed - COSTLY) & every(cluster.wanted).keys()
+    async def run(self, *, is_sick: bool, retries: bool) -> bool:
+        """Run the tasks that are due, except the diagnosis. Tell whether there were any.
+
+        In a sick cluster, repairs are looked for in every round. A task that has left a problem
+        runs again at once if its cause may be gone: with `retries`, or after an outage.
+        """
+        record, recovered = open_record(self.cluster), healthy_since(self.report)
+        due = set(due_tasks(every(self.cluster.wanted), record, datetime.now(UTC)))
+        if is_sick or StateFolder(self.cluster.state).read(HISTORY).problems:
+            due.add(Task.REPAIR)
+        for problem in record.open_problems:
+            last = record.of(problem.task)
+            may_be_cured = recovered and (retries or last is None or last.ended < recovered)
+            is_error, is_cheap = problem.trouble.severity.is_bad, problem.task not in COSTLY
+            if (may_be_cured and (is_error or is_cheap)) or (is_error and is_cheap and not is_sick):
+                due.add(problem.task)
+        due.discard(Task.DOCTOR)
         if due:
-            maintained = MaintainedCluster(
-                cluster.wanted, cluster.state, self.change, cluster.open, self.diagnose, unforeseen
-            )
-            await run_alone(maintained, frozenset(due), self.show, scheduled=False)
+            await self.run_tasks(due)
         return bool(due)
+
+    async def run_tasks(self, tasks: Collection[Task]) -> list[TaskResult]:
+        cluster, results = self.cluster, []
+
+        def note(result: TaskResult) -> None:
+            results.append(result)
+            self.show(result)
+
+        maintained = MaintainedCluster(
+            cluster.wanted, cluster.state, self.change, cluster.open, self.diagnose, unforeseen
+        )
+        await run_alone(maintained, frozenset(tasks), note, scheduled=False)
+        if any(x.task is Task.TEST_RESTORE and x.outcome is not Outcome.WAITING for x in results):
+            await write_backup_list(self.report, cluster)
+        return [each for each in results if each.task in tasks]
+
+    def has_unconfirmed_errors(self, status: Status) -> bool:
+        """Tell whether the last diagnosis has errors that this newer look does not show."""
+        if not status.healthy and self.report.status.get("diagnosed") == self.situation(status):
+            return False  # the outage would hide the same things from another one
+        present = {Trouble.of(each).key for each in status.findings}
+        stored = open_record(self.cluster).limited_to({Task.DOCTOR}).troubles
+        return any(each.key not in present for each in stored)
+
+    def is_diagnosis_due(self, status: Status) -> bool:
+        """Tell whether its time has come, or a warning may have begun or ended."""
+        record, now = open_record(self.cluster), datetime.now(UTC)
+        has_news = self.report.status.get("diagnosed") != self.situation(status)
+        is_time = Task.DOCTOR in due_tasks(every(self.cluster.wanted), record, now)
+        return is_time or (has_news and status.healthy)
+
+    async def renew_diagnosis(self, status: Status) -> None:
+        situation = self.situation(status)
+        await self.run_tasks({Task.DOCTOR})
+        self.report.write({"diagnosed": situation})
+
+    def situation(self, status: Status) -> str:
+        """Return a digest of what warnings depend on, as far as each round knows that anyway."""
+        facts: list[object] = [self.report.generation, self.report.status.get("finishedRequest")]
+        facts += ((row.id, row.state, row.version) for row in status.members)
+        facts += sorted(each.rule for each in status.findings)
+        if backups := status.backups:
+            is_copy_late = bool(backups.copy and backups.copy.behind_since)
+            facts += (backups.overdue, backups.predates_restore, is_copy_late)
+            facts += (backups.damage, backups.signers)
+            if noted := backups.recording:
+                facts += (noted.is_silent(datetime.now(UTC)), noted.gaps, noted.uncopied_since)
+        return digest_of(*map(str, facts))
 
     async def change(self, change: Change, policy: Dialog) -> ChangeOutcome:
         dialog = StatusDialog(self.report, policy)
@@ -73,12 +133,14 @@ class RoundUpkeep:
             self.report.event(reason, for_reader(result.text, self.report.name))
 
 
-def left_to_people(cluster: SelectedCluster, *, is_sick: bool) -> list[StatusProblem]:
-    """By the last try of each task. A sick cluster has a newer diagnosis than that of its task."""
-    tasks = StateFolder(cluster.state).read(TASKS).tasks
-    wanted = every(cluster.wanted).keys() - ({Task.DOCTOR} if is_sick else set())
-    record = UpkeepRecord(tuple(each for each in tasks if each.result.task in wanted))
-    return [StatusProblem("UpkeepFailed", x.what, x.why, x.remedy) for x in record.troubles]
+def open_record(cluster: SelectedCluster) -> UpkeepRecord:
+    return StateFolder(cluster.state).read(TASKS).limited_to(every(cluster.wanted))
+
+
+def healthy_since(report: ResourceReport) -> datetime | None:
+    """Return since when each round has seen all members work. None in an outage."""
+    since = report.status.get("healthySince")
+    return datetime.fromisoformat(since) if since else None
 
 
 def every(wanted: ClusterSpec) -> dict[Task, timedelta]:

@@ -1,6 +1,10 @@
 """The names of the resource `EtcdCluster`, and of the annotations by which people steer its
 operator."""
 
+import json
+from collections.abc import Mapping
+from enum import Enum
+
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command
 from etcdpilot.model.spec.pods import GROUP
@@ -11,6 +15,23 @@ MOST_MEMBERS = 9
 PAUSED = f"{GROUP}/paused"  # "true": the operator only looks
 REQUEST = f"{GROUP}/request"  # such as "restore latest": the operator makes its plan
 APPROVE = f"{GROUP}/approve"  # the digest of that plan
+ACCEPT = f"{GROUP}/accept"  # names of warnings, separated by commas
+
+
+class OnDemand(Enum):
+    """A task that needs no approval. Each new value of its annotation runs it, in this order."""
+
+    BACKUP = "backup"
+    REPAIR_BACKUPS = "repair-backups"
+    DRILL = "drill"
+    DIAGNOSE = "diagnose"
+
+    @property
+    def annotation(self) -> str:
+        return f"{GROUP}/{self.value}"
+
+
+ANNOTATIONS = (PAUSED, REQUEST, APPROVE, ACCEPT, *(each.annotation for each in OnDemand))
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +54,15 @@ class ResourceName:
     def kubectl(self, verb: str, *words: str) -> Command:
         command = Command.shell("kubectl {} -n {} etcdcluster {}", verb, self.namespace, self.name)
         return command.option("--context", self.context).plus("{}", words)
+
+    def in_namespace(self, *words: str) -> Command:
+        """Return a command of kubectl about another object beside the resource."""
+        command = Command.shell("kubectl {} -n {}", words, self.namespace)
+        return command.option("--context", self.context)
+
+    def patch(self, spec: Mapping[str, object]) -> Command:
+        change = json.dumps({"spec": spec}, separators=(",", ":"))
+        return self.kubectl("patch", "--type=merge", "-p", change)
 
     def annotate(self, name: str, value: str | None) -> Command:
         """None removes the annotation."""

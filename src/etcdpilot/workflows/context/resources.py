@@ -145,8 +145,7 @@ def spec_is_changed_there(name: ResourceName, command: str) -> Refused:
     change = name.kubectl("edit")
     match command.split():
         case ["upgrade", release]:
-            patch = f'{{"spec":{{"etcd":{{"version":"{release}"}}}}}}'
-            change = name.kubectl("patch", "--type=merge", "-p", patch)
+            change = name.patch({"etcd": {"version": release}})
     return Refused(
         f"This command would change the spec of {name.as_file}. Nothing was changed.",
         why="etcdpilot never edits a spec, because Git or Helm may own it.",

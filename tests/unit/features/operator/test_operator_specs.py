@@ -171,6 +171,12 @@ def test_the_time_of_a_request_means_the_same_later_and_in_another_zone():
     [
         "",
         "apply",
+        "repair",
+        "repair --accept-data-loss --rebuild",
+        "backup save",
+        "backup prune --old-cluster-ended --keep-last 1",
+        "member replace",
+        "member replace etcd-0 host",
         "restore",
         "restore /a/b.db",
         "restore ../a",

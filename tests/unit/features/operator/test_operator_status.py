@@ -9,7 +9,8 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from etcdpilot.features.operator import election
-from etcdpilot.features.operator.conditions import ResourceCondition, with_conditions
+from etcdpilot.features.operator.backup_status import recording_condition
+from etcdpilot.features.operator.conditions import ResourceCondition, timestamp, with_conditions
 from etcdpilot.features.operator.election import Leadership
 from etcdpilot.features.operator.kubectl_advice import for_reader
 from etcdpilot.features.operator.requests import read_request
@@ -18,6 +19,7 @@ from etcdpilot.kube.errors import KubeConflict, KubeUnreachable
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.codec import encode
 from etcdpilot.model.errors import ClusterFailed, LockLost
+from etcdpilot.model.reports.stream import Recording
 from etcdpilot.model.spec.resources import ResourceName
 
 NOW = datetime(2030, 1, 1, tzinfo=UTC)
@@ -110,3 +112,24 @@ async def test_an_operator_that_cannot_renew_stops_before_another_may_begin(api,
     api.answers = False
     with pytest.raises(LockLost, match="could not be renewed"):
         await leader.keep()
+
+
+OLD = NOW - timedelta(minutes=5)
+
+
+@pytest.mark.parametrize(
+    ("noted", "starting_since", "verdict"),
+    [
+        (None, NOW, (False, "NotConfigured")),
+        (Recording(), NOW, (None, "Starting")),
+        (Recording(), OLD, (False, "Stopped")),
+        (Recording(trouble="Access denied."), NOW, (False, "Failing")),
+        (Recording(cluster_id="new", until=NOW), OLD, (True, "Recording")),
+        (Recording(cluster_id="new", until=OLD), NOW, (False, "Stopped")),
+        (Recording(cluster_id="before-restore", until=NOW), NOW, (None, "Starting")),
+    ],
+)
+def test_only_recent_changes_of_this_cluster_count_as_a_recording(noted, starting_since, verdict):
+    before = {"reason": "Starting", "lastTransitionTime": timestamp(starting_since)}
+    condition = recording_condition(noted, "new", before, NOW)
+    assert (condition.holds, condition.reason) == verdict

@@ -1,0 +1,184 @@
+"""Joins what a round knows into one list of problems with one next step. No I/O."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime
+
+from etcdpilot.features.operator import conditions
+from etcdpilot.features.operator.approval import Approval, ApprovalState
+from etcdpilot.features.operator.conditions import (
+    FOLLOW_NEXT_STEP,
+    StatusProblem,
+    repairs_in,
+    timestamp,
+)
+from etcdpilot.features.operator.kubectl_advice import OWN_WORK
+from etcdpilot.features.operator.requests import ACCEPT_LOSS, OPTIONS, RESTORE
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.facts import LOST_DATA, LOST_QUORUM
+from etcdpilot.model.findings import HealthQuestion
+from etcdpilot.model.next_step import RESTORES, NextStep, Question, Repair
+from etcdpilot.model.repair_picture import Cure
+from etcdpilot.model.reports.maintenance import OpenProblem, Task
+from etcdpilot.model.reports.status import Status
+from etcdpilot.model.reports.survivors import RECOVER_QUORUM
+from etcdpilot.model.spec.pods import pod_name
+from etcdpilot.model.spec.resources import PAUSED, REQUEST, ResourceName
+from etcdpilot.model.spec.upkeep_policy import Action
+
+# The parts of a round. Each is the key of its failure.
+REQUEST_FAILED, CHANGE_FAILED = "RequestFailed", "ChangeFailed"
+START_FAILED, PROPOSAL_FAILED = "StartFailed", "ProposalFailed"
+RECOVERED = "The members have recovered since. Wait for the next try."
+
+
+@dataclass(frozen=True)
+class RoundVerdict:
+    """Has the evidence of one round, from the most to the least recent."""
+
+    name: ResourceName
+    status: Status
+    failures: Sequence[StatusProblem]  # of the parts of this round
+    stored: Sequence[OpenProblem]  # the open errors of the maintenance
+    failed_tasks: Sequence[StatusProblem]  # that a person has asked for
+    request: str  # the annotation
+    approval: Approval | None
+    is_paused: bool
+    healthy_since: datetime | None
+
+    def problems(self) -> list[StatusProblem]:
+        """List each problem once. Of those that a repair cures, only the first has a command."""
+        step, is_outage = self.step_for_outage(), not self.status.healthy
+        problems: list[StatusProblem] = []
+        for problem in self.distinct_problems():
+            if (step or is_outage) and problem.key != REQUEST_FAILED and problem.repairs:
+                remedy = FOLLOW_NEXT_STEP if problems else step or problem.remedy
+                problem = replace(problem, remedy=remedy, is_outage=is_outage)
+            problems.append(problem)
+        return problems
+
+    def next_step(self) -> Advice:
+        """Return what ends the outage. Without one, it is the remedy of the first problem."""
+        problems = self.distinct_problems()
+        return self.step_for_outage() or (problems[0].instruction if problems else "")
+
+    def distinct_problems(self) -> list[StatusProblem]:
+        present = conditions.problems_of(self.status)
+        failures = [self.after_outage(x) for x in self.failures if not self.repeats_outage(x)]
+        stored = [self.stored_problem(each) for each in self.stored if not is_about_quorum(each)]
+        problems: list[StatusProblem] = []
+        for problem in (*failures, *present):
+            if not any(repeats(problem, each) for each in problems):
+                problems.append(problem)
+        keys = {each.key for each in present}
+        return problems + [
+            each
+            for each in (*stored, *map(self.after_outage, self.failed_tasks))
+            if each.key not in keys
+        ]
+
+    def repeats_outage(self, failure: StatusProblem) -> bool:
+        is_lost = failure.key == CHANGE_FAILED and failure.ailment in (LOST_QUORUM, LOST_DATA)
+        return is_lost and self.status.next_step is not None
+
+    def after_outage(self, failure: StatusProblem) -> StatusProblem:
+        """Advise no repair for members that work. A failed request can be withdrawn."""
+        if not self.status.healthy:
+            return failure
+        remedy = RECOVERED if "repair" in failure.advised_earlier else failure.remedy
+        if failure.key == REQUEST_FAILED:
+            remedy = Remedy(remedy, "To withdraw the request:", self.name.annotate(REQUEST, None))
+        return replace(failure, remedy=remedy)
+
+    def stored_problem(self, problem: OpenProblem) -> StatusProblem:
+        """Word it so that old evidence does not read like the present state."""
+        trouble = problem.trouble
+        what, why, remedy = trouble.what, trouble.why, trouble.remedy
+        if not trouble.is_finding:
+            what = f"The task `{problem.task.value}` has failed: {what}"
+        if not problem.is_confirmed:
+            seen = timestamp(problem.last_seen)
+            why = Remedy(why, f"This was last seen at {seen}, and could not be checked since.")
+        if self.healthy_since and problem.last_seen < self.healthy_since and repairs_in(remedy):
+            remedy = RECOVERED
+        return StatusProblem("UpkeepFailed", what, why, remedy, trouble.code, key=trouble.key)
+
+    def step_for_outage(self) -> Advice:
+        """Prefer what the operator has tried to the diagnosis, which has read neither the volumes
+        nor the store. So the step is never one that has just failed."""
+        diagnosed = self.status.next_step
+        if diagnosed is None:
+            return ""
+        remedy = self.without_repair_command(diagnosed)
+        repairs = repairs_in(remedy)
+        if self.is_paused and repairs:
+            resume = self.name.annotate(PAUSED, None)
+            return Remedy("The operator repairs nothing while it is paused. Resume it:", resume)
+        if self.approval and self.is_cure(self.approval, diagnosed):
+            return conditions.approval_needed(self.approval, self.name).message
+        if not repairs:
+            return remedy
+        # A failure that only advises `repair` knows no more than the diagnosis.
+        failures = {each.key: each for each in self.failures if "repair" not in each.repairs}
+        attempts = [PROPOSAL_FAILED]
+        if repairs.intersection(OWN_WORK):
+            attempts += (START_FAILED, CHANGE_FAILED)
+        failure = next((failures[key] for key in attempts if key in failures), None)
+        advised = repairs | (failure.repairs if failure else set())
+        if advised.intersection(RESTORES):
+            advised.update(RESTORES)
+        if self.request.startswith(tuple(advised)):
+            failure = failures.get(REQUEST_FAILED, failure)
+        return failure.instruction if failure else remedy
+
+    def without_repair_command(self, step: NextStep) -> Remedy:
+        """Word a step by its move. Only the command line has `repair`, which makes any move."""
+        if isinstance(step, Question) and "repair" in repairs_in(step.remedy):
+            return Remedy(step.text, *map(self.without_repair_command, step.offered))
+        if not isinstance(step, Repair) or step.command is None or step.command.verb != "repair":
+            return step.remedy
+        members = step.move.members
+        replacing = Command("member replace {}", members[:1])
+        match step.move.cure:
+            case Cure.REPLACE_HOST | Cure.REJOIN | Cure.REMOVE:
+                return Remedy(step.label, replacing)
+            case Cure.FREE_SPACE:
+                return Remedy(step.label, Command("recover nospace"))
+            case Cure.PROMOTE | Cure.SET_ASIDE:
+                return Remedy(step.label, Command("apply"))
+            case Cure.REBUILD if all(each[0] in OPTIONS[RECOVER_QUORUM] for each in step.options):
+                options = [word for each in step.options for word in each]
+                return Remedy(step.label, Command("recover quorum {}", options))
+            case Cure.START:
+                pods = (pod_name(self.name.name, each) for each in members)
+                describe = self.name.in_namespace("describe", "pod", *pods)
+                why = "If a pod does not come back within some minutes, see why:"
+                return Remedy("Start what is down:", Command("up"), why, describe)
+            case _:
+                return step.remedy
+
+    def is_cure(self, plan: Approval, diagnosed: NextStep) -> bool:
+        """Tell whether this plan waits, and is for this fault. A restore that somebody asked for
+        yesterday is not the answer to one member that is down."""
+        if plan.state is not ApprovalState.WAITING:
+            return False
+        if plan.change is not None:
+            is_renewal = plan.change.action is Action.CERTIFICATES
+            return plan.change.action.is_repair or (
+                is_renewal and diagnosed.cause.rule[:3] == "TLS"
+            )
+        if diagnosed.cause.denies is HealthQuestion.DATA:
+            return plan.request.startswith((RESTORE, ACCEPT_LOSS))
+        needs_rebuild = not repairs_in(self.without_repair_command(diagnosed)).isdisjoint(RESTORES)
+        needs_rebuild |= any(each.ailment in (LOST_QUORUM, LOST_DATA) for each in self.failures)
+        return not plan.asked or (needs_rebuild and plan.request.startswith(RESTORES))
+
+
+def repeats(problem: StatusProblem, earlier: StatusProblem) -> bool:
+    """Tell whether both say the same. The diagnosis has a finding for each refusal of the spec."""
+    return problem.what.endswith(earlier.what.removesuffix(f" [{earlier.code}]"))
+
+
+def is_about_quorum(problem: OpenProblem) -> bool:
+    """Tell whether it is the lost quorum of the task `repair`. Each round has newer evidence."""
+    return (problem.task, problem.key) == (Task.REPAIR, "quorum")
