@@ -8,7 +8,7 @@ STAMP   := $(VENV)/.installed
 CHECKS  := $(VENV)/.check
 
 .DEFAULT_GOAL := help
-.PHONY: help up down test test-unit test-all test-long test-latest lab docs dist release image check format lock proto bench bench-setup faults clean
+.PHONY: help up down test test-unit test-all test-long test-latest lab docs dist release image check format lock proto bench bench-all bench-setup faults clean
 
 help:                   ## list these targets
 	@sed -n 's/^\([a-z-]*\):.*## /\1\t/p' Makefile | while IFS="$$(printf '\t')" read -r name text; do \
@@ -183,8 +183,12 @@ faults-sequences-hosts: $(STAMP) lab
 	@$(BIN)/python lab/bin/sequences --seed $(SEED) --runs 20 --hosts --regret
 
 # ONLY="apply up" selects benchmarks, AGAIN=yes ignores their stored results, and OPTIONS are passed to each.
-bench: bench-setup      ## measure speeds into docs/guide/speeds.md; continues an interrupted run. ROUNDS=1 is quicker
-	@$(BIN)/python -m bench $(ONLY) $(if $(AGAIN),--again) --options="$(if $(ROUNDS),--rounds $(ROUNDS)) $(OPTIONS)"
+BENCH = $(BIN)/python -m bench $(ONLY) $(if $(AGAIN),--again) --options="$(if $(ROUNDS),--rounds $(ROUNDS)) $(OPTIONS)"
+bench: bench-setup      ## measure the headline speeds into docs/guide/speeds.md; continues an interrupted run
+	@$(BENCH)
+
+bench-all: bench-setup  ## check every budget, into build/bench; takes hours. ROUNDS=1 is quicker
+	@$(BENCH) --all
 
 bench-setup: $(VENV)/.bench $(VENV)/peers/.installed
 	@$(BIN)/python -m compileall -qq -x /mypy $(VENV)/lib || true

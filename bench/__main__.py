@@ -1,10 +1,13 @@
-"""Runs the benchmarks, and writes their figures into docs/guide/speeds.md and the README.
+"""Measures the headline rows, and writes them into docs/guide/speeds.md and the README.
 
-    python -m bench [NAME ...] [--again] [--options='--rounds 1']
+    python -m bench [NAME ...] [--all] [--again] [--options='--rounds 1'] [--list] [--pages]
 
-Each result is kept in build/bench. A benchmark is skipped if it has one for the same code and
-options, so the same command continues after an interruption. Those that are not named keep their
-last results. Nothing is published from a benchmark that failed, or that began on a busy machine.
+NAME is a job, such as emergencies.hosts-nospace, or a benchmark. A benchmark stands for its
+headline jobs. It runs whole if it has none, or with --all; the manual then only counts its misses.
+
+Each result is kept in build/bench, and shown in results.md there. A job is skipped if it has one
+for the same code and options, so the same command continues after an interruption. Nothing is
+published from a job that failed or began on a busy machine, and no headline with --options.
 """
 
 from __future__ import annotations
@@ -14,41 +17,81 @@ import hashlib
 import json
 import os
 import shlex
+import signal
 import subprocess
 import sys
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from bench.harness import MISSED, ROWS_VARIABLE, SOURCE, Row, run, scratch
-from bench.results import Result, load, this_machine
-from bench.table import headlines, speeds_table, write_into
+from bench.headlines import JOBS, Job
+from bench.pages import pages
+from bench.published import FILE, Published
+from bench.results import Result, load, this_machine, write_atomically
+from bench.table import results_table
 
 ROOT = SOURCE.parent
 BUSY_CORES = 0.3
-SECONDS_TO_SETTLE = 10
+SECONDS_TO_SETTLE = 30
+SECONDS_TO_CLEAN_UP = 60
+PATIENCE_FACTOR = 6  # a headline job is ended after so many times its expected duration
 
 
 def main(arguments: Sequence[str]) -> int:
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
-    parser.add_argument("names", nargs="*", metavar="NAME", help="default: all")
+    parser.add_argument("names", nargs="*", metavar="NAME", help="default: all headline jobs")
+    parser.add_argument("--all", action="store_true", help="run whole benchmarks; default: each")
     parser.add_argument("--again", action="store_true", help="also those that have a result")
     parser.add_argument("--options", type=str.strip, default="", help="for each benchmark")
-    given, known = parser.parse_args(arguments), benchmarks()
-    if unknown := [name for name in given.names if name not in known]:
-        parser.error(f"no benchmark {unknown[0]}. There are: {' '.join(known)}")
-    names = given.names or known
-    for name in names:
-        if given.again or not is_current(load(result_file(name)), given.options):
-            measure(name, given.options).save(result_file(name))
+    parser.add_argument("--list", action="store_true", help="only print the jobs")
+    parser.add_argument("--pages", action="store_true", help=f"only write the pages from {FILE}")
+    given = parser.parse_args(arguments)
+    if unknown := [name for name in given.names if name not in job_names()]:
+        parser.error(f"no benchmark {unknown[0]}. There are: {' '.join(job_names())}")
+    jobs = selected_jobs(given.names, whole=given.all)
+    if given.list:
+        for job in jobs:
+            expected = f"{job.seconds} s" if job.seconds else ""
+            print(f"{job.name:37}{expected:>6}  python -m bench.{job.benchmark} {job.arguments}")
+        return 0
+    if given.pages:
+        write_pages(Published.read(ROOT))
+        return 0
+    return run_jobs(jobs, given.options, again=given.again)
+
+
+def run_jobs(jobs: Sequence[Job], more_options: str, *, again: bool) -> int:
+    for job in jobs:
+        options, file = f"{job.arguments} {more_options}".strip(), result_file(job.name)
+        if again or not is_current(load(file), options):
+            measure(job, options).save(file)
         else:
-            print(f"== {name}: already measured", flush=True)
-        publish()
-    problems = [f"{name}: {each}" for name in names for each in problems_of(name)]
+            print(f"== {job.name}: already measured", flush=True)
+        publish(job, load(file))
+    problems = [f"{job.name}: {each}" for job in jobs for each in problems_of(job.name)]
     print("\n".join(problems) or "All budgets are kept.")
     return 1 if problems else 0
+
+
+def selected_jobs(names: Sequence[str], *, whole: bool) -> list[Job]:
+    """Return the jobs in the order of the names. By default, the cheapest headlines come first."""
+    cheapest_first = sorted(JOBS, key=lambda job: job.seconds)
+    if not names:
+        return [Job(name) for name in benchmarks()] if whole else cheapest_first
+    jobs = []
+    for name in names:
+        named = [job for job in JOBS if job.name == name]
+        parts = [] if whole else [job for job in cheapest_first if job.benchmark == name]
+        jobs += named or parts or [Job(name)]
+    return jobs
+
+
+def job_names() -> list[str]:
+    return sorted([*benchmarks(), *(job.name for job in JOBS)])
 
 
 def benchmarks() -> list[str]:
@@ -73,27 +116,46 @@ def git(*words: str) -> str:
 
 def code_digest() -> str:
     names = git("ls-files", "--cached", "--others", "--exclude-standard", "src", "bench")
-    paths = [ROOT / name for name in sorted(names.splitlines())]
+    paths = [ROOT / name for name in sorted(names.splitlines()) if name != FILE]
     return hashlib.sha256(b"".join(x.read_bytes() for x in paths if x.is_file())).hexdigest()
 
 
-def measure(name: str, options: str) -> Result:
+def measure(job: Job, options: str) -> Result:
     commit, code = git("rev-parse", "--short=8", "HEAD"), code_digest()
     if git("status", "--porcelain", "src"):
         commit += " with changes"
+    os.sync()
     was_idle = any(busy_cores() < BUSY_CORES for _ in range(SECONDS_TO_SETTLE))
     print(
-        f"== {name}{'' if was_idle else ': the machine is busy, so this will not count'}",
+        f"== {job.name}{'' if was_idle else ': the machine is busy, so this will not count'}",
         flush=True,
     )
+    is_headline = bool(job.headlines) and options == job.arguments
+    patience = job.seconds * PATIENCE_FACTOR if is_headline else None
+    began = time.monotonic()
     with scratch() as folder:
         lines = folder / "rows"
         lines.touch()
-        command = [sys.executable, "-m", f"bench.{name}", *shlex.split(options)]
-        exit_code = subprocess.call(command, cwd=ROOT, env=os.environ | {ROWS_VARIABLE: str(lines)})
+        command = [sys.executable, "-m", f"bench.{job.benchmark}", *shlex.split(options)]
+        exit_code = call(command, {ROWS_VARIABLE: str(lines)}, patience)
         rows = [Row.from_json(json.loads(each)) for each in lines.read_text().splitlines()]
-    is_complete = exit_code in (0, MISSED) and bool(rows)
+    print(f"== {job.name} took {time.monotonic() - began:.0f} s", flush=True)
+    has_rows = all(each.find(rows) for each in job.headlines) if is_headline else bool(rows)
+    is_complete = exit_code in (0, MISSED) and has_rows
     return Result(this_machine(), commit, code, options, is_complete, was_idle, rows)
+
+
+def call(command: Sequence[str], variables: dict[str, str], seconds: float | None) -> int:
+    """Return the exit code. After `seconds`, interrupt the command, so that it removes its lab."""
+    with subprocess.Popen(command, cwd=ROOT, env=os.environ | variables) as process:
+        with suppress(subprocess.TimeoutExpired):
+            return process.wait(seconds)
+        print(f"== no result after {seconds} s", flush=True)
+        process.send_signal(signal.SIGINT)
+        with suppress(subprocess.TimeoutExpired):
+            process.wait(SECONDS_TO_CLEAN_UP)
+        process.kill()
+    return 1
 
 
 def busy_cores() -> float:
@@ -110,11 +172,19 @@ def busy_cores() -> float:
     return (ticks() - before) / os.sysconf("SC_CLK_TCK")
 
 
-def publish() -> None:
-    results = {name: load(result_file(name)) for name in benchmarks()}
-    if any(each and not each.flaw for each in results.values()):
-        write_into(ROOT / "docs/guide/speeds.md", speeds_table(results))
-        write_into(ROOT / "README.md", headlines(results))
+def publish(job: Job, result: Result) -> None:
+    results = {name: load(result_file(name)) for name in job_names()}
+    write_atomically(ROOT / "build/bench/results.md", results_table(results))
+    if not result.flaw:
+        published = Published.read(ROOT)
+        published.take(job, result)
+        published.write(ROOT)
+        write_pages(published)
+
+
+def write_pages(published: Published) -> None:
+    for name, text in pages(ROOT, published, benchmarks()).items():
+        write_atomically(ROOT / name, text)
 
 
 def problems_of(name: str) -> list[str]:

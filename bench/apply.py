@@ -12,7 +12,7 @@ the fastest of them.
 Then all are measured again with a slow network: every machine's packets are delayed by 25 ms, so a
 round trip between two machines takes 50 ms.
 
-    python -m bench.apply [--rounds 5] [--round-trip 50]
+    python -m bench.apply [--rounds 5] [--round-trip 50] [--peers TOOL ...]
 """
 
 from __future__ import annotations
@@ -42,21 +42,27 @@ def main() -> int:
     parser.add_argument(
         "--round-trip", type=float, default=50, help="milliseconds. 0: no slow network"
     )
+    parser.add_argument("--peers", nargs="*", choices=PEERS, default=list(PEERS))
     options, report = parser.parse_args(), Report()
-    report.figure("alternatives", versions())
+    if options.peers:
+        report.figure("alternatives", versions())
     with Lab.up(3, purpose="bench") as lab, scratch() as folder:
         payloads = ready_payloads(lab, folder / "ready")
-        compare(report, lab, payloads, options.rounds, 0)
+        compare(report, lab, payloads, options.peers, options.rounds, 0)
         if options.round_trip:
-            compare(report, lab, payloads, (options.rounds + 1) // 2, options.round_trip)
+            compare(
+                report, lab, payloads, options.peers, (options.rounds + 1) // 2, options.round_trip
+            )
     return report.exit_code
 
 
-def compare(report: Report, lab: Lab, payloads: list[Path], rounds: int, round_trip: float) -> None:
+def compare(
+    report: Report, lab: Lab, payloads: list[Path], peers: list[str], rounds: int, round_trip: float
+) -> None:
     ways = {
         "ours": partial(apply_twice, lab, round_trip),
         "script": partial(by_script, lab, payloads, round_trip),
-        **{name: partial(peer_twice, name, lab, payloads, round_trip) for name in PEERS},
+        **{name: partial(peer_twice, name, lab, payloads, round_trip) for name in peers},
     }
     runs = in_turns(rounds, ways)
     script = [took for (took,) in runs.pop("script")]
@@ -64,10 +70,8 @@ def compare(report: Report, lab: Lab, payloads: list[Path], rounds: int, round_t
     budgets = (WITH_CHECKS, None) if round_trip else (FIRST, AGAIN)
     for place, work in enumerate((f"first apply{distance}", f"apply without changes{distance}")):
         times = {name: [each[place] for each in runs[name]] for name in runs}
-        fastest, *slower = sorted(PEERS, key=lambda name: median(times[name]))
-        report.ratio(work, times["ours"], times[fastest], fastest, NO_SLOWER)
-        for name in slower:
-            report.ratio(work, times["ours"], times[name], name)
+        for rank, name in enumerate(sorted(peers, key=lambda name: median(times[name]))):
+            report.ratio(work, times["ours"], times[name], name, NO_SLOWER if rank == 0 else None)
         report.ratio(work, times["ours"], script, "a bare script", budgets[place])
 
 

@@ -1,56 +1,29 @@
-"""Measures what the comparison of copies costs: its memory, and the time of changes that need none.
+"""Measures the memory that the comparison of copies costs.
 
-    python -m bench.copies [--rounds 9] [--mebibytes 4096] [--value-size 7400]
+    python -m bench.copies [--rounds 1] [--mebibytes 4096] [--value-size 7400]
 
-A rolling restart and an `apply` without changes run in turns with the last release that had no
-gate, from the git history. Then a member of a large database is stopped, and started again: that
-compares its raft log with the leader's. 4096 MiB need about 14 GB of disk.
+A member of a large database is stopped, and started again: that compares its raft log with the
+leader's. 4096 MiB need about 14 GB of disk.
 """
 
 from __future__ import annotations
 
 import sys
-from functools import partial
 from pathlib import Path
 
-from bench.budgets import MB_PER_MIB, MEMORY, SAME_WORK, Budget
+from bench.budgets import MB_PER_MIB, MEMORY, Budget
 from bench.harness import (
     Report,
     command_line,
     cost,
-    in_turns,
-    plain_environment,
     run,
     scratch,
-    seconds,
-    sources,
 )
 from bench.large import OPTIONS, fill
 from bench.local_cluster import etcdpilot_command
 from etcdpilot.testing.local_cluster import LocalCluster
 
-WITHOUT_GATE = "26f8b04f"
 UNDECIDED = Budget(0, "each wastes disk space")
-
-
-def compare_releases(report: Report, folder: Path, rounds: int) -> None:
-    programs = sources(WITHOUT_GATE, folder / "released")
-    with LocalCluster(timers="default") as cluster:
-        for work, times in (("apply", 3 * rounds), ("restart", rounds)):
-            command = etcdpilot_command(cluster, work, "--yes")
-            ways = {
-                name: partial(seconds, command, env=plain_environment() | variables)
-                for name, variables in programs.items()
-            }
-            took = in_turns(times, ways, warm_up=True)
-            report.ratio(
-                work,
-                took["ours"],
-                took["released"],
-                f"commit {WITHOUT_GATE}",
-                SAME_WORK,
-                paired=True,
-            )
 
 
 def compare_large_copies(report: Report, folder: Path, mebibytes: int, value_size: int) -> None:
@@ -67,13 +40,13 @@ def compare_large_copies(report: Report, folder: Path, mebibytes: int, value_siz
 
 
 def main() -> int:
-    parser = command_line(__doc__, rounds=9)
+    parser = command_line(__doc__, rounds=1)
     parser.add_argument("--mebibytes", type=int, default=4096)
     parser.add_argument("--value-size", type=int, default=7400, help="bytes")
     options, report = parser.parse_args(), Report()
-    with scratch() as folder:
-        compare_releases(report, folder, options.rounds)
-        compare_large_copies(report, folder, options.mebibytes, options.value_size)
+    for _ in range(options.rounds):
+        with scratch() as folder:
+            compare_large_copies(report, folder, options.mebibytes, options.value_size)
     return report.exit_code
 
 

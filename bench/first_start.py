@@ -1,9 +1,9 @@
-"""Measures `make up` on a fresh clone with empty caches, beside a commit that installed all tools.
+"""Measures `make up` on a fresh clone with empty caches.
 
     python -m bench.first_start [--rounds 3] [--download]
 
-Both download their Python packages. They unpack etcd from an archive on this machine, unless
---download lets them get it as a user does. Only committed changes count.
+It downloads its Python packages. It unpacks etcd from an archive on this machine, unless
+--download lets it get etcd as a user does. Only committed changes count.
 """
 
 from __future__ import annotations
@@ -11,25 +11,21 @@ from __future__ import annotations
 import os
 import sys
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 
-from bench.budgets import Budget
 from bench.harness import (
     RELEASE,
     SOURCE,
     Report,
     command_line,
-    in_turns,
     plain_environment,
     release,
     run,
     scratch,
     seconds,
+    spread,
 )
 
-WITH_ALL_TOOLS = "26f8b04f"
-BUDGET = Budget(0.6, "installs no development tools")
 DIRECTORIES = ("XDG_CACHE_HOME", "XDG_STATE_HOME", "PIP_CACHE_DIR", "UV_CACHE_DIR")
 
 
@@ -44,11 +40,10 @@ def processor_seconds() -> float:
     return times.children_user + times.children_system
 
 
-def first_start(commit: str, variables: dict[str, str]) -> Times:
+def first_start(variables: dict[str, str]) -> Times:
     with scratch() as folder:
         clone = folder / "clone"
-        run(["git", "clone", "--shared", "--no-checkout", SOURCE.parent, clone])
-        run(["git", "checkout", commit], cwd=clone)
+        run(["git", "clone", "--shared", SOURCE.parent, clone])
         env = plain_environment() | variables | {name: str(folder / name) for name in DIRECTORIES}
         before = processor_seconds()
         try:
@@ -70,13 +65,10 @@ def main() -> int:
     options = parser.parse_args()
     with scratch() as folder:
         variables = {} if options.download else {"ETCDPILOT_ARCHIVE": str(write_archive(folder))}
-        ways = {each: partial(first_start, each, variables) for each in ("HEAD", WITH_ALL_TOOLS)}
-        ours, theirs = in_turns(options.rounds, ways).values()
-    report, alternative = Report(), f"commit {WITH_ALL_TOOLS}"
-    elapsed = [[each.elapsed for each in side] for side in (ours, theirs)]
-    processor = [[each.processor for each in side] for side in (ours, theirs)]
-    report.ratio("make up", *elapsed, alternative, BUDGET)
-    report.ratio("its processor time", *processor, alternative)
+        runs = [first_start(variables) for _ in range(options.rounds)]
+    report = Report()
+    report.figure("make up", spread([each.elapsed for each in runs]))
+    report.figure("its processor time", spread([each.processor for each in runs]))
     return report.exit_code
 
 

@@ -209,6 +209,14 @@ class Row:
     def is_missed(self) -> bool:
         return self.budget is not None and not self.value <= self.budget.most
 
+    @property
+    def is_ratio(self) -> bool:
+        return self.unit.startswith("× ")
+
+    @property
+    def alternative(self) -> str:
+        return self.unit.removeprefix("× ")
+
     @classmethod
     def from_json(cls, fields: dict[str, Any]) -> Row:
         budget = Budget(**fields["budget"]) if fields["budget"] else None

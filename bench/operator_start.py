@@ -1,7 +1,7 @@
 """Measures how long a running operator takes to build a cluster, and compares it with a plain
 StatefulSet of three etcd pods with a static bootstrap and without TLS.
 
-    python -m bench.operator_start [--rounds 3]
+    python -m bench.operator_start [--rounds 3] [--nodes 3]
 
 Both get new volumes. The operator's time ends when it has verified the cluster, and that of the
 StatefulSet when all pods are ready. Needs root.
@@ -14,7 +14,7 @@ import sys
 from typing import Any
 
 from bench.budgets import Budget
-from bench.harness import Report, command_line, in_turns, scratch, timed
+from bench.harness import Report, command_line, in_turns, positive, scratch, timed
 from lab.hosts.installations.operated import OPERATOR, Operated
 from lab.hosts.kubernetes.namespaces import Namespace
 from lab.hosts.kubernetes.playground import Playground
@@ -24,10 +24,12 @@ PATIENCE = "--timeout=200s"
 
 
 def main() -> int:
-    options, report = command_line(__doc__, rounds=3).parse_args(), Report()
+    parser = command_line(__doc__, rounds=3)
+    parser.add_argument("--nodes", type=positive, default=3, help="of Kubernetes")
+    options, report = parser.parse_args(), Report()
     with (
         scratch() as folder,
-        Playground.up(nodes=3) as playground,
+        Playground.up(nodes=options.nodes) as playground,
         playground.namespace(folder) as namespace,
     ):
         Operated(namespace).install_operator()

@@ -30,9 +30,13 @@ class Result:
         return "" if self.was_idle else "the machine was busy"
 
     def save(self, path: Path) -> None:
-        unfinished = path.with_suffix(".new")
-        unfinished.write_text(json.dumps(asdict(self), indent=1))
-        unfinished.replace(path)
+        write_atomically(path, json.dumps(asdict(self), indent=1))
+
+
+def write_atomically(path: Path, text: str) -> None:
+    unfinished = path.with_suffix(".new")
+    unfinished.write_text(text)
+    unfinished.replace(path)
 
 
 def load(path: Path) -> Result | None:

@@ -1,34 +1,24 @@
-"""Turns results into the table of docs/guide/speeds.md, and into the figures of the README."""
+"""Turns all results of this machine into the table of build/bench/results.md."""
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from pathlib import Path
 
 from bench.harness import Row
-from bench.results import Result
-
-BEGIN, END = "<!-- make bench: begin -->\n", "<!-- make bench: end -->\n"
-# The title in the README, the benchmark, and its work.
-HEADLINES = (
-    ("first `apply` on three hosts", "apply", "first apply"),
-    ("pause of writes in a rolling restart", "rolling_hosts", "restart, longest pause"),
-    ("`restore` of 150 MB", "restore", "restore"),
-)
+from bench.results import Result, this_machine
 
 Results = Mapping[str, Result | None]
 
 
-def speeds_table(results: Results) -> str:
+def results_table(results: Results) -> str:
     measured = [each for each in results.values() if each and not each.flaw]
-    (machine,) = {each.machine for each in measured}
     commits = ", ".join(sorted({each.commit for each in measured}))
     judged = [row for each in measured for row in each.rows if row.budget]
     missed = sum(row.is_missed for row in judged)
     lines = [
-        f"Machine: {machine}. Measured at {commits}. Missed: {missed} of {len(judged)} budgets.\n\n",
+        f"Machine: {this_machine()}. Measured at {commits}. Missed: {missed} of {len(judged)} budgets.\n\n",
         header("benchmark", "work", "figure", "budget", "reason", "missed"),
     ]
     for name, result in results.items():
@@ -80,6 +70,8 @@ def figures(rows: Sequence[Row]) -> str:
             parts.append(row.text)
         if row.value is not None:
             parts.append(f"{number(row.value)} {row.unit}".strip())
+        if row.their_text and not row.is_ratio:
+            parts.append(row.their_text)
     return "; ".join(parts)
 
 
@@ -87,15 +79,6 @@ def verdict(row: Row | None) -> tuple[str, str, str]:
     if row is None:
         return "", "", ""
     return number(row.budget.most), row.budget.reason, "**missed**" if row.is_missed else ""
-
-
-def headlines(results: Results) -> str:
-    lines = [header("work", "time")]
-    for title, name, work in HEADLINES:
-        result = results.get(name)
-        rows = result.rows if result and not result.flaw else []
-        lines.append(line(title, figures([x for x in rows if x.work == work]) or "not measured"))
-    return "".join(lines)
 
 
 def number(value: float) -> str:
@@ -108,9 +91,3 @@ def line(*cells: str) -> str:
 
 def header(*titles: str) -> str:
     return line(*titles) + "|---" * len(titles) + "|\n"
-
-
-def write_into(page: Path, text: str) -> None:
-    before, rest = page.read_text().split(BEGIN)
-    _, after = rest.split(END)
-    page.write_text(f"{before}{BEGIN}\n{text}\n{END}{after}")

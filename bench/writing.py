@@ -73,9 +73,12 @@ def on_hosts(site: Site, change: Callable[[Site], object]) -> Noticed:
     return beside_a_writer(lambda: change(site), endpoints, site.state, site.lab.start, term)
 
 
-def report_clients(report: Report, work: str, runs: Sequence[Noticed]) -> None:
+def report_clients(
+    report: Report, work: str, runs: Sequence[Noticed], their_pause: str = ""
+) -> None:
     """The worst round counts."""
-    report.limit(f"{work}, longest pause", max(run.pause for run in runs), LONGEST_PAUSE, "ms")
+    pause = max(run.pause for run in runs)
+    report.limit(f"{work}, longest pause", pause, LONGEST_PAUSE, "ms", beside=their_pause)
     report.limit(
         f"{work}, repeats of one write",
         max(run.most_repeats_of_one for run in runs),
@@ -90,10 +93,9 @@ def report_rolling(
     """For a change that restarts each of three members once."""
     times = ([run.seconds for run in runs] for runs in (ours, by_hand))
     report.ratio(work, *times, "a script", ROLLING)
-    report_clients(report, work, ours)
+    report_clients(report, work, ours, f"a script: {max(run.pause for run in by_hand):.0f} ms")
     report.limit(f"{work}, elections", max(run.elections for run in ours), ELECTIONS)
     # Two writes may be repeated for each member that restarts, and one for an election.
     report.limit(
         f"{work}, repeated writes", max(run.repeats - run.elections for run in ours), REPEATS
     )
-    report.figure(f"{work}, longest pause", f"script: {max(run.pause for run in by_hand):.0f} ms")
