@@ -26,6 +26,7 @@ from etcdpilot.model.state.locks import QUESTION, Holder
 from etcdpilot.state.places import RecordPlaces
 
 LOCK, IGNORE = "lock", ".gitignore"
+LARGEST_LOG = 4 << 20  # about 12,000 steps of the journal
 WHAT = "The state directory"
 
 
@@ -116,7 +117,9 @@ class RecordDirectory:
 
     def read(self, name: str) -> bytes | None:
         try:
-            return (self.root / name).read_bytes()
+            # Without pathlib, which takes longer than the read. A command reads hundreds.
+            with open(f"{self.root}/{name}", "rb", buffering=0) as file:  # noqa: PTH123
+                return file.readall()
         except (FileNotFoundError, NotADirectoryError):
             return None
 
@@ -141,6 +144,8 @@ class RecordDirectory:
         write_private(path, content)
 
     def append(self, name: str, line: bytes) -> None:
+        """Add a line to a log. One that has become too large loses its older half, except for
+        the first line, which dates the cluster."""
         with open_handle(self.root / name, os.O_RDWR | os.O_CREAT | os.O_APPEND) as handle:
             size = os.fstat(handle).st_size
             if not size:
@@ -149,6 +154,10 @@ class RecordDirectory:
                 line = b"\n" + line
             os.write(handle, line)
             os.fdatasync(handle) if hasattr(os, "fdatasync") else os.fsync(handle)
+        if size > LARGEST_LOG:
+            content = (self.root / name).read_bytes()
+            cut = content.index(b"\n", size - LARGEST_LOG // 2)
+            self.write(name, content.partition(b"\n")[0] + content[cut:])
 
     def update(self, name: str, change: Callable[[bytes | None], bytes | None]) -> None:
         if not self.root.exists() and change(None) is None:

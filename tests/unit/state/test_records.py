@@ -180,3 +180,13 @@ def test_only_the_lock_gives_access_to_writing():
             if any(name.endswith(writes) for name in names):
                 found.add(path.relative_to(PACKAGE).as_posix())
     assert found == {"state/lock.py", "state/directory.py"}
+
+
+def test_a_large_journal_keeps_its_first_step_and_its_newest(tmp_path: Path, monkeypatch):
+    monkeypatch.setattr("etcdpilot.state.store.LARGEST_LOG", 1000)
+    state = StateFolder(tmp_path)
+    with locked(state, "apply", NOW) as held:
+        for number in range(30):
+            Journal(held, "1", "jo").write("done", str(number), NOW)
+    first, *newer = (int(each.step) for each in entries(state))
+    assert first == 0 and newer == list(range(newer[0], 30)) and 4 <= len(newer) <= 12
