@@ -12,6 +12,7 @@ import io
 import os
 import secrets
 import shutil
+import stat
 import time
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -152,8 +153,7 @@ class DirectoryStore(SnapshotStore):
 
     def _list(self, prefix: str) -> tuple[StoredFile, ...]:
         with self._failures(f"list {self.root}"):
-            found = (x for x in _whole_files(self.root, prefix) if x.name.startswith(prefix))
-            return tuple(sorted(found, key=lambda entry: entry.name))
+            return tuple(sorted(_whole_files(self.root, prefix), key=lambda entry: entry.name))
 
     @contextmanager
     def _failures(self, doing: str) -> Iterator[None]:
@@ -221,8 +221,8 @@ def _sweep(drafts: Path) -> None:
 
 
 def _whole_files(root: Path, prefix: str) -> Iterator[StoredFile]:
-    """All files below `root`, without links and hidden files. Skips folders in which no name
-    can begin with `prefix`."""
+    """List the files below `root` whose names begin with `prefix`, without links and hidden
+    files. It looks at no other file or folder."""
 
     def require_absent(error: OSError) -> None:
         """An unreadable folder must not look empty. Without a prefix, it may be somebody else's."""
@@ -237,11 +237,14 @@ def _whole_files(root: Path, prefix: str) -> Iterator[StoredFile]:
             for name, folder in below.items()
             if not name.startswith(".") and (folder.startswith(prefix) or prefix.startswith(folder))
         )
+        above = "".join(f"{part}/" for part in here.parts)
         for file in files:
-            path = Path(directory, file)
+            if file.startswith(".") or not (above + file).startswith(prefix):
+                continue
             with suppress(FileNotFoundError):  # deleted meanwhile
-                if not file.startswith(".") and not path.is_symlink():
-                    yield StoredFile(path.relative_to(root).as_posix(), path.stat().st_size)
+                status = os.lstat(os.path.join(directory, file))
+                if not stat.S_ISLNK(status.st_mode):
+                    yield StoredFile(above + file, status.st_size)
 
 
 def _link(draft: Path, path: Path) -> None:
