@@ -178,6 +178,8 @@ class StoreCheck:
         alone, settings = stored.by_store[store], self.wanted.backup
         lasting: Sequence[Manifest] = stored.backups
         if settings and settings.keep:
+            # Only one store records a test restore, so only that one keeps a backup for it.
+            lasting = [replace(each, proved_at=None) for each in lasting]
             lasting = [each.manifest for each in kept(lasting, settings.keep, datetime.now(UTC))]
         if store.keyring.settings.encrypt_to:
             lasting = [each for each in lasting if each.encryption]
