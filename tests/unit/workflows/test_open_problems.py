@@ -141,3 +141,9 @@ def test_what_an_earlier_release_has_sent_stays_open_and_is_not_sent_again():
     assert len(run.problems.errors) == 2
     assert run(FULL, replace(EXPIRY, severity=Severity.CRITICAL)) == []
     assert run() == ["recovery", "recovery"]
+
+
+def test_the_end_of_a_deadline_is_sent_only_if_it_had_become_urgent():
+    run, error = Runs(), replace(EXPIRY, severity=Severity.ERROR)
+    assert run(error) + run() == ["problem"]
+    assert run(error) + run(error, hours=16 * 24) + run() == ["problem", "problem", "recovery"]

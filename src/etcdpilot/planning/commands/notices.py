@@ -21,13 +21,14 @@ from etcdpilot.model.units import roughly, time_text
 WAITS = " A change waits for your consent."
 DAY = timedelta(days=1)
 REMINDER_DAYS = (90, 30, 14, 7, 3, 1, 0)  # before a deadline
+URGENT = 14 * DAY
 KEPT_WORDINGS = 5  # after so many errors with one key, at most one more is sent in a day
 # What differs between two reports of one error: amounts, and words with a digit or a slash.
 VARYING = re.compile(r"(?<!\S)([\d.,]+ [A-Za-z]+|\S*[\d/]\S*)")
 
 
 def still_known(sent: SentNotices, problems: ProblemList, now: datetime) -> SentNotices:
-    """Forget the warnings that have ended, and complete what earlier releases have sent."""
+    """Forget what has ended silently, and complete what earlier releases have sent."""
     present = {each.key: each for each in (*problems.errors, *problems.warnings)}
     known = []
     for notice in sent.notices:
@@ -35,9 +36,16 @@ def still_known(sent: SentNotices, problems: ProblemList, now: datetime) -> Sent
             current = problem_notice(present[notice.key], now)
             is_finding = present[notice.key].trouble.is_finding
             known.append(current if is_finding else with_wording_of(notice, current))
-        elif notice.severity is not Severity.WARNING or notice.key in problems.keys:
+        elif notice.key in problems.keys or not ends_silently(notice):
             known.append(notice)
     return replace(sent, notices=tuple(known))
+
+
+def ends_silently(notice: Notice) -> bool:
+    """Tell whether it was a warning, or routine: a deadline that never became urgent."""
+    if notice.deadline and notice.at and notice.deadline - notice.at >= URGENT:
+        return notice.severity is not Severity.CRITICAL
+    return notice.severity is Severity.WARNING
 
 
 def with_wording_of(earlier: Notice, notice: Notice) -> Notice:
