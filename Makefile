@@ -107,7 +107,7 @@ $(VENV)/.browser-test: $(STAMP) requirements/browser-test.txt
 # Each part is also a target, so that several machines can share the work (.github/workflows/long.yml). SEED selects the random
 # moments and sequences. With SHARE=2/3, faults-changes and the tests run their second third.
 FAULTS := faults-tests faults-tests-hosts faults-kubernetes faults-changes faults-locks faults-simulation faults-sequences faults-sequences-hosts
-FAULTS += faults-table
+FAULTS += faults-table faults-years
 FAULTS += faults-parsers faults-salvage faults-stores faults-defects faults-mutants faults-power faults-installations faults-release
 SEED   ?= 1
 SHARE  ?= 1/1
@@ -168,6 +168,11 @@ faults-simulation: $(STAMP)
 	@$(BIN)/python lab/bin/simulate --seed $(SEED) --runs 3000 --copies
 	@$(BIN)/python lab/bin/simulate --seed $(SEED) --runs 500 --learner
 	@$(BIN)/python lab/bin/simulate --seed $(SEED) --runs 1000 --regret
+
+faults-years: $(STAMP)
+	@$(BIN)/python lab/bin/years --seed $(SEED)000 --runs 200
+	@$(BIN)/python lab/bin/years --seed $(SEED)500 --runs 8 --years 1 --every 24
+	@$(BIN)/python lab/bin/years --seed $(SEED)600 --runs 8 --years 0.03 --every 1
 
 faults-parsers: $(STAMP)
 	@$(BIN)/python lab/bin/fuzz --seed $(SEED) --runs 50000

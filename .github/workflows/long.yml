@@ -27,6 +27,7 @@ jobs:
           - faults-power
           - faults-release
           - faults-stores
+          - faults-years
           - faults-simulation
           - faults-table
           - faults-sequences

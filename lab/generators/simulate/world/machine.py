@@ -143,6 +143,7 @@ class Machine:
     address: str
     is_on: bool = True
     is_hidden: bool = False  # the controller cannot reach it, but the other machines can
+    refuses_logins: bool = False  # only SSH fails
     boots: int = 0
     files: dict[str, File] = field(default_factory=dict)
     releases: dict[str, str] = field(default_factory=dict)  # by the directory of the binaries
@@ -155,7 +156,7 @@ class Machine:
 
     @property
     def is_reachable(self):
-        return self.is_on and not self.is_hidden
+        return self.is_on and not self.is_hidden and not self.refuses_logins
 
     def read(self, path):
         return self.files[path].content if path in self.files else b""
