@@ -67,7 +67,7 @@ def is_task_for_person(user, result):
         return not any(faults(user)) or lacks_only_stopped_members(user)
     if cause == "TLS-001" and has_outside_ca(user):  # Have the certificates signed.
         return True
-    if cause == "TLS-022":  # The cluster is healthy. Does the client have its renewed files?
+    if cause == "TLS-022" or (cause, first) == ("TLS-001", ["pki", "client"]):  # Copy its files.
         has_client = any(each.words[:2] == ("pki", "client") for each in user.results)
         return has_client and (not any(faults(user)) or lacks_only_stopped_members(user))
     is_taken_back = "file taken back" in user.notes and user.counts["apply", "killed"]
