@@ -50,7 +50,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import Crash, StartFault
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.embedded_etcd import K0s
+from etcdpilot.model.spec.embedded_etcd import Embedded, K0s
 from etcdpilot.model.spec.managers import Kubeadm
 
 OF_HOST = "Find what kills it, such as a watchdog. This finding clears after an hour of uptime."
@@ -260,8 +260,7 @@ def host_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
                 Command.shell("fuser -v {}", asked.database),
             )
         case StartFault.OPTION if crash.entry == "foreign-address" and crash.values:
-            change = readdressing(crash.values[0].rpartition(":")[0], member, evidence)
-            return Remedy(change, "With TLS, its certificates need the new address too.")
+            return for_missing_address(crash.values[0].rpartition(":")[0], member, evidence)
         case StartFault.CERTIFICATE:
             renewal = evidence.manager_of(asked.name).renewal
             return Remedy(
@@ -318,6 +317,20 @@ def permitting(crash: Crash, member: FailedMember) -> Advice:
     return Remedy(
         f"{there}, let the user {user} use this path. If its owners and modes are right, SELinux or AppArmor denies it.",
         Command.shell("namei -l {}", path or asked.data),
+    )
+
+
+def for_missing_address(old: str, member: FailedMember, evidence: ClusterEvidence) -> Remedy:
+    """Advise on an address that the machine lacks. k3s and the like issue their certificates."""
+    manager = evidence.manager_of(member.asked.name)
+    if not isinstance(manager, Embedded):
+        change = readdressing(old, member, evidence)
+        return Remedy(change, "With TLS, its certificates need the new address too.")
+    installed = installed_as(member.asked, evidence)
+    addresses = tuple(sorted(installed.seen.addresses)) if installed else ()
+    return Remedy(
+        f"{on_host(member)}, bring back the address {old}, or set {manager.address_setting} to an address of the machine.",
+        f"It has {listed(addresses)}." if addresses else "",
     )
 
 

@@ -432,6 +432,22 @@ def test_a_full_server_first_gets_a_larger_quota(manager) -> None:
     assert sorted(order, key=steps.index) == order
 
 
+@pytest.mark.parametrize(
+    ("manager", "setting"),
+    [
+        (K0s(), "peerAddress"),
+        (Rke2(), "`node-ip`"),
+        (K3s(flags=("--node-ip=10.0.0.11",)), "`--node-ip`"),
+    ],
+)
+def test_a_missing_address_is_corrected_in_the_setting_of_the_distribution(
+    manager, setting
+) -> None:
+    start = seen(1, fatal("listen tcp 10.0.0.11:2380: bind: cannot assign requested address"))
+    first, *_ = diagnose(all_down(start, shown_manager=manager))
+    assert setting in str(first.remedy) and "peer-urls" not in str(first.remedy)
+
+
 def test_k3s_is_not_started_without_a_database() -> None:
     start = seen(1, data={"damage": BAD_DATABASE, "in_the_way": ("/var/lib/etcd/member/snap",)})
     first, *_ = diagnose(all_down(start, shown_manager=K3s()))

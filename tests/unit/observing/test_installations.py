@@ -222,6 +222,17 @@ def test_a_file_that_describes_no_etcd_is_passed_over(found_in, path, content):
     assert found_in({path: content}) == ()
 
 
+def test_the_unit_of_k0s_is_no_plain_member_although_its_script_starts_etcd(found_in):
+    (etcd,) = found_in(
+        {
+            "/etc/systemd/system/k0s-etcd.service": service("/bin/k0s controller"),
+            "/bin/k0s": "#!/bin/sh\nexec /bin/etcd --data-dir /var/lib/k0s/etcd\n",
+            "/var/lib/k0s/pki/etcd/peer.crt": certificate("10.0.0.5", "10.0.0.5"),
+        }
+    )
+    assert etcd.manager == K0s("k0s-etcd")
+
+
 def test_a_member_with_a_mistake_in_its_urls_is_still_found(found_in):
     flags = "--listen-client-urls http://a:2379x --listen-peer-urls unix://b --initial-cluster a=http://["
     (etcd,) = found_in({"/etc/systemd/system/etcd.service": service(f"/bin/etcd {flags}")})

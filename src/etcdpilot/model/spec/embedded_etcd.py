@@ -41,6 +41,11 @@ class Embedded(Manager):
         """Name those with its data and its keys."""
         raise NotImplementedError
 
+    @property
+    def address_setting(self) -> str:
+        """Name the setting from which it makes etcd's URLs and certificates."""
+        raise NotImplementedError
+
     def restore_of(self, snapshot: Word, host: str, *, has_others: bool = True) -> Remedy:
         """Return the steps that make a cluster of this snapshot, once all hosts are stopped."""
         raise NotImplementedError
@@ -121,6 +126,12 @@ class K3s(Embedded):
             f"and restart {self.name}.",
             Act.RESTART,
         )
+
+    @property
+    def address_setting(self) -> str:
+        if any(each.startswith("--node-ip=") for each in self.flags):
+            return f"`--node-ip` of the unit {self.unit}"
+        return f"`node-ip` in {self.config_file} or {self.config_file}.d"
 
     @property
     def etcd_arg_place(self) -> str:
@@ -354,6 +365,7 @@ class Rancher(Embedded):
         "backup-restore-and-disaster-recovery/restore-rancher-launched-kubernetes-clusters-from-backup"
     )
     by_design = K3s.by_design
+    address_setting = "the address of this machine in Rancher"
     client_certificate = K3s.client_certificate
     options_place = (
         "Change `etcd-arg` in Rancher's configuration of this cluster, not on its hosts."
@@ -443,6 +455,10 @@ class K0s(Embedded):
         return instruct(
             f"Change `spec.storage.etcd.extraArgs` in {file}, and restart k0s.", Act.RESTART
         )
+
+    @property
+    def address_setting(self) -> str:
+        return f"`spec.storage.etcd.peerAddress` in {self.config or 'k0s.yaml'}"
 
     def command(self, template: str) -> Command:
         program = Command.shell("{}", posixpath.join(self.binaries, "k0s"))

@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.state.observation import Process
 
 PROGRAMS = ("etcd", "k3s", "rke2", "k0s")
+EMBEDDING = (("k3s", "server"), ("rke2", "server"), ("k0s", "controller"))
 MENTIONS = re.compile("/(" + "|".join(PROGRAMS) + ")|ETCD_NAME")
 USUAL_PATH = ("/usr/local/bin", "/usr/bin", "/bin")
 ENABLED_UNITS = "/etc/systemd/system/multi-user.target.wants"
@@ -203,7 +204,11 @@ def aliases_among(machine: MachineAccess, files: Mapping[str, str]) -> dict[str,
 def of_units(
     machine: MachineAccess, units: Mapping[str, ServiceUnit], running: Sequence[Process]
 ) -> Iterator[InstalledMember]:
+    """Leave out the units of k3s, RKE2 and k0s: their etcd is theirs, however they start it."""
+    embedding = {f"{service_of(units, *each)[0]}.service" for each in EMBEDDING}
     for name, unit in units.items():
+        if name in embedding:
+            continue
         from etcdpilot.observing.installed.unit_members import of_unit
 
         yield from of_unit(machine, name, unit, running)
