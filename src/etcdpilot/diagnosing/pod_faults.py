@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from datetime import timedelta
 
 from etcdpilot.diagnosing.cluster_state import quorum_of, standing
+from etcdpilot.diagnosing.pod_errors import script_error, value_correction
 from etcdpilot.diagnosing.pod_rollouts import depends_on_data, has_untried_image
 from etcdpilot.diagnosing.start_faults import has_run_less
 from etcdpilot.diagnosing.starts import OF_CLUSTER, OF_MEMBER, following
@@ -307,6 +308,8 @@ class PodAdviser:
             if self.log.waiting or (pod.restarts < MANY_RESTARTS and (has_started or not end.code)):
                 return None
         how = f"it exits with code {end.code}"
+        if meaning := script_error(pod.last_line):
+            how += f". Its last error: {meaning}"
         if pod.liveness and pod.liveness.has_killed and not self.crash:
             how = "the kubelet kills it, because its liveness probe fails"
         sentence = (self.crash and self.crash.sentence) or how
@@ -402,6 +405,8 @@ class PodAdviser:
         if self.loop and not self.loop.line:
             return Remedy(OF_KUBELET, "Its events:", self.kubectl.plus("describe pod {}", pod.name))
         place = self.evidence.manager.options_place
+        if correction := value_correction(self.crash, pod.member, self.evidence):
+            return Remedy(f"Keep its volume. {correction}", place)
         return Remedy("Keep its volume, and correct what its log names:", log, place)
 
     @property

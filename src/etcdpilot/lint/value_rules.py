@@ -32,6 +32,7 @@ CIPHER_SUITE = re.compile(
     r"TLS_(?:(?:RSA|ECDHE_RSA|ECDHE_ECDSA)_WITH_)?(?:RC4_128_SHA|3DES_EDE_CBC_SHA|AES_(?:128|256)_CBC_SHA"
     r"|AES_128_(?:CBC|GCM)_SHA256|AES_256_GCM_SHA384|CHACHA20_POLY1305(?:_SHA256)?)"
 )
+HTTP2_SUITES = ("TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256")
 NUMBERS = (
     OptionKind.INT,
     OptionKind.UINT,
@@ -147,7 +148,10 @@ def native_problem(setting: Setting, release: Version) -> tuple[str, str]:
         return f"is {value!r}, but etcd listens on IP addresses only", _on_all_addresses(value)
     except ValueError as error:
         return str(error), ""
-    if found.kind is OptionKind.BOOL and value not in GO_BOOLEANS:
+    is_padded = found.kind in (OptionKind.RETENTION, OptionKind.DURATION) and value != value.strip(
+        " "
+    )
+    if is_padded or (found.kind is OptionKind.BOOL and value not in GO_BOOLEANS):
         return f"is {value!r}, which etcd does not accept", wanted
     if found.kind in NUMBERS and value != wanted:
         return f"is {value!r}, but etcd accepts a plain number only", wanted
@@ -211,6 +215,26 @@ def compaction_mode(start: EtcdStart, releases: Releases) -> Iterator[LintFindin
             None if is_number else Correction.COMPACTION_MODE,
             severity=Severity.WARNING if is_number else Severity.ERROR,
         )
+
+
+def http2_suites(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:
+    """Report cipher suites with which Go serves no HTTP/2. Older releases do not log the reason."""
+    suites = start.find("cipher-suites")
+    urls = start.value("listen-client-http-urls") or start.value("listen-client-urls") or ""
+    if suites is None or not suites.value or "https:" not in urls:
+        return
+    if _unknown_suite(suites.value) or any(each in suites.value for each in HTTP2_SUITES):
+        return
+    is_editable = (
+        suites.source is not SettingSource.CONFIG and suites.value in suites.value_place.text
+    )
+    yield suites.finding(
+        "LINT-004",
+        "lacks a cipher suite that HTTP/2 requires",
+        "etcd exits as soon as it serves clients with TLS.",
+        remedy=f"Add {' or '.join(HTTP2_SUITES)}.",
+        edits=(suites.with_value(",".join((suites.value, *HTTP2_SUITES))),) if is_editable else (),
+    )
 
 
 def gateway_off(start: EtcdStart, releases: Releases) -> Iterator[LintFinding]:

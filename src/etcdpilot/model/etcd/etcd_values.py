@@ -38,6 +38,7 @@ NANOSECONDS = {
     "m": 60 * 10**9,
     "h": 3600 * 10**9,
 }
+FREE_TEXTS = (OptionKind.TEXT, OptionKind.PATH, OptionKind.JSON)
 TOO_FEW_BYTES = {"quota-backend-bytes": 16384, "max-request-bytes": 2048}
 ROTATION_KEYS = {
     "maxsize": int,
@@ -152,6 +153,8 @@ def meant_value(option: Option, text: str) -> str | None:
     if why_not_meant(option.name, text):
         unit = _meant_unit(option.name, int(text)) if option.kind is OptionKind.BYTES else "s"
         readings = [text + unit]
+    elif option.kind not in FREE_TEXTS and (bare := _without_wrapping(text)) not in (text, ""):
+        readings = [bare]
     elif option.kind is OptionKind.BOOL and re.fullmatch("(en|dis)abled?", text):
         readings = [str(text.startswith("en"))]
     elif short := re.fullmatch("([0-9]{1,5})([dk])", text):
@@ -162,6 +165,14 @@ def meant_value(option: Option, text: str) -> str | None:
         (reading,) = readings
         return check_value(option, reading)
     return None if text else ""
+
+
+def _without_wrapping(text: str) -> str:
+    """Undo what templates do to a value: padding, quotes, and Helm's exponents in large numbers."""
+    bare = ",".join(part.strip(" \"'") for part in text.split(","))
+    if re.fullmatch(r"[0-9](\.[0-9]{1,18})?e\+[01][0-9]", bare):
+        return f"{Decimal(bare):f}"
+    return bare
 
 
 def _boolean(text: str) -> str:
