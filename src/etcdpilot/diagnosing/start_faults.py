@@ -9,7 +9,7 @@ import stat
 from collections.abc import Iterator
 from dataclasses import replace
 
-from etcdpilot.diagnosing.cluster_state import metrics_of, quorum_of, standing
+from etcdpilot.diagnosing.cluster_state import metrics_of, quorum_of, standing, statuses_of
 from etcdpilot.diagnosing.option_edits import installed_as
 from etcdpilot.diagnosing.thresholds import LAST_HOUR, MANY_RESTARTS
 from etcdpilot.diagnosing.unit_faults import (
@@ -426,6 +426,10 @@ def data_fault(member: FailedMember, evidence: ClusterEvidence) -> Crash | None:
     if member.is_supported and data.member_id and data.member_id not in listed_ids:
         again = ", and was added again with a new ID" if member.entry else ""
         sentence = f"it still has the data of the member {data.member_id}, which was removed from the cluster{again}"
+        if len({each.cluster_id for each in statuses_of(evidence).values()}) > 1:
+            sentence = (
+                f"it has the data of the member {data.member_id}, which the others do not list"
+            )
         return Crash("", StartFault.REMOVED, sentence)
     if data.damage:
         return Crash("", data.damage[0].fault, ", and ".join(x.sentence for x in data.damage))
