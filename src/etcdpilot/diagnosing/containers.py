@@ -1,6 +1,7 @@
 """Puts findings into the terms of containers: their names, their paths and their commands."""
 
 import re
+from collections.abc import Iterator
 from dataclasses import replace
 
 from etcdpilot.diagnosing.option_edits import recreation
@@ -12,7 +13,7 @@ from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.containers import Engine
+from etcdpilot.model.spec.containers import OF_CONTAINER, Engine
 from etcdpilot.model.state.installed import InstalledMember
 
 # The name that etcd gives a member without one, but not the word, or a part of a path or option.
@@ -63,6 +64,25 @@ def with_removed_containers(found: list[Finding], evidence: ClusterEvidence) -> 
         for x in removed
     )
     return [*causes, *(each for each in found if each not in removed)]
+
+
+def blocked_by_members(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Warn of a container that needs a member's port: it may be the etcd that the user means."""
+    for member in evidence.installed:
+        urls = urls_in(
+            *member.urls_or_default("listen-client-urls"),
+            *member.urls_or_default("listen-peer-urls"),
+        )
+        for name, port in member.seen.blocked_containers.items():
+            if any(url.port == port for url in urls):
+                yield Finding.warning(
+                    OF_CONTAINER,
+                    f"container {name}",
+                    f"It did not start: its published port {port} was in use on {member.machine.name}.",
+                    f"{member.name} ({member.where}) has that port. This report is about that member, not the container.",
+                    f"If the container is a separate etcd that you need, remove port {port} from its `ports` or `-p`, "
+                    "or publish another one. Containers on its network need neither. Then bring it up again.",
+                )
 
 
 def with_run(finding: Finding, engine: Engine, member: InstalledMember) -> Finding:

@@ -106,11 +106,15 @@ def with_causes_on_hosts(found: list[Finding], evidence: ClusterEvidence) -> lis
 def with_faults_of_working_members(
     found: list[Finding], evidence: ClusterEvidence
 ) -> list[Finding]:
-    """Append what keeps clients away, or would go wrong at a restart. It explains no outage."""
+    """Add what keeps clients away, or would go wrong at a restart. It explains no outage."""
     if any(each.reach.is_closed for each in evidence.client_ports):
         from etcdpilot.diagnosing.client_access import with_closed_ports
 
         found = with_closed_ports(found, evidence)
+    if any(each.seen.blocked_containers for each in evidence.installed):
+        from etcdpilot.diagnosing.containers import blocked_by_members
+
+        found = [*blocked_by_members(evidence), *found]
     if any(each.fails_its_check for each in evidence.installed):
         from etcdpilot.diagnosing.health_checks import failing_checks
 

@@ -60,8 +60,21 @@ def with_unkept_data(found: list[Finding], evidence: ClusterEvidence) -> list[Fi
         is_paused = own is not None and "unpause" in own.seen.resume
         steps = moving(member, engine, has_data=has_data, is_paused=is_paused)
         finding = finding.instead(Remedy(member.host and f"On {member.host}:", steps))
-        (waiting if fails_for_mounted_file(own, engine) else urgent).append(finding)
+        if fails_for_mounted_file(own, engine):
+            waiting.append(finding)
+        else:
+            urgent.append(with_outage(finding, found) if own else finding)
     return [*urgent, *found, *waiting]
+
+
+def with_outage(risk: Finding, found: list[Finding]) -> Finding:
+    """Quote the fault of a failing member, so that nobody takes the missing volume for it."""
+    fault = next((x for x in found if x.where == risk.where and x.severity.is_bad), None)
+    if fault is None:
+        return risk
+    return replace(
+        risk, why=f"{risk.why}\nSave it before you correct the outage, {fault.rule}: {fault.what}"
+    )
 
 
 def restarts(remedy: Remedy) -> bool:

@@ -13,6 +13,7 @@ from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.diagnosing.views.findings import views_of
 from etcdpilot.diagnosing.views.member import Mistake
 from etcdpilot.diagnosing.views.together import checked_together
+from etcdpilot.hosts.script_output import Answers
 from etcdpilot.lint.texts import Document
 from etcdpilot.model.edits import Rejoin, member_edits
 from etcdpilot.model.etcd.versions import Version
@@ -26,7 +27,11 @@ from etcdpilot.model.reports.starts import (
     UnitReport,
 )
 from etcdpilot.model.state.installed import InstalledMember
-from etcdpilot.observing.installed.host_views import with_key_pairs, with_right_cas
+from etcdpilot.observing.installed.host_views import (
+    parse_blocked_containers,
+    with_key_pairs,
+    with_right_cas,
+)
 from etcdpilot.observing.starts.units import journal_report
 from lab.generators.broken.certificates import CA, FORMER_CA, ca_pem, key_pem, leaf_pem
 from tests.unit.diagnosing.installed_files import (
@@ -76,6 +81,15 @@ def test_the_other_views_determine_the_right_value(tmp_path: Path, changes) -> N
     edits = member_edits(first.remedy)
     assert first.where == "m2" and not any(each.is_guess for each in edits)
     assert after_edits(tmp_path / "h2", edits).options == sound(2)
+
+
+@pytest.mark.parametrize(("port", "count"), [(2379, 1), (2380, 1), (8080, 0)])
+def test_a_container_that_needs_the_port_of_a_member_is_a_warning(tmp_path, port, count) -> None:
+    errors = f"/idle \n/store listen tcp4 0.0.0.0:{port}: bind: address already in use"
+    blocked = parse_blocked_containers(Answers([("containers", errors)]))
+    findings = with_second(tmp_path, member(tmp_path, 2, blocked_containers=blocked))
+    assert [x.where for x in findings if x.rule == "CLU-080"] == ["container store"] * count
+    assert not any(each.severity.is_bad for each in findings)
 
 
 def test_a_fault_of_all_members_is_one_finding_with_all_edits(tmp_path: Path) -> None:

@@ -157,7 +157,7 @@ async def test_data_without_a_lasting_volume_comes_first_and_no_advice_deletes_i
 
     first, *others = diagnose(all_down(start, installed=(member,)))
 
-    assert first.rule == "DATA-022"
+    assert first.rule == "DATA-022" and others[0].rule in first.why
     assert not forbidden & {w for x in others for c in Remedy(x.remedy).commands for w in c.words}
 
 

@@ -21,6 +21,7 @@ engine_log() {
     printf '%s\n' "$mixed" | grep -aE '^[0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9:.Z+-]+ ' || :
 }
 """
+TAKEN_PORT = re.compile(r":(\d+)(?: failed: port is already|: bind: address already)")
 NO_VOLUME, UNUSED_DATA, OF_CONTAINER = "DATA-022", "DATA-030", "CLU-080"
 
 

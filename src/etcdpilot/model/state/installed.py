@@ -148,6 +148,7 @@ class HostView:
     has_proxy: bool = False  # it listens on loopback, and yet its host reaches its advertised URL
     has_failed: bool = False  # the host did not answer
     image_tags: tuple[str, ...] = ()  # of its repository, on its host
+    blocked_containers: Mapping[str, int] = field(default_factory=dict)  # with the taken port
     keys_inside: int | None = None  # that it serves on the loopback address of its container
 
 

@@ -9,10 +9,11 @@ from itertools import product
 
 from etcdpilot.hosts.failed_start_scripts import TLS_FILES
 from etcdpilot.hosts.same_process import SAME_PROCESS
-from etcdpilot.hosts.script_output import UNLESS_KILLED, complete_answers
+from etcdpilot.hosts.script_output import UNLESS_KILLED, Answers, complete_answers
 from etcdpilot.model.addresses import is_address, is_own_machine
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.etcd.peer_urls import urls_in
+from etcdpilot.model.spec.containers import OWN_ENGINE, TAKEN_PORT
 from etcdpilot.model.state.installed import HostView, InstalledMember
 from etcdpilot.observing.installed.container_views import with_container, with_inner_view
 from etcdpilot.observing.installed.etcd_processes import is_etcd
@@ -49,6 +50,16 @@ life_of "$pid" && cd "/proc/$pid" &&
 compare_start 2>/dev/null
 say end yes
 """
+# A question would start a Docker that waits for its socket, so it must have a process already.
+FAILED_CONTAINERS = (
+    OWN_ENGINE
+    + r"""
+[ -e /run/docker.pid ] && {
+    idle=$(timeout 1 docker ps -q -n 50 -f status=created -f status=exited) && [ -n "$idle" ] &&
+        printf 'containers\0%s\0' "$(timeout 1 docker inspect -f '{{.Name}} {{.State.Error}}' $idle)"
+} 2>/dev/null
+"""
+)
 
 
 async def with_host_view(member: InstalledMember) -> InstalledMember:
@@ -66,9 +77,10 @@ async def with_host_view(member: InstalledMember) -> InstalledMember:
         *start_arguments(member),
         *names,
     )
+    script = SCRIPT if member.engine else FAILED_CONTAINERS + SCRIPT
     try:
         printed = await member.machine.run(
-            "looking at its etcd", UNLESS_KILLED + SAME_PROCESS + COMPARE_START + SCRIPT, *arguments
+            "looking at its etcd", UNLESS_KILLED + SAME_PROCESS + COMPARE_START + script, *arguments
         )
         said = complete_answers(printed)
     except (HostFailed, ValueError):
@@ -87,6 +99,7 @@ async def with_host_view(member: InstalledMember) -> InstalledMember:
         running=options if is_comparable and said["same"] else None,
         container=member.seen.container,
         next_start=await next_start_from(said, member),
+        blocked_containers=parse_blocked_containers(said),
     )
     if member.engine:
         with suppress(HostFailed):
@@ -116,6 +129,16 @@ def distant_data(member: InstalledMember, folders: Sequence[str]) -> tuple[str, 
     near = {data, posixpath.dirname(data)}
     unused = set(folders) - near - set(member.data_on_host)
     return tuple(sorted(each for each in unused if posixpath.dirname(each) not in near))
+
+
+def parse_blocked_containers(said: Answers) -> dict[str, int]:
+    """Return the port by the name of the container."""
+    blocked = {}
+    for line in said.first("containers").splitlines():
+        name, _, error = line.partition(" ")
+        if name.startswith("/") and (port := TAKEN_PORT.search(error)):
+            blocked[name[1:]] = int(port[1])
+    return blocked
 
 
 def unseen(member: InstalledMember) -> InstalledMember:

@@ -6,12 +6,12 @@ from itertools import takewhile
 from etcdpilot.model.edits import shown_line
 from etcdpilot.model.reports.starts import Crash, StartFault
 from etcdpilot.model.sentences import clean
+from etcdpilot.model.spec.containers import TAKEN_PORT
 from etcdpilot.observing.starts.log_endings import MORE_MEMORY, SHOWN
 
 # A stop, a kill, or a reboot of the host.
 OF_STOPS = ("0", "130", "137", "143", "255")
 OF_ETCD = re.compile(r'\{"level":"info"|\S+ \S+ [INW] \| |raft20|\S+\tinfo\t|\t/?\S+\.(go|s):\d')
-TAKEN_PORT = re.compile(r":(\d+)(?: failed: port is already|: bind: address already)")
 COLOUR = re.compile(r"\x1b\[[\d;]*m")
 QUOTED_LINES = 3
 
