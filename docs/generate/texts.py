@@ -31,6 +31,10 @@ VARIABLES = {
         "The kind of message: `problem`, `proposal` (a change waits for your consent) or `recovery` (a problem is "
         "gone). etcdpilot sets this variable for your command in `upkeep.notify.command`."
     ),
+    "ETCDPILOT_TEXT": "The message with its reason and advice. etcdpilot sets this variable for your command in `upkeep.notify.command`.",
+    "ETCDPILOT_MESSENGER": "Set in the timer's unit: the socket that starts `upkeep.notify.command` outside the sandbox.",
+    "ETCDPILOT_MESSENGER_CHECKSUM": "Set in the timer's unit: a checksum of the command behind that socket.",
+    "ETCDPILOT_NOTIFY": "Set for the service behind that socket: the command itself.",
     "ETCDPILOT_MESSAGE": "What has happened. etcdpilot sets this variable for your command in `upkeep.notify.command`.",
     "GOOGLE_APPLICATION_CREDENTIALS": "Key of a service account, for backups in `gs://`.",
     "AZURE_STORAGE_CONNECTION_STRING": "Account and key for backups in `az://`. `AZURE_STORAGE_ACCOUNT` with "

@@ -21,7 +21,7 @@ from lab.support.waits import until
 
 ROOT = Path(__file__).parent.parent.parent
 UNIT, FOLDER = "etcdpilot-upkeep-prod", "/home/admin/prod"
-LIFETIME_MINUTES = 9  # a renewal leaves three, and the timer runs every minute
+LIFETIME_MINUTES = 9  # the timer then runs every minute
 UPKEEP = "upkeep: {notify: {command: /usr/local/bin/mail-us}, heartbeat-file: /home/admin/beat}"
 CLIENT = """
 while sleep 3; do

@@ -19,7 +19,7 @@ from etcdpilot.console import as_root
 from etcdpilot.files import permissions
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.workflows.timers import jobs, systemd_timer
-from etcdpilot.workflows.upkeep import heartbeat, sending
+from etcdpilot.workflows.upkeep import heartbeat, sender
 from lab.generators.simulate.replacements import all_modules, replace_everywhere
 from lab.generators.simulate.site import open_site
 from lab.generators.simulate.world.host import NotSimulated
@@ -144,7 +144,7 @@ class Workstation:
 
     async def page(self, command, document):
         if not self.pager_works or command != str(self.pager):
-            raise sending.failed(command, "It exited with code 1.")
+            raise sender.failed(command, "It exited with code 1.")
         self.messages.append(Message(document))
 
     def hear_heartbeat(self, _url):
@@ -176,7 +176,7 @@ def open_workstation():
             systemd_timer.own_command: lambda: str(station.program),
             systemd_timer.try_in_unit: station.try_job,
             systemd_timer.try_as_cron: station.try_job,
-            sending.run_command: station.page,
+            sender.run_command: station.page,
             heartbeat.request_url: station.hear_heartbeat,
             # Users are not simulated.
             as_root.continue_as_root: lambda *_, **__: None,

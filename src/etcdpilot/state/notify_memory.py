@@ -33,6 +33,7 @@ class NotifyMemory:
     working: NotifySpec | None = None  # the last that has accepted a message
     tested: str = ""  # a digest of the settings with which `upkeep install` has sent one
     alarm: SentAlarm | None = None
+    lacked_file_at: datetime | None = None  # the timer has started, but found no valid file
 
 
 NOTIFY_MEMORY = Note("notify.json", NotifyMemory, NotifyMemory(), if_damaged=None)
@@ -49,12 +50,12 @@ def amend_memory(root: Path, change: Callable[[NotifyMemory], NotifyMemory]) -> 
 
 
 def remember_notify(root: Path, file: Path, wanted: ClusterSpec) -> None:
-    """Note what a valid cluster file says. Without `notify`, everything is forgotten."""
+    """Note what a valid cluster file says. Without `notify`, the former ones are forgotten."""
     way = wanted.upkeep.notify if wanted.upkeep else None
 
     def changed(memory: NotifyMemory) -> NotifyMemory:
         if way is None:
-            return NotifyMemory()
+            return NotifyMemory(lacked_file_at=memory.lacked_file_at)
         return replace(memory, cluster=wanted.name, file=str(file.absolute()), configured=way)
 
     amend_memory(root, changed)

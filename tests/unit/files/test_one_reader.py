@@ -49,6 +49,7 @@ NOT_OF_USERS = (
     "state/generations.py",
     "state/lease.py",
     "state/runs.py",
+    "state/schedules.py",
     "state/store.py",
     "workflows/context/cluster_file.py",
     "workflows/context/machines.py",

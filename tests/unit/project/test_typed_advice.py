@@ -41,6 +41,7 @@ EXEMPT = {
         "state/shared_problems.py": "mv",
         "state/shelf.py": "Upgrade the server",
         "workflows/context/state_places.py": "mv",
+        "workflows/doctor/timers.py": "systemctl disable",
         "workflows/members/chart_migration.py": "Rename it.",
     },
     "It names what one of our commands does": {

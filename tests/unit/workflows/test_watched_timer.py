@@ -256,6 +256,17 @@ def test_a_typo_that_status_passes_over_is_an_error_of_the_timer(prod):
     assert status.exit_code == 1 and "cannot work" in status.output
 
 
+def test_a_timer_that_has_only_lacked_its_file_is_not_overdue(prod):
+    prod.must("upkeep install")
+    then = datetime.now(UTC) - timedelta(days=2)
+    StateFolder(prod.root).amend(TIMER_RUNS, lambda runs: replace(runs, installed_at=then))
+    prod.write("typo: 1")
+    prod.run(f"upkeep run --scheduled --state {prod.root}")
+    prod.write()
+    prod.must("upkeep run")
+    assert (prod.codes(), prod.codes(hours=4)) == ([], ["TOOL-020"])
+
+
 # ---- messages ----
 
 

@@ -129,7 +129,7 @@ def report_failure(call: Invocation, error: Exception) -> None:
 
 
 def try_message(call: Invocation) -> None:
-    from etcdpilot.workflows.upkeep.sending import NotSent
+    from etcdpilot.workflows.upkeep.sender import MessageNotSent
     from etcdpilot.workflows.upkeep.watchdog import send_test_message
 
     cluster = maintained(call.select_cluster(needs_hosts=False))
@@ -137,7 +137,7 @@ def try_message(call: Invocation) -> None:
     try:
         if failure := asyncio.run(send_test_message(cluster)):
             raise failure
-    except NotSent as error:
+    except MessageNotSent as error:
         error.advice = Remedy()  # no other message waits
         raise
     call.print_report({"sent": True}, "A test message was sent. Check that it arrives.")

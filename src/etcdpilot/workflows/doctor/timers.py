@@ -73,13 +73,15 @@ class WatchedTimer:
     def deadline(self) -> datetime | None:
         """Return when it will have missed two runs. None if no runs are expected."""
         times = [each for each in (self.runs.installed_at, self.runs.last_run) if each]
-        if not times:
-            return None
+        return max(times) + self.longest_silence if times else None
+
+    @property
+    def longest_silence(self) -> timedelta:
         try:
             every = interval_of(self.runs.schedule)
         except ValueError:  # somebody else has scheduled it
             every = max(DAY, self.backup_interval)
-        return max(times) + 2 * every + GRACE
+        return 2 * every + GRACE
 
     @property
     def is_too_slow(self) -> bool:
@@ -200,6 +202,8 @@ def overdue(timer: WatchedTimer, now: datetime) -> Finding | None:
     runs, job = timer.runs, timer.job
     if timer.deadline is None or now <= timer.deadline:
         return None
+    if job and waited_for_its_file(timer, now):
+        return None
     subject = job.title if job else f"The timer on {runs.machine or 'another machine'}"
     what, why = f"{subject} has never completed a run.", consequence(timer.kind)
     if runs.last_run:
@@ -210,7 +214,7 @@ def overdue(timer: WatchedTimer, now: datetime) -> Finding | None:
             timer.installation,
         )
     else:
-        where = "" if job else ", on that machine"
+        where = "" if job or runs.machine == os.uname().nodename else ", on that machine"
         steps = Remedy(f"Check it and start it again{where}:", timer.installation)
     if job and job.unit:
         steps += "\nIts log: " + Command.shell("sudo journalctl -u {}.service", job.unit)
@@ -219,6 +223,14 @@ def overdue(timer: WatchedTimer, now: datetime) -> Finding | None:
     was_only_printed = bool(timer.cron_line) and runs.last_run is None
     severity = Severity.WARNING if was_only_printed else Severity.ERROR
     return Finding(OVERDUE, severity, TIMER, what, why, remedy)
+
+
+def waited_for_its_file(timer: WatchedTimer, now: datetime) -> bool:
+    """Tell whether it starts on time, and has only lacked the cluster file, which is valid now."""
+    from etcdpilot.state.notify_memory import read_memory
+
+    last_try = read_memory(timer.state.root).lacked_file_at
+    return last_try is not None and now <= last_try + timer.longest_silence
 
 
 def of_another_cluster(timer: WatchedTimer) -> Finding | None:
@@ -271,7 +283,7 @@ def renewal_warning(wanted: ClusterSpec, root: Path) -> Remedy:
     if not closed:
         return Remedy()
     return Remedy(
-        f"! The timer cannot renew certificates in {listed(closed)} until you run:",
+        f"! The timer cannot renew certificates in {listed(tuple(closed))} until you run:",
         watched_timer(wanted, root).installation,
     )
 

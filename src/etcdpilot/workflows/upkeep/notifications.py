@@ -10,7 +10,7 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.reports.maintenance import NOTHING_CHECKED, Outcome, Task, TaskResult
 from etcdpilot.planning.commands.notices import new_notices, still_known
 from etcdpilot.state.upkeep import NOTICES, read_problems, read_proposals
-from etcdpilot.workflows.upkeep.sending import Sender
+from etcdpilot.workflows.upkeep.sender import Sender
 
 if TYPE_CHECKING:
     from etcdpilot.model.spec.notices import Notice, NotifySpec

@@ -25,7 +25,7 @@ from etcdpilot.state.records import REHEARSAL, TIMER_RUNS
 from etcdpilot.state.upkeep import TASKS, end_problems
 from etcdpilot.workflows.upkeep.heartbeat import send_heartbeat
 from etcdpilot.workflows.upkeep.notifications import send
-from etcdpilot.workflows.upkeep.sending import Sender
+from etcdpilot.workflows.upkeep.sender import Sender
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.context.selected_cluster import SelectedCluster
@@ -60,6 +60,10 @@ async def report_failed_run(error: EtcdpilotError, file: Path | None, state: str
     if root is None:
         return
     problems = error.problems if isinstance(error, SpecError) else ()
+    is_missing = file is not None and not os.path.lexists(file)
+    if (problems or is_missing) and root.is_dir():
+        with suppress(OSError):
+            amend_memory(root, lambda memory: replace(memory, lacked_file_at=datetime.now(UTC)))
     again = Remedy("Correct this. Then check that the maintenance works:", Command("upkeep run"))
     notice = Notice(
         Event.PROBLEM,
@@ -72,7 +76,7 @@ async def report_failed_run(error: EtcdpilotError, file: Path | None, state: str
     if isinstance(error, NotInCharge):
         what = f"The timer on {os.uname().nodename} no longer maintains this cluster."
         notice = replace(notice, what=what, remedy=error.advice)
-    elif file is not None and not os.path.lexists(file):
+    elif is_missing:
         moved = Command("upkeep install -f FILE --state {}", root)
         notice = replace(notice, remedy=Remedy("Put it back. If you have moved it, run:", moved))
     cause = " ".join((error.what, *(each.path for each in problems)))

@@ -27,7 +27,7 @@ LONGEST = 10_000  # characters in a variable; Linux refuses too long ones
 AGAIN = Remedy("After correcting it, send the messages again:", Command("upkeep run --only notify"))
 
 
-class NotSent(SpecError):
+class MessageNotSent(SpecError):
     """A command or a service has not accepted a message."""
 
 
@@ -175,5 +175,5 @@ def send_with_apprise(file: str, document: Mapping[str, Any]) -> None:
         raise failed(file, "At least one service did not accept the message.")
 
 
-def failed(way: str, why: str) -> NotSent:
-    return NotSent(f"A message could not be sent through {way}.", why=why, remedy=AGAIN)
+def failed(way: str, why: str) -> MessageNotSent:
+    return MessageNotSent(f"A message could not be sent through {way}.", why=why, remedy=AGAIN)
