@@ -28,7 +28,7 @@ VARIABLES = {
         "[`upkeep.notify.command`](../guide/upkeep.md#get-messages)."
     ),
     "ETCDPILOT_EVENT": (
-        "The kind of message: `problem`, `proposal` (a change waits for your consent) or `recovery` (a problem is "
+        "The kind of message: `problem`, `proposal` (a change waits for your consent), `test` or `recovery` (a problem is "
         "gone). etcdpilot sets this variable for your command in `upkeep.notify.command`."
     ),
     "ETCDPILOT_TEXT": "The message with its reason and advice. etcdpilot sets this variable for your command in `upkeep.notify.command`.",

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from etcdpilot.workflows.upkeep import sending
+from etcdpilot.workflows.upkeep import sender
 from lab.generators.years import judge
 from lab.generators.years.drawing import DrawnEvent, Fate, Setup
 from lab.generators.years.life import Life
@@ -49,7 +49,7 @@ def test_the_judge_objects_to_wrong_messages(station, fate, distort, rule):
             await station.page(command, each)
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(sending, "run_command", page)
+        patch.setattr(sender, "run_command", page)
         assert Life(station, fate).live().objection.rule == rule
 
 
