@@ -43,6 +43,7 @@ if [ -d {PKI} ]; then chown etcd:etcd {PKI}/*; chmod 600 {PKI}/*.key; fi
 # The link is relative, so that the judges can follow it from outside the host.
 PREPARE_DIRECTORY = {
     "link": f"mkdir -p -m 700 {DISK}/lost+found; mount --bind {DISK} {DISK}; "
+    f"echo {DISK} {DISK} none bind >>/etc/fstab; "
     f"rm -rf /var/lib/etcd; ln -s ../..{DISK} /var/lib/etcd",
     "home": "cp -rT /etc/skel /var/lib/etcd",
 }
@@ -54,6 +55,7 @@ UNINSTALL = {
 }
 REMOVE = f"""
 systemctl stop etcd shop; systemctl reset-failed
+sed -i '\\,^{DISK} ,d' /etc/fstab
 while umount -l /var/lib/etcd || umount -l {DISK}; do :; done
 {{uninstall}}
 rm -rf /mnt/etcd* /*.etcd {PurePath(LOG).parent}

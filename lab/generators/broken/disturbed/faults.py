@@ -80,6 +80,10 @@ def has_peers(design: Any) -> bool:
     return design.size > 1
 
 
+def has_usual_data(design: Any) -> bool:
+    return design.data_dir.startswith("/var/lib/etcd") and not design.in_docker
+
+
 def can_write_to_image(design: Any) -> bool:
     return design.is_bitnami or not design.user
 
@@ -100,10 +104,14 @@ ON_HOSTS = (
     Fault("clients/ports", "port/blocked/2379", CLIENTS, (Fact.CLIENT_PORT,), ALL),
     Fault("empty/renamed", "data/renamed", DATA, (Fact.EMPTY,), ALL),
     Fault("empty/data-dir", "option/below", DATA, (Fact.EMPTY, Fact.OPTION), ALL),
+    Fault("empty/moved", "option/elsewhere", DATA, (Fact.EMPTY, Fact.OPTION), ALL, has_usual_data),
     next_start("option", WITH_UNIT, Fact.OPTION),
     next_start("path", "option/wrong-path/peer-key-file", Fact.TLS_FILE),
     next_start("binary", "binary/unusable/missing", Fact.UNIT),
     next_start("unit", "unit/directive/EnvironmentFile", Fact.UNIT),
+    next_start("user", "unit/directive/User", Fact.UNIT),
+    next_start("log", "unit/directive/StandardOutput", Fact.UNIT),
+    next_start("mode", "binary/unusable/not-executable", Fact.UNIT),
 )
 IN_CONTAINERS = (
     Fault("outage/stopped", "recreated/left/stop", SERVICE, (Fact.STOPPED,), ONE),
@@ -141,6 +149,14 @@ def rename_data(scene: Scene, target: str) -> Clue:
 @TABLE.row("option/below", ("data-dir",))
 def use_subdirectory(scene: Scene, name: str) -> Clue:
     scene.member.options[name] += "/data"
+    return Clue(name)
+
+
+@TABLE.row("option/elsewhere", ("data-dir",))
+def move_without_data(scene: Scene, name: str) -> Clue:
+    old, new = scene.member.design.data_dir, "/mnt/etcd-new/data"
+    scene.member.options[name] = new
+    scene.member.scripts.append(f"install -d -m 700 {new}; chown --reference {old} {new}")
     return Clue(name)
 
 
