@@ -6,6 +6,7 @@ import copy
 import pytest
 
 from etcdpilot.state.sealed_copy import new_key
+from etcdpilot.workflows.upkeep import backup_warnings
 from lab.generators.simulate.operated.installation import KEY, Owner, world_with_resource
 from lab.generators.simulate.operated.sequences import follow_next_steps, happen, settle
 from lab.generators.simulate.variants import Variant
@@ -49,6 +50,23 @@ def test_a_warning_can_be_accepted_and_an_error_cannot(owner):
     assert (status["acceptedWarnings"], status["phase"]) == (["BAK-008 cluster"], "Degraded")
     after(owner, "accept nothing", "return")
     assert "BAK-008" in warnings_of(owner)
+
+
+def test_deleted_keys_are_accepted_only_by_the_whole_name_of_their_warning(owner, monkeypatch):
+    monkeypatch.setattr(backup_warnings, "is_emptied", lambda *_: True)
+    owner.annotate("accept", "BAK-008, BAK-031")
+    after(owner, "hours pass")
+    owner.follow(warnings_of(owner)["BAK-031"].splitlines()[-1])
+    assert len(after(owner)["acceptedWarnings"]) == 2
+
+
+def test_the_status_of_an_earlier_release_is_taken_over(owner):
+    for field in ("backups", "backupListing", "healthySince", "diagnosed", "problemCount"):
+        del owner.status[field]
+    owner.status["problems"] = [{"what": "No quorum is seen from here."}]
+    owner.status["conditions"] = [x for x in owner.status["conditions"] if x["type"] != "Recording"]
+    status = after(owner, "restart")
+    assert status["phase"] == "Healthy" and status["backups"]
 
 
 @pytest.mark.parametrize("lost", [1, 2])

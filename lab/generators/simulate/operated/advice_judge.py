@@ -39,7 +39,7 @@ def after_cure(status):
 def about_events(before, status, events):
     """Yield objections to the events of one round, which began with the status `before`."""
     messages = [each["message"] for each in events if each["type"] == "Warning"]
-    known = {each[x] for each in before.get("problems", ()) for x in ("key", "what")}
+    known = {each.get(x) for each in before.get("problems", ()) for x in ("key", "what")}
     for problem in status.get("problems", ()):
         is_new = known.isdisjoint((problem["key"], problem["what"]))
         place = problem["what"].partition(":")[0]  # the rest may have changed within the round

@@ -9,7 +9,7 @@ from etcdpilot.features.operator.requests import WITHOUT_PLAN, read_request
 from etcdpilot.model.advice import Advice, Command, Remedy, ShellSyntax, rendered
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.selection import Selection
-from etcdpilot.model.spec.resources import ACCEPT, PAUSED, REQUEST, ResourceName
+from etcdpilot.model.spec.resources import PAUSED, REQUEST, ResourceName
 
 LONGEST = 2000  # characters of a message
 OWN_WORK = ("apply", "up")
@@ -45,9 +45,6 @@ def with_kubectl(name: ResourceName, command: Command) -> Remedy | None:
             )
         case "upgrade" | "member add" | "member remove":
             return Remedy(f"Change the spec ({words}):", name.kubectl("edit"))
-        case "upkeep accept":
-            warning = " ".join(map(str, command.arguments))
-            return Remedy(f"Add `{warning}` to the annotation {ACCEPT}.")
         case "state new-key":
             return Remedy(Command.shell("ssh-keygen -t ed25519 -N {} -f recovery.key", ""))
         case "down":

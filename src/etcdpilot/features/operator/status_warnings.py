@@ -19,15 +19,24 @@ from etcdpilot.model.spec.resources import ACCEPT, ResourceName
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep import ACCEPTED
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.upkeep.backup_warnings import EMPTIED, TWO_SITES
 
 AFTER_NAME = " — "
 BY_ANNOTATION = f"the annotation {ACCEPT}"
 NOT_RECORDING, UNKNOWN_SIGNER, MAY_BE_FORK = "BAK-005", "BAK-009", "BAK-020"
 
 
-def is_accepted(trouble: Trouble, report: ResourceReport) -> bool:
+def accepted_names(report: ResourceReport) -> list[str]:
     names = (" ".join(each.split()) for each in report.annotation(ACCEPT).split(","))
-    return any(is_named(trouble.key, name) for name in names)
+    return list(filter(None, names))
+
+
+def is_accepted(trouble: Trouble, report: ResourceReport) -> bool:
+    """Tell whether the annotation names it. A loss needs its whole name: a code that stays in Git
+    would also accept the next loss, and let the backup from before it expire."""
+    if trouble.code in (TWO_SITES, EMPTIED):
+        return trouble.key in accepted_names(report)
+    return any(is_named(trouble.key, name) for name in accepted_names(report))
 
 
 def open_problems(report: ResourceReport, state: StateFolder, record: UpkeepRecord) -> ProblemList:
@@ -61,7 +70,7 @@ def write_warnings(
     troubles += (warning(f"spec.{each.path}", each.what) for each in cluster.warnings)
     accepted = {each.key for each in problems.accepted}
     accepted |= {each.key for each in troubles if is_accepted(each, report)}
-    texts = [text_of(each, report.name) for each in troubles if each.key not in accepted]
+    texts = [text_of(each, report) for each in troubles if each.key not in accepted]
     known = set(map(name_of, report.status.get("warnings", ())))
     report.write(
         {
@@ -75,10 +84,14 @@ def write_warnings(
             report.event("NewWarning", text, is_warning=True)
 
 
-def text_of(trouble: Trouble, name: ResourceName) -> str:
+def text_of(trouble: Trouble, report: ResourceReport) -> str:
+    accepting = report.name.annotate(ACCEPT, ",".join((*accepted_names(report), trouble.key)))
+    remedy = Remedy(trouble.remedy).replacing(
+        lambda x: accepting if x.verb == "upkeep accept" else x
+    )
     place = trouble.key.removeprefix(f"{trouble.code} ")
     headline = trouble.key + AFTER_NAME + trouble.what.removeprefix(f"{place}: ")
-    return for_reader(Remedy(headline, trouble.why, trouble.remedy), name)
+    return for_reader(Remedy(headline, trouble.why, remedy), report.name)
 
 
 def name_of(text: str) -> str:
