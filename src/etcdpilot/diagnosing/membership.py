@@ -136,7 +136,7 @@ def why_down(member: MemberEvidence, evidence: ClusterEvidence) -> tuple[str, Ad
                 return f": {found.what.removesuffix('.')}", found.remedy
     host = evidence.host(member.name)
     if host is not None and host.cause:
-        return f": {host.cause}", host.todo
+        return f": {host.cause.removesuffix('.')}", host.todo
     boot = for_silent_machine(member, evidence)
     if host is not None and isinstance(host.observed, Unknown):
         return f", and its host is unreachable: {host.observed.why.removesuffix('.')}", boot
