@@ -8,7 +8,7 @@ from dataclasses import replace
 from lab.generators.simulate.variants import PATRONI_HOST
 from lab.generators.years.messages import DAY, SILENCE
 
-ABSENT = r"unreachable|not be reached|not answer|no answer|is down|not run|stopped|not start|crash"
+ABSENT = r"unreachable|not be reached|not answer|no answer|is down|not run|not vote|stopped|not start|crash"
 
 
 class Happening:

@@ -13,6 +13,7 @@ from lab.generators.simulate import folder
 from lab.generators.years.judge import GROWTH, Objection
 
 DIGITS = 8  # bytes by which a file may grow because its numbers get longer
+ENTRY = 100  # bytes that an entry counts for
 LOG = ".jsonl"
 OLD_LOG_BYTES, OLD_LOG_FILES, OLD_ENTRIES = 5 << 20, 300, 1500
 SPARED_BACKUPS = 2  # beside those of `keep`: the newest that a drill has proved, and the newest
@@ -32,7 +33,9 @@ def sizes_of(team):
         for path, file in machine.files.items():
             sizes.update(sizes_in(f"hosts:{path}", file.content))
     if leader := team.world.leader:
-        sizes["etcd", "keys and leases"] = 100 * (len(leader.store.keys) + len(leader.store.leases))
+        sizes["etcd", "keys and leases"] = ENTRY * (
+            len(leader.store.keys) + len(leader.store.leases)
+        )
     return sizes
 
 
@@ -49,7 +52,12 @@ def sizes_in(path, content):
 
 
 def sizes_of_parts(name, value):
-    yield name, len(json.dumps(list(value) if isinstance(value, dict) else value))
+    """Measure lists and objects by their entries, and the texts in a list only roughly: they
+    differ from run to run."""
+    is_container = isinstance(value, dict | list)
+    yield name, ENTRY * len(value) if is_container else len(str(value))
+    if isinstance(value, list) and value:
+        yield (*name, "longest entry"), max(len(str(each)) for each in value) // 16
     if isinstance(value, dict):
         for key, part in value.items():
             yield from sizes_of_parts((*name, key), part)
@@ -127,11 +135,11 @@ def age_list(state, name):
 
 
 def age_logs(state):
-    """Repeat the entries of each log, and the files of each folder of logs, as centuries would."""
+    """Repeat the entries of each log, and the files of each folder of dated logs, as centuries would."""
     for log in state.glob("*.jsonl"):
         content = log.read_bytes()
         log.write_bytes(content * (OLD_LOG_BYTES // len(content) + 1))
-    for logs in {each.parent for each in state.glob("*/*.jsonl")}:
+    for logs in {each.parent for each in state.glob("*/[0-9]*.jsonl")}:
         oldest = min(logs.glob("*.jsonl"))
         for year in range(1700, 1700 + OLD_LOG_FILES):
             os.link(oldest, logs / f"{year}{oldest.name[4:]}")
@@ -141,6 +149,6 @@ def require_shortened_logs(state):
     for log in state.glob("*.jsonl"):
         if log.stat().st_size >= OLD_LOG_BYTES:
             raise Objection(GROWTH, f"{log.name} is never shortened")
-    for logs, count in Counter(each.parent for each in state.glob("*/*.jsonl")).items():
+    for logs, count in Counter(each.parent for each in state.glob("*/[0-9]*.jsonl")).items():
         if count >= OLD_LOG_FILES:
             raise Objection(GROWTH, f"nothing in {logs.name}/ is ever deleted")

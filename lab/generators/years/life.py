@@ -41,7 +41,7 @@ class Life:
             self.team.follow_checklist()
             self.judge.look()
             self.plan_quiet_runs()
-            while self.hour < hour_of(self.end) or not self.is_calm:
+            while self.hour < hour_of(self.end) or self.events or not self.is_calm:
                 self.next_hour()
             self.judge_growth()
         except Objection as objection:
@@ -157,6 +157,7 @@ class Life:
             self.team.say(f"MESSAGE {message.event} [{message.key}]", message.text)
             self.judge.hear(message)
         if messages:
+            self.sizes_in_trouble.clear()  # a new problem takes room
             self.person.receive(messages)
 
     def begin_events(self):

@@ -49,6 +49,8 @@ class Person:
         for message in messages:
             self.others.pop(message.key, None)
             if not message.asks_for_action:
+                for earlier in self.inbox.values():
+                    earlier.pop(message.key, None)
                 continue
             faults = [each for each in self.judge.faults if each.is_named_by(message)]
             expiries = [each for each in self.judge.expiries if each.is_named_by(message)]
@@ -168,7 +170,7 @@ class Person:
             result = team.type("apply", *words[2:])
         if "anyway, add --force" in result.text and len(self.judge.faults) > 1:
             result = team.type(*words[1:], "--force")
-        if team.unused_hosts[0] in words and not result.code:
+        if team.unused_hosts[0] in team.site.file.read_text():
             team.unused_hosts.pop(0)
         self.copy_named_files(result.text)
         if not result.code:
