@@ -31,7 +31,7 @@ VARIABLES = {
         "The kind of message: `problem`, `proposal` (a change waits for your consent), `test` or `recovery` (a problem is "
         "gone). etcdpilot sets this variable for your command in `upkeep.notify.command`."
     ),
-    "ETCDPILOT_TEXT": "The message with its reason and advice. etcdpilot sets this variable for your command in `upkeep.notify.command`.",
+    "ETCDPILOT_TEXT": "The whole message as text. etcdpilot sets this variable for your command in `upkeep.notify.command`.",
     "ETCDPILOT_MESSENGER": "Set in the timer's unit: the socket that starts `upkeep.notify.command` outside the sandbox.",
     "ETCDPILOT_MESSENGER_CHECKSUM": "Set in the timer's unit: a checksum of the command behind that socket.",
     "ETCDPILOT_NOTIFY": "Set for the service behind that socket: the command itself.",
