@@ -74,7 +74,7 @@ def test_the_spec_or_one_command_brings_back_all_writes_and_the_cas(namespace, t
         keys = record(demo, "blue")
 
         lose_namespace(demo, "s3://backups/empty-2")
-        words = ["restore", "-f", demo.file, "--at", "latest", "--decrypt-with", "key.txt"]
+        words = ["restore", "latest", "-f", demo.file, "--decrypt-with", "key.txt"]
         # Nobody has said that the first cluster has ended, so the store has two histories.
         question = namespace.laptop.run(*words, "--yes-i-mean", "demo", code=3).stderr
         _, of_restored_cluster = re.findall("etcdpilot (restore .*)", question)

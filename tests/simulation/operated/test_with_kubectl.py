@@ -7,7 +7,7 @@ import pytest
 
 from etcdpilot.state.sealed_copy import new_key
 from etcdpilot.workflows.upkeep import backup_warnings
-from lab.generators.simulate.operated.installation import KEY, Owner, world_with_resource
+from lab.generators.simulate.operated.installation import KEY, Owner, owner_of, world_with_resource
 from lab.generators.simulate.operated.sequences import follow_next_steps, happen, settle
 from lab.generators.simulate.variants import Variant
 from lab.generators.simulate.world.kubernetes.objects import NAMESPACE
@@ -75,6 +75,13 @@ def test_the_next_step_ends_the_loss_of_nodes(owner, lost):
     for member in range(lost):
         happen(owner, "lose", member)
     after(owner, "hours pass")
+    follow_next_steps(owner)
+
+
+@only_long
+def test_the_next_steps_restore_a_single_member_whose_node_is_lost(site):
+    owner = owner_of(site, Variant(in_pods=True, members=1))
+    after(owner, "lose", "hours pass")
     follow_next_steps(owner)
 
 

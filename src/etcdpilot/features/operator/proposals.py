@@ -53,7 +53,7 @@ from etcdpilot.model.errors import EtcdpilotError, SpecError, StalePlanError
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.survivors import RECOVER_QUORUM
 from etcdpilot.model.spec.pods import CLUSTER_LABEL, GROUP
-from etcdpilot.model.spec.resources import APPROVE, REQUEST
+from etcdpilot.model.spec.resources import APPROVE, MOST_MEMBERS, REQUEST
 from etcdpilot.model.spec.upkeep_policy import NEW_VOLUME, Action, AutomaticChange
 from etcdpilot.model.state.operations import OperationKind
 from etcdpilot.model.state.restore_record import Restore
@@ -269,13 +269,13 @@ async def wish_for(asked: str, cluster: SelectedCluster) -> Approval | None:
     async with cluster.open() as context:
         status = await status_of_cluster(context)
     if request.verb == NOSPACE:
-        return None if status.healthy else Approval(asked, asked, AutomaticChange(Action.NOSPACE))
+        return None if status.healthy else Approval(NOSPACE, asked, AutomaticChange(Action.NOSPACE))
     members = {row.name: row for row in status.members}
     if (member := members.get(request.member)) is None:
         names = f"Name one of these: {', '.join(members)}."
         raise SpecError(f"The cluster has no member {request.member[:80]}.", remedy=names)
     change = AutomaticChange(Action.REPLACE, member.name, member.id or NO_MEMBER, NEW_VOLUME)
-    return None if member.is_fine else Approval(asked, asked, change)
+    return None if member.is_fine else Approval(request.text, asked, change)
 
 
 async def record_if_approved(
@@ -342,8 +342,22 @@ async def recover(request: OperatorRequest, cluster: SelectedCluster, gate: Appr
         raise
 
 
+def require_remaining_member(
+    request: OperatorRequest, cluster: SelectedCluster, report: ResourceReport
+) -> None:
+    """Say how to add a member for the restore, if the nodes of all are lost."""
+    if not cluster.wanted.names <= set(request.values("--lost")):
+        return
+    count, adding = report.resource["spec"].get("members"), report.name.kubectl("edit")
+    if isinstance(count, int) and count < MOST_MEMBERS:
+        adding = report.name.patch({"members": count + 1})
+    remedy = Remedy("Add one. You can take that back once the cluster is healthy:", adding)
+    raise SpecError("No member would be left to restore.", remedy=remedy)
+
+
 async def restore(request: OperatorRequest, cluster: SelectedCluster, gate: ApprovalGate) -> None:
     """The backup is fetched each time, because the operator's files end with its pod."""
+    require_remaining_member(request, cluster, gate.report)
     before, snapshot = unfinished(StateFolder(cluster.state)), None
     async with AsyncExitStack() as stack:
         if not (gate.wish.state is RUNNING and before is not None and before.started):

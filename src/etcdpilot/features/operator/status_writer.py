@@ -180,7 +180,8 @@ class StatusDialog:
     async def ask(self, context: ClusterContext, plan: Plan) -> None:
         if self.policy is not None:
             await self.policy.ask(context, plan)
-        for warning in plan.warnings:
+        of_spec = set(map(str, context.warnings))  # the status has these
+        for warning in (each for each in plan.warnings if each not in of_spec):
             self.report.event("PlanWarning", for_reader(warning, self.report.name), is_warning=True)
 
     def show_event(self, event: Event) -> None:

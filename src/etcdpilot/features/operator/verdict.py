@@ -147,8 +147,8 @@ class RoundVerdict:
             case Cure.PROMOTE | Cure.SET_ASIDE:
                 return Remedy(step.label, Command("apply"))
             case Cure.REBUILD if all(each[0] in OPTIONS[RECOVER_QUORUM] for each in step.options):
-                options = [word for each in step.options for word in each]
-                return Remedy(step.label, Command("recover quorum {}", options))
+                options = (word for each in step.options for word in each)
+                return Remedy(step.label, Command(words=(*RECOVER_QUORUM.split(), *options)))
             case Cure.START:
                 pods = (pod_name(self.name.name, each) for each in members)
                 describe = self.name.in_namespace("describe", "pod", *pods)
@@ -162,11 +162,10 @@ class RoundVerdict:
         yesterday is not the answer to one member that is down."""
         if plan.state is not ApprovalState.WAITING:
             return False
+        if plan.change is not None and plan.change.action is Action.CERTIFICATES:
+            return diagnosed.cause.rule.startswith("TLS")
         if plan.change is not None:
-            is_renewal = plan.change.action is Action.CERTIFICATES
-            return plan.change.action.is_repair or (
-                is_renewal and diagnosed.cause.rule[:3] == "TLS"
-            )
+            return plan.change.action.is_repair and not self.status.healthy
         if diagnosed.cause.denies is HealthQuestion.DATA:
             return plan.request.startswith((RESTORE, ACCEPT_LOSS))
         needs_rebuild = not repairs_in(self.without_repair_command(diagnosed)).isdisjoint(RESTORES)
