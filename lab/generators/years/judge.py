@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from lab.generators.simulate.variants import PATRONI_HOST
 from lab.generators.simulate.world import patroni, tls
 from lab.generators.years.certificates import expiries_of
-from lab.generators.years.messages import DAY, date_of
+from lab.generators.years.messages import DAY, HOUR, date_of
 
 LATE_EXPIRY, LATE_FAULT = "expiry not announced in time", "fault not announced in time"
 NEEDLESS, FALSE_RECOVERY = "needless message", "false recovery"
@@ -38,6 +38,7 @@ class Judge:
         self.faults = {}
         self.expiries, self.announced = [], set()
         self.troubled_at = 0.0  # when the last fault ended
+        self.blind_at = 0.0  # when an announced fault last kept the timer from looking
         self.sent = {}  # by key, the last message without a recovery, and its time
         self.counts = Counter()
         self.delays, self.notices = [], []  # in seconds, of faults with their names, and expiries
@@ -60,6 +61,8 @@ class Judge:
             self.troubled_at = now
             if self.is_hidden(fault):
                 state.since = now
+            if fault.hides_others and state.is_announced:
+                self.blind_at = now
         self.faults = {fault: state for fault, state in self.faults.items() if fault.lasts}
         self.expiries = expiries_of(self.team)
         self.require_no_damage()
@@ -109,6 +112,8 @@ class Judge:
             is_due = until > state.since + fault.within and not self.is_hidden(fault)
             if is_due and not state.is_announced:
                 raise Objection(LATE_FAULT, fault.name)
+        if self.world.now < self.blind_at + HOUR:
+            return
         for expiry in self.expiries:
             if until > expiry.end - NOTICE and expiry not in self.announced:
                 raise Objection(LATE_EXPIRY, kind_of(expiry), date_of(expiry.end))

@@ -103,9 +103,11 @@ class Life:
                 yield from (state.since + HOUR, midnight, state.since + fault.within)
         for expiry in self.judge.expiries:
             yield expiry.end + HOUR
-            if expiry not in self.person.due:
+            if expiry in self.person.due:
+                continue
+            if self.team.can_renew(expiry.holder):
                 yield expiry.renewal + 2 * HOUR
-                yield from (expiry.end - each for each in (29 * DAY, NOTICE))
+            yield from (expiry.end - each for each in (29 * DAY, NOTICE))
         if self.complains and not self.judge.faults:
             yield from (self.person.worked_at + each for each in (DAY, AFTERMATH - HOUR))
 

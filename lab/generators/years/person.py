@@ -6,7 +6,7 @@ from pathlib import Path
 
 from lab.generators.simulate.world.ledger import EVERYTHING
 from lab.generators.years.certificates import Expiry
-from lab.generators.years.faults import ColleaguesChange
+from lab.generators.years.faults import ColleaguesChange, Typo
 from lab.generators.years.judge import ADVICE, Objection, kind_of
 from lab.generators.years.messages import DAY, HOUR
 
@@ -166,6 +166,8 @@ class Person:
         if "restore" in words:
             self.world.ledger.consent = EVERYTHING
         result = team.type(*words[1:], *(["--yes"] if words[1] == "repair" else []))
+        if self.correct_named_typo(result):
+            return self.type(words, matter)
         if words[1] == "plan" and self.is_open(matter):  # and the person agrees with it
             result = team.type("apply", *words[2:])
         if "anyway, add --force" in result.text and len(self.judge.faults) > 1:
@@ -177,6 +179,15 @@ class Person:
             for fault in self.judge.faults:
                 fault.see_command(words)
         return commands_of(result.documents.advice)
+
+    def correct_named_typo(self, result):
+        """Return whether the command has shown the line of one."""
+        typo = next((x for x in self.judge.faults if isinstance(x, Typo) and x.lasts), None)
+        if typo is None or not re.search(r"cluster\.yaml:\d", result.text):
+            return False
+        self.team.say("the person corrects the cluster file")
+        typo.mend()
+        return True
 
     def copy_named_files(self, text):
         for client in self.team.clients:

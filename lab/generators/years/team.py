@@ -166,6 +166,11 @@ class Team:
 
     # ---- the truth ----
 
+    def can_renew(self, holder):
+        """Tell whether this machine has the keys and the files for that."""
+        moved = [each.name for each in self.clients if each.habit == "moved"]
+        return self.setup.tls == "own" and holder not in moved
+
     @property
     def serving(self):
         """The processes that follow production's leader, by name."""
