@@ -135,7 +135,7 @@ def age_list(state, name):
 
 
 def age_logs(state):
-    """Repeat the entries of each log, and the files of each folder of dated logs, as centuries would."""
+    """Repeat the entries of each log, and the dated logs of each folder, as centuries would."""
     for log in state.glob("*.jsonl"):
         content = log.read_bytes()
         log.write_bytes(content * (OLD_LOG_BYTES // len(content) + 1))
