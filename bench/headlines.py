@@ -70,7 +70,7 @@ SECTIONS = {
         job(
             "rolling_hosts.restart",
             "--only restart",
-            100,
+            110,
             Headline("rolling restart on hosts", "restart"),
             Headline(
                 "pause of writes in a rolling restart", "restart, longest pause", is_in_readme=True

@@ -157,8 +157,8 @@ class Processes(OutageCluster):
         """Return the lines that restore the survivor's database to all members at once.
 
         `--force-new-cluster` with two `member add` takes over ten seconds longer: the first new
-        voter costs the quorum until it runs, often waits 7 s to publish itself, and etcd refuses
-        the second one for 5 s more."""
+        voter costs the quorum until it runs, and etcd refuses the second one until the first has
+        published itself and has been connected for 5 s."""
         database = f"{self.options[0]['data-dir']}/member/snap/db"
         if self.lab is None:
             restores = [self.restarting_from(x, "survivor.db") for x in MEMBERS]

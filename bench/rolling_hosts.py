@@ -5,13 +5,15 @@ hosts.
     python -m bench.rolling_hosts [--rounds 3] [--only restart|option|upgrade]
 
 By hand: `systemctl restart` over SSH on one host after the other, each time followed by etcdctl
-until the member is healthy. The leader is not moved before. For the upgrade, the new binaries are
-first copied to all hosts, and then a link is changed on each.
+until the member is healthy. The leader comes last, and is not moved before. For the upgrade, the
+new binaries are first copied to all hosts, and then a link is changed on each.
 """
 
 from __future__ import annotations
 
+import json
 import re
+import subprocess
 import sys
 from collections.abc import Callable
 from functools import partial
@@ -51,7 +53,8 @@ def upgraded(site: Site) -> None:
 
 def by_hand(script: str) -> Callable[[Site], None]:
     def roll(site: Site) -> None:
-        for host in site.lab.hosts:
+        leader, *followers = site.lab.hosts
+        for host in (*followers, leader):
             over_ssh(site, host, script)
             until_healthy(site, host)
 
@@ -78,7 +81,18 @@ def over_ssh(site: Site, host: Host, script: str) -> None:
     site.lab.controller(site.lab.ssh_argv(host, script)[4:])
 
 
+def lead_from_first_host(site: Site) -> None:
+    """Give all rounds the same order of restarts. etcd 3.5 takes 7 s longer to stop while it serves
+    a watch, so the order decides whether the one watcher delays one restart or all three."""
+    status = json.loads(ask_endpoint(site, site.lab.hosts[0], "status", "-w", "json").stdout)
+    site.ctl("move-leader", f"{status[0]['Status']['header']['member_id']:x}")
+
+
 def until_healthy(site: Site, host: Host) -> None:
+    wait_for(lambda: ask_endpoint(site, host, "health").returncode == 0, host.name)
+
+
+def ask_endpoint(site: Site, host: Host, *words: str) -> subprocess.CompletedProcess[str]:
     keys = {"CACERT": "ca.crt", "CERT": "client.crt", "KEY": "client.key"}
     env = {f"ETCDCTL_{name}": str(site.state / file) for name, file in keys.items()} | {
         "ETCDCTL_API": "3"
@@ -88,9 +102,9 @@ def until_healthy(site: Site, host: Host) -> None:
         "--endpoints",
         f"https://{host.address}:2379",
         "endpoint",
-        "health",
+        *words,
     ]
-    wait_for(lambda: not site.lab.controller(command, check=False, env=env).returncode, host.name)
+    return site.lab.controller(command, check=False, env=env)
 
 
 WAYS: dict[str, tuple[Callable[[Site], None], Callable[[Site], None]]] = {
@@ -108,6 +122,7 @@ def built(lab: Lab, folder: Path) -> Site:
         re.sub(r"  options:\n(?=    )", "  options:\n    max-txn-ops: 512\n", site.file.read_text())
     )
     site.apply()
+    lead_from_first_host(site)
     return site
 
 
