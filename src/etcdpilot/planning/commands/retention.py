@@ -22,7 +22,12 @@ class Kept:
 
 
 def kept(
-    oldest_first: Sequence[Manifest], policy: RetentionPolicy, now: datetime, *, every: bool = False
+    oldest_first: Sequence[Manifest],
+    policy: RetentionPolicy,
+    now: datetime,
+    *,
+    every: bool = False,
+    trusts_clock: bool = False,
 ) -> tuple[Kept, ...]:
     """Return the backups to keep, the newest first. They are given by timeline and revision.
 
@@ -31,6 +36,7 @@ def kept(
     by a restore is always kept. The newest one that was collected from each member is kept too,
     because `backup collect` fetches what is newer. The rules apply only to backups that a schedule
     has taken, unless `every`. A backup whose date cannot be right stays, and displaces no other.
+    Nor does the first one after a long pause, unless `trusts_clock`.
     """
     newest_first, misdated = oldest_first[::-1], _misdated(oldest_first, now)
     past = [manifest for manifest in newest_first if manifest.name not in misdated]
@@ -45,7 +51,7 @@ def kept(
         reasons[manifest.name].append("last")
     has_jumped = len(counted) > 1 and counted[0].taken_at - counted[1].taken_at > CLOCK_JUMP
     for word, count, period in _rules(policy):
-        places = count + 1 if count and has_jumped else count
+        places = count + 1 if count and has_jumped and not trusts_clock else count
         for manifest in _newest_of_each(counted, period)[:places]:
             reasons[manifest.name].append(word)
     if proved := [(each.proved_at, each.name) for each in past if each.proved_at]:

@@ -178,9 +178,11 @@ class StoreCheck:
         alone, settings = stored.by_store[store], self.wanted.backup
         lasting: Sequence[Manifest] = stored.backups
         if settings and settings.keep:
-            # Only one store records a test restore, so only that one keeps a backup for it.
+            # Only one store records a test restore, so only that one keeps a backup for it. And
+            # the spare place after a pause may go to a backup that one store has already deleted.
             lasting = [replace(each, proved_at=None) for each in lasting]
-            lasting = [each.manifest for each in kept(lasting, settings.keep, datetime.now(UTC))]
+            staying = kept(lasting, settings.keep, datetime.now(UTC), trusts_clock=True)
+            lasting = [each.manifest for each in staying]
         if store.keyring.settings.encrypt_to:
             lasting = [each for each in lasting if each.encryption]
         order = stored.attribution.tree.order
