@@ -26,6 +26,10 @@ class Happening:
     def begin(self):
         raise NotImplementedError
 
+    def new_limit(self):
+        """Return a value for `max-txn-ops` that is neither the default nor an earlier one."""
+        return 1000 + self.world.number()
+
 
 class Fault(Happening):
     name = ""
@@ -427,7 +431,7 @@ class ColleaguesChange(Fault):
             user = {"name": f"app-{self.world.number()}", "roles": ["orders"], "login": "password"}
             document["auth"]["users"].append(user)
         else:
-            document["etcd"]["options"]["max-txn-ops"] = self.world.number()
+            document["etcd"]["options"]["max-txn-ops"] = self.new_limit()
         self.checkout = team.new_checkout(document)
         with chdir(self.checkout):
             team.must("state", "import", export)
@@ -456,7 +460,7 @@ class KilledChange(Fault):
     breaks = frozenset({"file"})
 
     def begin(self):
-        self.value = self.world.number()
+        self.value = self.new_limit()
         with self.site.editing() as document:
             document["etcd"]["options"]["max-txn-ops"] = self.value
         self.team.type("apply", killed_at="restart")
@@ -471,7 +475,7 @@ class UnappliedEdit(KilledChange):
     name, patterns = "unapplied-edit", ("cluster file", "differ|match|applied")
 
     def begin(self):
-        self.value = self.world.number()
+        self.value = self.new_limit()
         with self.site.editing() as document:
             document["etcd"]["options"]["max-txn-ops"] = self.value
             self.edits_key = document["tls"].get("key") == "ecdsa-p256"

@@ -10,6 +10,7 @@ from operator import getitem
 from pathlib import Path
 
 from lab.generators.simulate import folder
+from lab.generators.years.certificates import holders_of
 from lab.generators.years.judge import GROWTH, Objection
 
 DIGITS = 8  # bytes by which a file may grow because its numbers get longer
@@ -29,9 +30,11 @@ def sizes_of(team):
         if not entry.path.startswith(backups):
             content = Path(entry.path).read_bytes() if entry.is_file() else b""
             sizes.update(sizes_in(entry.path.removeprefix(root), content))
-    for machine in team.world.machines.values():
+    for machine in holders_of(team).values():
+        of_host = Counter()
         for path, file in machine.files.items():
-            sizes.update(sizes_in(f"hosts:{path}", file.content))
+            of_host.update(sizes_in(f"hosts:{path}", file.content))
+        sizes |= of_host  # the largest counts
     if leader := team.world.leader:
         sizes["etcd", "keys and leases"] = ENTRY * (
             len(leader.store.keys) + len(leader.store.leases)
@@ -68,6 +71,7 @@ def title_of(name):
 
 
 def family_of(path):
+    path = re.sub(r"/site-\d+", "/site", path)  # it was moved
     return re.sub(r"[0-9a-fTZ-]{8,}(\.\d+Z)?|(?<=etcdpilot-)\w{8}|(?<=tmp)\w{8}", "*", path)
 
 
