@@ -104,8 +104,11 @@ def require_retention(team):
 
 def require_limits(team, yearly):
     """Demand a limit of each log, and of each list that has grown in every year. They are filled
-    far beyond five years, and must be shorter after the next change. Nothing else may grow so."""
+    far beyond five years, and must be shorter after a renewal, an edit and a backup.
+    Nothing else may grow so."""
     state = team.site.state
+    # The cache has a file for each of the last 200 texts of a cluster file, whatever their age.
+    yearly = [Counter({x: each[x] for x in each if "/loaded/" not in x[0]}) for each in yearly]
     lists = [name for name in always_growing(yearly) if age_list(state, name)]
     # The hosts have copies of some, under the same key.
     keys = (os.path.basename(name[-1]) for name in lists)
@@ -113,9 +116,11 @@ def require_limits(team, yearly):
     age_logs(state)
     if team.setup.tls == "given":
         team.site.issue_certificates()
-        team.must("apply")
     else:
         team.must("pki", "renew")
+    with team.site.editing() as document:
+        document["backup"]["keep"]["last"] = 1
+    team.must("apply")
     team.must("backup", "save")
     require_shortened_logs(state)
     for name in lists:

@@ -39,6 +39,7 @@ class SecondCluster(Project):
 
     def begin(self):
         team = self.team
+        machine = self.world.machines[team.unused_hosts[0]]
         checkout = team.new_checkout(team.new_cluster_file(1))
         with team.on_other_cluster(checkout):
             team.must("apply")
@@ -46,6 +47,7 @@ class SecondCluster(Project):
             self.require_timer(checkout / "cluster.yaml")
             if self.pick % 2:
                 self.follow_timer_advice(team.must("destroy"))
+        self.world.power_off(machine)  # its timer stays; its leader would look like a split
         self.require_timer(self.site.file)
 
 

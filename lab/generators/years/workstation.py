@@ -10,6 +10,7 @@ import os
 import re
 import shlex
 from contextlib import chdir, contextmanager
+from functools import lru_cache
 from pathlib import Path
 from subprocess import CompletedProcess
 
@@ -18,6 +19,7 @@ import pytest
 from etcdpilot.console import as_root
 from etcdpilot.files import permissions
 from etcdpilot.model.errors import HostFailed
+from etcdpilot.workflows.context import cluster_file
 from etcdpilot.workflows.timers import jobs, systemd_timer
 from etcdpilot.workflows.upkeep import heartbeat, sender
 from lab.generators.simulate.replacements import all_modules, replace_everywhere
@@ -159,6 +161,12 @@ def setting(unit, name):
     return shlex.split(" ".join(re.findall(rf"^{name}=(.*)", unit, re.MULTILINE)))
 
 
+def by_directory(interpret):
+    """Keep its results for each working directory: here, `cluster.yaml` has several meanings."""
+    cached = lru_cache(64)(lambda _directory, *given: interpret(*given))
+    return lambda *given: cached(os.getcwd(), *given)
+
+
 def moved_system_folders(station):
     for module in all_modules():
         for value in vars(module).values():
@@ -178,6 +186,7 @@ def open_workstation():
             systemd_timer.try_as_cron: station.try_job,
             sender.run_command: station.page,
             heartbeat.request_url: station.hear_heartbeat,
+            cluster_file.interpret: by_directory(cluster_file.interpret.__wrapped__),
             # Users are not simulated.
             as_root.continue_as_root: lambda *_, **__: None,
             permissions.find_weakness: lambda *_, **__: None,

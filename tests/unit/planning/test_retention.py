@@ -140,3 +140,9 @@ def test_of_backups_that_were_tested_together_the_same_stays_in_any_order() -> N
     tested = [replace(backup(5, revision), proved_at=NOW) for revision in (1, 2)]
     for order in (tested, tested[::-1]):
         assert expendable([*order, backup(0, 3)], RetentionPolicy(last=1), NOW) == (tested[0],)
+
+
+def test_a_pause_gives_a_spare_place_unless_the_clock_is_trusted() -> None:
+    backups, policy = [backup(24 * 20), backup(0)], RetentionPolicy(daily=1)
+    assert len(retention.kept(backups, policy, NOW)) == 2
+    assert len(retention.kept(backups, policy, NOW, trusts_clock=True)) == 1
