@@ -291,10 +291,18 @@ async def record_if_approved(
         await consent.record()
         return
     salt = secrets.token_hex(16)
-    plan = replace(wish, steps=(consent.step,), warnings=consent.warnings, revision=revision)
-    plan = replace(plan, digest=digest_of(salt, subject), salt=salt, subject=subject)
-    record(report, plan)
-    report.event("ApprovalNeeded", approval_needed(plan, report.name).message)
+    proposed = Approval(
+        wish.request,
+        wish.asked,
+        digest=digest_of(salt, subject),
+        salt=salt,
+        subject=subject,
+        revision=revision,
+        steps=(consent.step,),
+        warnings=consent.warnings,
+    )
+    record(report, proposed)
+    report.event("ApprovalNeeded", approval_needed(proposed, report.name).message)
     raise Proposed("The plan waits for a person.")
 
 
