@@ -129,7 +129,7 @@ class User:
         elif has_stopped or (earlier >= 0 and not consent.names_backup(name, words)):
             ledger.consent &= ledger.owed  # a restore covers later writes until the members stop
         is_outdated = result.error.get("code") == "TOOL-005"  # it has applied nothing
-        if name not in ("repair", *MAINTAINING) and not is_outdated:
+        if name not in ("repair", "upkeep run", *MAINTAINING) and not is_outdated:
             self.intended = unapplied.wishes_of(self.site)
         return result
 
