@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, LOSES_DATA, quorum_of, statuses_of
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.facts import FindingFacts
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.reports.health_answers import HealthAnswer, against
@@ -37,7 +37,7 @@ def with_lost_writes(found: Sequence[Finding], evidence: ClusterEvidence) -> lis
     past, errors = evidence.past, {each.rule for each in found if each.severity.is_bad}
     if past is None or not errors.isdisjoint((*OF_HISTORIES, EMPTY_CONTAINER)):
         return list(found)
-    losses = list(started_empty(evidence))
+    losses = list(started_empty(evidence)) or list(started_without_mount(past))
     if losses and (with_mounts := [each for each in found if each.rule == EMPTY_CONTAINER]):
         found = [each for each in found if each.rule != EMPTY_CONTAINER]
         losses = [replace(each, severity=Severity.ERROR) for each in with_mounts]  # now proven
@@ -179,6 +179,25 @@ def started_empty(evidence: ClusterEvidence) -> Iterator[Finding]:
     yield Finding(STARTED_EMPTY, Severity.ERROR, CLUSTER, what, why, remedy, details=names)
 
 
+def started_without_mount(past: PastData) -> Iterator[Finding]:
+    """Report a cluster that is empty because a reboot has ended the mount with its data."""
+    starts = sorted((x for x in past.starts if x.lost_mount), key=lambda each: each.member)
+    if not starts:
+        return
+    when = time_text(datetime.fromtimestamp(starts[0].began, UTC))
+    places = listed(tuple(f"{each.lost_mount} of {each.member}" for each in starts))
+    what = f"The cluster started empty at {when}. Its earlier data was on the mount {places}."
+    why = "No fstab had that mount, so a reboot ends it. Clients get only what was written since."
+    way_back = "Then stop all members, mount that disk again, add it to /etc/fstab, and start them."
+    remedy = Remedy(
+        "To get the earlier keys back, first save what was written since:",
+        Command("backup save since.db"),
+        instruct(way_back, Act.STOP_ALL, Act.START),
+        ACCEPT,
+    )
+    yield Finding.error(STARTED_EMPTY, CLUSTER, what, why, remedy)
+
+
 def way_back_to(nearby: NearbyCopy, evidence: ClusterEvidence) -> Remedy:
     """Advise no rebuild while the old cluster may still serve on other hosts."""
     name, entries = nearby.copy.name, [each.entry for each in evidence.members if each.entry]
@@ -212,7 +231,7 @@ def data_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> Healt
     if errors := [each for each in faults if each.severity.is_bad]:
         if errors[0].rule == BEHIND_BACKUP:
             return HealthAnswer.no("it lacks writes that its own backup has", errors)
-        return HealthAnswer.no("it lacks the writes of data that lies beside it", errors)
+        return HealthAnswer.no("it lacks the writes of older data on its hosts", errors)
     if faults:
         return HealthAnswer.in_doubt("it lacks the writes of a backup that may be its own")
     if any(each.rule in OF_HISTORIES and each.severity.is_bad for each in findings):

@@ -251,6 +251,10 @@ BACKUP_MARKS = Note[tuple[BackupMark, ...]](
 FULLER_BACKUP = Note[FullerBackup | None]("fuller-backup.json", FullerBackup, None, if_damaged=None)
 # The copies beside which the cluster has started empty: see `DataStart.key_of`.
 OLDER_DATA = Note[tuple[str, ...]]("older-data.json", tuple[str, ...], (), if_damaged=None)
+# By member: a mount that a reboot would not bring back, and when the data on it began, or 0.
+MANUAL_MOUNTS = Note[Mapping[str, tuple[str, int]]](
+    "manual-mounts.json", dict[str, tuple[str, int]], {}, if_damaged=None
+)
 # The members that were last seen to serve from deleted files, or from below a mount point.
 DETACHED = Note[tuple[str, ...]]("detached-members.json", tuple[str, ...], (), if_damaged=None)
 # The cluster ID of the last backup, for a state without an identity, as of an external cluster.

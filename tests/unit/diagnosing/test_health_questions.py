@@ -19,7 +19,9 @@ from etcdpilot.model.reports.past_data import DataStart, NearbyCopy, PastData
 from etcdpilot.model.spec.backups import BackupComparison, BackupMark, LastBackup, LastWrite
 from etcdpilot.model.state.locks import RunningChange
 from etcdpilot.observing.members.own_backups import MemberReach, judged_by
+from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.doctor.diagnose import diagnosis_of
+from etcdpilot.workflows.doctor.past_data import with_lost_mounts
 from etcdpilot.workflows.repair.advice import during_change
 from tests.unit.doctor_evidence import (
     CLUSTER_ID,
@@ -183,3 +185,16 @@ def test_a_member_that_our_change_has_stopped_gets_no_repair_and_the_exit_code_s
 def test_other_faults_still_show_during_a_change():
     findings = restarting_m2(dead(2), dead(3), *(cut_off(2, 3, number=x) for x in (4, 5))).findings
     assert {("TOOL-008", "m2"), ("CLU-004", "m3")} <= {(x.rule, x.where) for x in findings}
+
+
+def test_an_empty_start_without_the_mount_of_an_earlier_look_is_a_loss(tmp_path):
+    def look(start, mount):
+        (seen,) = with_lost_mounts([start], {"m1": mount}, StateFolder(tmp_path))
+        return errors_in(past(seen))
+
+    old, empty = DataStart("m1", origin=OLD.origin), DataStart("m1", origin=ORIGIN)
+    assert look(old, "/data") == []
+    assert look(DataStart("m1", "it ended early"), "") == []
+    assert look(empty, "") == look(empty, "") == ["DATA-031"]
+    assert look(old, "/data") == []
+    assert look(replace(empty, is_accepted=True), "") == look(empty, "") == []

@@ -154,7 +154,7 @@ START_CODES: dict[str, Explanation] = {
         "If it is its data, create the container again with it.",
     ),
     "DATA-031": Explanation(
-        "The cluster lacks the writes of data that lies beside it",
+        "The cluster lacks the writes of older data on its hosts",
         "Its data was renamed or set aside, or `data-dir` names an empty directory or an earlier copy. "
         "k3s and RKE2 set the data of a removed server aside.",
         "Clients get only what was written since. The old cluster may still serve on other hosts.",

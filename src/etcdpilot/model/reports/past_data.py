@@ -41,6 +41,12 @@ class DataStart:
     created: int = 0  # the ctime of its directory, which tells it from data that is put back
     copies: tuple[NearbyCopy, ...] = ()
     of_unknown_owner: str = ""  # unused data that may be its own
+    lost_mount: str = ""  # had its data at an earlier look, and it has started empty since
+
+    @property
+    def began(self) -> int:
+        """Return when its cluster started empty, or 0 if its WAL does not show that."""
+        return int(self.origin.began) if self.origin else 0
 
     def key_of(self, nearby: NearbyCopy) -> str:
         return f"{nearby.copy.name} {self.created}"

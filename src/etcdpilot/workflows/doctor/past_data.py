@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
@@ -26,7 +26,7 @@ from etcdpilot.observing.members.own_backups import compare_with_backups
 from etcdpilot.state.directory import StateFolder, root_without_file
 from etcdpilot.state.journal import entries
 from etcdpilot.state.last_backup import accept_marks, marks_of, note_marks
-from etcdpilot.state.records import DETACHED, OLDER_DATA
+from etcdpilot.state.records import DETACHED, MANUAL_MOUNTS, OLDER_DATA
 from etcdpilot.workflows.change.failed_starts import members_with_shell, question_about, works
 from etcdpilot.workflows.context.dry_run import IS_DRY_RUN
 
@@ -81,8 +81,52 @@ async def past_of_external(evidence: ClusterEvidence, config: ClientConfig) -> P
         async with open_endpoints(config) as connection:
             backups = await compare_with_backups(marks, connection)
     shells = installed_shells(evidence)
-    starts = await asyncio.gather(*(start_of(x, needs_age=bool(backups.missed)) for x in shells))
-    return remembered(PastData(backups, tuple(starts), bool(config.state)), evidence, state)
+    mounts = manual_mounts(evidence)
+    needs_age = bool(backups.missed or any(mounts.values()) or noted_mounts(state))
+    starts = await asyncio.gather(*(start_of(each, needs_age=needs_age) for each in shells))
+    past = PastData(backups, with_lost_mounts(starts, mounts, state), bool(config.state))
+    return remembered(past, evidence, state)
+
+
+def manual_mounts(evidence: ClusterEvidence) -> dict[str, str]:
+    """Return the mount without fstab entry, or "", of each member whose mounts were read."""
+    starts = {each.name: each.seen.next_start for each in evidence.installed}
+    return {name: start.manual_mount for name, start in starts.items() if start}
+
+
+def noted_mounts(state: StateFolder) -> Mapping[str, tuple[str, int]]:
+    with suppress(EtcdpilotError, OSError):
+        return state.read(MANUAL_MOUNTS)
+    return {}
+
+
+def with_lost_mounts(
+    starts: Sequence[DataStart], mounts: Mapping[str, str], state: StateFolder
+) -> tuple[DataStart, ...]:
+    """Note the mounts that a reboot would end, and mark the members that have lost theirs.
+
+    After that reboot, nothing on the host points to the data: only this note does.
+    """
+    before = noted_mounts(state)
+    noted, marked = dict(before), []
+    for start in starts:
+        name = start.member
+        former_mount, former_start = before.get(name, ("", 0))
+        is_chosen = start.is_accepted or start.has_rejoined or start.restored_at
+        if former_mount and start.began > former_start and not (is_chosen or mounts.get(name)):
+            marked.append(replace(start, lost_mount=former_mount))
+            continue
+        marked.append(start)
+        if start.problem or start.is_closed or name not in mounts:
+            continue
+        if mounts[name]:
+            noted[name] = (mounts[name], start.began)
+        else:
+            noted.pop(name, None)
+    if noted != before and not IS_DRY_RUN.get():
+        with suppress(EtcdpilotError, OSError):
+            state.note(MANUAL_MOUNTS, noted)
+    return tuple(marked)
 
 
 async def with_newest_looked_up(backups: Backups) -> Backups:
@@ -228,6 +272,6 @@ async def accept_losses(
     """
     assert evidence.past is not None
     accept_marks(state, evidence.past.backups.missed, present_revision(evidence))
-    if abandoned_copies(evidence):
+    if abandoned_copies(evidence) or any(each.lost_mount for each in evidence.past.starts):
         for run, place, *_ in shells:
             await run("noting the accepted loss", ACCEPT_START, place.data)
