@@ -168,8 +168,6 @@ class Person:
         result = team.type(*words[1:], *(["--yes"] if words[1] == "repair" else []))
         if self.correct_named_typo(result):
             return self.type(words, matter)
-        if words[1] == "plan" and self.is_open(matter):  # and the person agrees with it
-            result = team.type("apply", *words[2:])
         if "anyway, add --force" in result.text and len(self.judge.faults) > 1:
             result = team.type(*words[1:], "--force")
         if team.unused_hosts[0] in team.site.file.read_text():

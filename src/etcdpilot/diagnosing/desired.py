@@ -109,7 +109,10 @@ def differs(evidence: ClusterEvidence) -> Iterator[Finding]:
         yield Finding.error("TOOL-001", CLUSTER, what, why, DRIFT.advice("Finish it"))
     else:
         what = "The cluster differs from its cluster file."
-        remedy = "See all differences: " + Command("plan")
+        remedy = Remedy(
+            "See all differences: " + Command("plan"),
+            "If the file is right, apply it: " + Command("apply"),
+        )
         yield Finding.warning("TOOL-002", CLUSTER, what, why, remedy)
 
 
