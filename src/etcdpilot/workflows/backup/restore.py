@@ -191,13 +191,13 @@ class BestBackupRestore(SnapshotRestore):
     """Restores the stored copy with the highest revision, for a user who has named none."""
 
     files: AsyncExitStack = field(default_factory=AsyncExitStack)
-    unread: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()  # about the chosen copy, and those that were not read
 
     async def plan(self, context: ClusterContext) -> Plan:
         if self.snapshot is None:
             hosts = (await restore_plans.look_at_cluster(context)).observed.reachable
             stored = await stored_copies(context, hosts, waits=True)
-            self.unread = tuple(f"Not used: {x}. {why}" for x, why in stored.unexamined.items())
+            self.notes = tuple(f"Not used: {x}. {why}" for x, why in stored.unexamined.items())
             ranked = stored.ranked(context.identity.cluster_id) if context.identity.formed else []
             if best := next((each.name for each in ranked if each.name in stored.openers), ""):
                 opening = stored.openers[best]()
@@ -213,12 +213,13 @@ class BestBackupRestore(SnapshotRestore):
                     restore=RESTORE.option("--lost", *self.options.lost),
                 )
             file = await self.files.enter_async_context(opening)
+            self.notes += tuple(note.removeprefix("! ") for note in file.notes)
             terms = terms_for(context.state.root, file.manifest)
             self.snapshot = SnapshotFile(file.path, best or file.name, terms, file.is_temporary)
         plan = await super().plan(context)
         if self.source is not None and not begun(context.state):
             await self.require_no_better_member(context, self.source)
-        return replace(plan, warnings=(*plan.warnings, *self.unread))
+        return replace(plan, warnings=(*plan.warnings, *self.notes))
 
     async def require_no_better_member(self, context: ClusterContext, used: RestoreSource) -> None:
         evidence = await evidence_for_plan(context, Stakes(set_aside=context.wanted.names))
