@@ -26,6 +26,7 @@ from etcdpilot.libs.yaml_text import (
     cut_lines,
     end_of,
     insert_line,
+    read_document,
     root_of,
     set_key,
     value_of,
@@ -39,6 +40,7 @@ from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.etcd_options import translated
 from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.spec.backups import INITIAL_KEEP
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.pods import numbered_members
 
@@ -85,6 +87,7 @@ def set_value(
     text: str, path: tuple[str, ...], setting: Setting | None, place: FilePlace = HERE
 ) -> str:
     """Return the file with this value, below sections that are added. None removes the key."""
+    text = _with_one_backup_section(text)
     new = without_value(text, path) if setting is None else with_value(text, path, setting)
     return _edited(text, new, {path: setting}, place)
 
@@ -248,7 +251,7 @@ def remove_option(text: str, name: str, place: FilePlace = HERE) -> str:
 
 def set_backup(text: str, settings: Mapping[str, Setting], place: FilePlace = HERE) -> str:
     """The file with these keys of its section `backup`, which is added if there is none."""
-    new = text
+    new = _with_one_backup_section(text)
     for key, setting in settings.items():
         if isinstance(_at(root_of(new), ("backup", key)), yaml.CollectionNode):
             new = without_value(new, ("backup", key))
@@ -260,11 +263,23 @@ def remove_schedule(text: str, key: str = "schedule", *, place: FilePlace = HERE
     """The file without `schedule` or `on-members` in its section `backup`, and without this section
     if it is empty then."""
     path: tuple[str, ...] = ("backup", key)
+    text = _with_one_backup_section(text)
     if _at(root_of(text), path) is None:
         return text
     while len(path) > 1 and len(_at(root_of(text), path[:-1]).value) == 1:
         path = path[:-1]
     return set_value(text, path, None, place)
+
+
+def _with_one_backup_section(text: str) -> str:
+    """Move the retention from `init` into a second section `backup` that a script has appended."""
+    names = [key.value for key, _ in root_of(text).value]
+    if names.count("backup") != 2 or read_tree(text).problems:
+        return text
+    text = without_value(text, ("backup",))
+    if "keep" in (read_document(text).get("backup") or {}):
+        return text
+    return _set_in_section(text, "backup", "keep", INITIAL_KEEP)
 
 
 def _set_in_section(text: str, name: str, key: str, setting: Setting) -> str:

@@ -14,6 +14,7 @@ import yaml
 from etcdpilot.files.user_files import lookalike
 from etcdpilot.libs.yaml_text import LOADER
 from etcdpilot.model.inputs import CLUSTER_FILE
+from etcdpilot.model.spec.backups import INITIAL_KEEP
 
 Value = dict[str, "Value"] | list["Value"] | str | None
 Path = tuple[str | int, ...]
@@ -23,6 +24,8 @@ MAX_CHARACTERS, MAX_DEPTH = CLUSTER_FILE.largest, CLUSTER_FILE.deepest
 TOO_DEEP = f"nested more than {MAX_DEPTH} levels deep"
 MAX_NODES = 50_000  # enough for a thousand members; an alias counts as much as its content
 TEXT_TAG = "tag:yaml.org,2002:str"
+# Scripts append a section `backup` to the file from `init`. That adds to this one.
+INITIAL_BACKUP: dict[str, Value] = {"keep": {key: str(n) for key, n in INITIAL_KEEP.items()}}
 
 
 class NotYaml(Exception):
@@ -151,6 +154,11 @@ class _Walker:
                 merged = self._merged(next(events), events, path, depth) | merged
                 continue
             inner = (*path, key)
+            if inner == ("backup",) and values.get(key) == INITIAL_BACKUP:
+                self.tree.marks[inner] = mark
+                appended = self._node(next(events), events, inner, depth + 1) or {}
+                values[key] = INITIAL_BACKUP | appended if isinstance(appended, dict) else appended
+                continue
             if key in seen:
                 line, column = seen[key]
                 is_section = isinstance(values.get(key), dict)

@@ -2,6 +2,7 @@
 
 import pytest
 
+from etcdpilot.clusterfile.edit import remove_schedule, set_backup
 from etcdpilot.clusterfile.load import load
 from etcdpilot.clusterfile.write import init_file, pods_file
 from etcdpilot.model.errors import SpecError
@@ -35,7 +36,19 @@ def test_an_adoption_gets_no_retention_that_would_delete_existing_backups(tmp_pa
     assert with_retention(EXISTING, "shop", tmp_path) == EXISTING
 
 
-def test_whoever_appends_a_second_section_is_told_to_merge_them():
+@pytest.mark.parametrize(
+    ("section", "days"),
+    [("backup: {store: /srv/b}\n", 7), ("backup:\n  store: /srv/b\n  keep:\n    daily: 3\n", 3)],
+)
+def test_a_section_that_a_script_appends_to_a_new_file_adds_to_its_retention(section, days):
+    edited = set_backup(ON_HOSTS + section, {"schedule": "daily"})
+    for text in (ON_HOSTS + section, edited, remove_schedule(edited)):
+        backup = load(text).spec.backup
+        assert backup.store.endswith("/srv/b") and backup.keep.daily == days
+    assert edited.count("\nbackup:") == 1
+
+
+def test_whoever_appends_to_an_edited_section_is_told_to_merge_them():
     with pytest.raises(SpecError) as caught:
-        load(ON_HOSTS + "backup: {store: /srv/backups}\n")
+        load(ON_HOSTS.replace("daily: 7", "daily: 9") + "backup: {store: /srv/backups}\n")
     assert "move its settings there" in str(caught.value.problems)
