@@ -18,7 +18,8 @@ def test_only_the_machine_that_wrote_the_files_forgets_a_client(tmp_path: Path) 
 
     def issue(machine: str, directory: str) -> list[str]:
         place = str(tmp_path / directory)
-        note_client(state, IssuedClient("shop", "shop", "", "", "", "", place, machine=machine))
+        dates = ("2030-01-01T00:00:00+00:00", "2031-01-01T00:00:00+00:00")
+        note_client(state, IssuedClient("shop", "shop", "", "", *dates, place, machine=machine))
         return [Path(each.directory).name for each in issued_clients(state)]
 
     with first.locked() as state:
