@@ -266,6 +266,8 @@ def answer_without_loss(past: PastData, evidence: ClusterEvidence) -> HealthAnsw
         return HealthAnswer.in_doubt("no member answered the comparison with its backup")
     if failed := next((each for each in past.starts if each.problem), None):
         return HealthAnswer.in_doubt(f"the search beside {failed.member} failed: {failed.problem}")
+    if unseen := [each.name for each in evidence.installed if each.seen.has_failed]:
+        return HealthAnswer.in_doubt(f"the search on the host of {min(unseen)} has failed")
     if unowned := [each.of_unknown_owner for each in past.starts if each.of_unknown_owner]:
         return HealthAnswer.not_checked(f"no etcd uses {min(unowned)}, which may be its data")
     proofs = []

@@ -1,5 +1,6 @@
 """Each yes has its evidence, a loss stays an error, and a running change is no incident."""
 
+import asyncio
 from dataclasses import replace
 from datetime import timedelta
 
@@ -9,6 +10,7 @@ from etcdpilot.console.diagnosis import diagnosis_document, diagnosis_text
 from etcdpilot.diagnosing.questions import health_answers
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.libs.wal.origin import LogOrigin
+from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.comparison import TOO_LARGE
 from etcdpilot.model.findings import HealthQuestion
 from etcdpilot.model.next_step import is_repairable
@@ -22,7 +24,8 @@ from etcdpilot.observing.members.own_backups import MemberReach, judged_by
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.doctor.diagnose import diagnosis_of
 from etcdpilot.workflows.doctor.past_data import with_lost_mounts
-from etcdpilot.workflows.repair.advice import during_change
+from etcdpilot.workflows.repair.advice import during_change, with_external_step
+from tests.unit.diagnosing import sound_members
 from tests.unit.doctor_evidence import (
     CLUSTER_ID,
     NOW,
@@ -198,3 +201,19 @@ def test_an_empty_start_without_the_mount_of_an_earlier_look_is_a_loss(tmp_path)
     assert look(empty, "") == look(empty, "") == ["DATA-031"]
     assert look(old, "/data") == []
     assert look(replace(empty, is_accepted=True), "") == look(empty, "") == []
+
+
+def test_a_host_that_was_not_searched_leaves_the_data_in_doubt(tmp_path):
+    unseen = sound_members.member(tmp_path, 1, has_failed=True)
+    evidence = replace(past(DataStart("m1")), installed=(unseen,))
+    assert answer_to(HealthQuestion.DATA, evidence).is_in_doubt
+
+
+def test_a_host_that_fails_during_the_choice_of_a_repair_hides_no_finding(monkeypatch):
+    async def failing(*_):
+        raise HostFailed("h2", "h2 failed while reading /data.")
+
+    monkeypatch.setattr("etcdpilot.workflows.repair.external.foreign_step", failing)
+    before = diagnosis_of(cluster_evidence(dead(2)))
+    after = asyncio.run(with_external_step(None, before))
+    assert after.findings == before.findings and "h2 failed" in diagnosis_text(after)

@@ -58,7 +58,12 @@ async def with_external_step(config: ClientConfig, diagnosis: Diagnosis) -> Diag
     from etcdpilot.workflows.repair.external import foreign_step
     from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster
 
-    _, step = await foreign_step(ForeignCluster(config), diagnosis, Attempts())
+    try:
+        _, step = await foreign_step(ForeignCluster(config), diagnosis, Attempts())
+    except HostFailed as error:  # the findings hold without this look
+        again = Remedy("No repair could be chosen. Run this again:", Command("doctor"))
+        step = ManualTask(diagnosis.findings[0], again)
+        diagnosis = replace(diagnosis, unchecked=(*diagnosis.unchecked, error.what))
     return replace(diagnosis, next_step=step)
 
 
