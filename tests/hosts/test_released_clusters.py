@@ -9,6 +9,7 @@ from itertools import product
 
 import pytest
 
+from etcdpilot.clusterfile.write import BACKUP_SECTION
 from lab.hosts.installations.own_cluster import ETCDPILOT, Site, pid
 from lab.support.commits import unpack
 from lab.support.extent import LONG, only_long
@@ -35,6 +36,7 @@ def test_a_cluster_of_a_release_needs_no_restart(lab, tmp_path, release, variant
     lab.clean(3 if LONG or variant == "as init writes it" else 1)
     tree = unpack(release, tmp_path / "release") or pytest.skip(NO_HISTORY)
     site = Site(lab, tmp_path / "site").init(bare=True)
+    site.edit((BACKUP_SECTION, ""))  # the `init` of these releases wrote none
 
     def released(*words: str) -> None:
         done = lab.controller(
