@@ -160,6 +160,7 @@ SAMPLE: dict[str, Any] = {
         "spare": ["192.0.2.60"],
         "repair-after": "1h",
         "notify": {"command": "/usr/local/bin/page -v", "apprise": "apprise.txt"},
+        "heartbeat-file": "heartbeat.txt",
     },
     "consumers": [
         {
@@ -523,6 +524,7 @@ def names_local_file(path: Path) -> bool:
             | ("hosts", "kubernetes", "kubeconfig")
             | ("consumers", _, "template")
             | ("upkeep", "notify", "apprise")
+            | ("upkeep", "heartbeat-file")
             | ("auth", "users", _, "password-file")
         ):
             return True
