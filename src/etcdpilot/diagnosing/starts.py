@@ -138,6 +138,8 @@ def finding(
         if member.seen.runs is not False and not member.log.crash
         else "does not start"
     )
+    if crash.was_serving:
+        state = "crashed"
     if member.seen.runs and not member.log.crash and is_out_of_sight(member, evidence):
         state = "runs, and may still serve, but has a fault"
     if member.works:

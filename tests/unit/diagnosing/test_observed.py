@@ -176,3 +176,10 @@ def test_the_name_of_a_stopped_container_is_no_fault_of_dns(tmp_path, runs):
     (event,) = log(1, *[json.dumps(fields | {"error": error})] * 10).events
     evidence = one_down(start_of(host, SERVES, runs=runs), installed=(host,))
     assert deserves_finding(event, evidence) == bool(runs)
+
+
+def test_a_kill_behind_a_wrapper_proves_no_failed_start(tmp_path):
+    host = sound_members.member(tmp_path, 2)
+    killed = "etcd.service: Main process exited, code=exited, status=137/n/a"
+    first, *_ = diagnose(one_down(start_of(host, SERVES, killed, runs=False), installed=(host,)))
+    assert first.what.startswith("The member crashed")

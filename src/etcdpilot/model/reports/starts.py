@@ -113,6 +113,7 @@ class Crash:
     entry: str = ""  # its ID in the catalogue
     general_todo: Advice = ""  # without a cluster file
     failure: str = ""  # its name in `libs.systemd_failures`
+    was_serving: bool = False  # when it was killed, so nothing shows that a start would fail
 
 
 @dataclass(frozen=True, slots=True)

@@ -101,7 +101,8 @@ class EtcdRun:
         if any(map(KILLED_CHILD.search, self.account)):
             sentence = "it is killed with SIGKILL (exit code 137), as for lack of memory"
             at_start = Crash(crash.line, StartFault.KILLED, sentence, general_todo=MORE_MEMORY)
-            return replace(crash, sentence=sentence) if self.has_served else at_start
+            later = replace(crash, sentence=sentence, was_serving=True)
+            return later if self.has_served else at_start
         if crash.failure == "exit-code" and self.last_words and not self.has_served:
             return crash_of(self.last_words)
         return self.waiting if self.waiting and crash.failure == "timeout" else crash
