@@ -13,7 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from etcdpilot.libs.key_value import KeyValue
-from etcdpilot.libs.kubernetes import read_stored, without_secrets
+from etcdpilot.libs.kubernetes import read_stored, without_secrets, words
 from etcdpilot.libs.kubernetes.cbor import SELF_DESCRIBED
 from etcdpilot.libs.kubernetes.damage import MOST, DamageSearch
 from etcdpilot.libs.kubernetes.decode import decode
@@ -300,3 +300,8 @@ def test_the_keys_of_another_program_below_registry_are_not_damage() -> None:
 def test_many_damaged_objects_are_counted_and_only_some_are_kept() -> None:
     found = search({f"/registry/pods/default/{n}": MAGIC + b"\x0e" for n in range(1000)}).found()
     assert (found.count, len(found.first)) == (1000, MOST)
+
+
+def test_the_first_second_of_1970_is_a_time_and_only_an_empty_message_is_null():
+    assert words.time(bytes.fromhex("08001000")) == "1970-01-01T00:00:00Z"
+    assert words.time(b"") is None

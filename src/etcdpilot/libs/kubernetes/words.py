@@ -16,10 +16,10 @@ QUANTITY = re.compile(rb"[+-]?\d*\.?\d*([KMGTPE]i|[numkMGTPE]|[eE][+-]?\d+)?")
 
 
 def time(raw: bytes, precision: str = "seconds") -> str | int | None:
-    """As `2024-05-06T07:08:09Z`; the zero time is null."""
+    """As `2024-05-06T07:08:09Z`; Go's zero time has no fields, and is null."""
     numbers = _numbers(raw)
     seconds, nanos = numbers.get(1, 0), numbers.get(2, 0)
-    if not seconds and not nanos:
+    if not numbers:
         return None
     try:
         moment = EPOCH + timedelta(seconds=seconds, microseconds=nanos // 1000)
