@@ -61,7 +61,7 @@ def way_to_newer_state(wanted: ClusterSpec, newest: Generation) -> Remedy:
     )
     return Remedy(
         f"Export the state on {host}, and import it here:",
-        Command("state export FILE", remark=f"on {host}, beside its cluster file", selects=False),
+        Command("state export FILE", remark=f"on {host}"),
         Command("state import FILE"),
         from_backup if wanted.backup and wanted.backup.recovery_key else "",
         "If the newer state is lost for good, take over with what this machine has:",
