@@ -188,11 +188,14 @@ def started_without_mount(past: PastData) -> Iterator[Finding]:
     places = listed(tuple(f"{each.lost_mount} of {each.member}" for each in starts))
     what = f"The cluster started empty at {when}. Its earlier data was on the mount {places}."
     why = "No fstab had that mount, so a reboot ends it. Clients get only what was written since."
-    way_back = "Then stop all members, mount that disk again, add it to /etc/fstab, and start them."
     remedy = Remedy(
         "To get the earlier keys back, first save what was written since:",
         Command("backup save since.db"),
-        instruct(way_back, Act.STOP_ALL, Act.START),
+        instruct(
+            "Then stop all members, mount that disk again, add it to /etc/fstab, and start them.",
+            Act.STOP_ALL,
+            Act.START,
+        ),
         ACCEPT,
     )
     yield Finding.error(STARTED_EMPTY, CLUSTER, what, why, remedy)
