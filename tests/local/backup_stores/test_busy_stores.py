@@ -12,7 +12,6 @@ from etcdpilot.backups.providers import AMAZON, ObjectStoreOptions, checked_acce
 from etcdpilot.backups.store_urls import open_store
 from etcdpilot.model.errors import SpecError
 from etcdpilot.state import store_patience
-from lab.support.extent import only_long
 from tests.local.backup_stores.saving import store_on
 from tests.local.cloud_mocks import ACCOUNT_KEY, cloud_mock, error
 from tests.local.shared_state.machines import team_in
@@ -93,7 +92,6 @@ def test_a_change_waits_for_its_shared_state_and_status_does_not(cloud, tmp_path
     assert second.read("revision.json") == b"1"
 
 
-@only_long
 def test_only_a_repair_that_needs_a_backup_waits(cloud, folder, tmp_path):
     folder.run("up", "--members", "1")
     file = folder.path / ".etcdpilot/dev/cluster.yaml"
