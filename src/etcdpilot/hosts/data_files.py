@@ -6,6 +6,7 @@ from pathlib import Path
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.hosts.data_download import created
 from etcdpilot.hosts.failed_start_scripts import BLOCK, READ_BLOCKS, RunScript
+from etcdpilot.hosts.file_stamps import STAMPS, with_stamps
 from etcdpilot.hosts.script_output import answers
 from etcdpilot.model.reports.starts import ListedFile
 from etcdpilot.model.steps.steps import KEPT_COPY
@@ -14,7 +15,9 @@ PIECE = 128 * BLOCK
 
 # $1 the data directory, $2 that of the WAL. Fails if it may not look, because that is no proof
 # that there is no data.
-LIST = r"""
+LIST = (
+    STAMPS
+    + r"""
 for folder in "${1%/*}" "$1" "$1/member" "$1/member/snap" "$2"; do
     [ ! -d "$folder" ] || [ -x "$folder" ] || { echo "$folder: Permission denied" >&2; exit 1; }
 done
@@ -23,7 +26,9 @@ for file in "$1"/member/snap/* "$2"/*.wal; do
     size=$(stat -L -c %s -- "$file" 2>/dev/null || stat -L -f %z -- "$file") || exit
     printf 'size\0%s\0path\0%s\0' "$size" "$file"
 done
+[ ! -d "$2" ] || stamps "$1"/member/snap/* "$2"/*.wal
 """
+)
 
 # The same arguments. Prints the KiB that are lacking, or nothing. The leader may send its database
 # afterwards, which needs room too. The copy is named after its WAL, so a start that fails again and
@@ -83,4 +88,5 @@ def listed_files(output: bytes) -> tuple[ListedFile, ...]:
     """Raise ValueError if this is not the output of LIST."""
     said = answers(output)
     pairs = zip(said["path"], said["size"], strict=True)
-    return tuple(ListedFile(path, int(size), 0, "", stat.S_IFREG, 0.0) for path, size in pairs)
+    files = [ListedFile(path, int(size), 0, "", stat.S_IFREG, 0.0) for path, size in pairs]
+    return with_stamps(files, said)

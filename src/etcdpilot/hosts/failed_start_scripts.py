@@ -4,6 +4,7 @@ signs of a fault. They change nothing, and run on this machine or over SSH."""
 import re
 from collections.abc import Awaitable, Callable
 
+from etcdpilot.hosts.file_stamps import STAMPS
 from etcdpilot.hosts.moved_files import MOVED_FILE
 from etcdpilot.hosts.same_process import SAME_PROCESS
 from etcdpilot.hosts.script_output import UNLESS_KILLED
@@ -113,6 +114,7 @@ lost_files() { # of `pid`: sets `open` to such descriptors, and `elsewhere` to a
 EXAMINE = (
     GLANCE
     + ENGINE_LOG
+    + STAMPS
     + r"""
 [ "$(echo a | grep a | sed s/a/b/ | cut -c 1 | head -n 1 | tail -n 1 | tr b c)" = c ] ||
     { echo 'one of grep, sed, cut, head, tail and tr fails' >&2; exit 1; }
@@ -211,6 +213,7 @@ for each in "$data/member/snap/db" "$data"/member/snap/*.snap "$wal"/*.wal; do [
 esac
 stat -L --printf "file\0$listing\0" -- \
     "$data" "$data/member" "$data/member/snap" "$wal" "$data"/member/snap/* "$wal"/* 2>/dev/null
+[ ! -d "$wal" ] || stamps "$data"/member/snap/* "$wal"/*.wal
 if [ -e "$data/member/snap/db" ]; then
     inode=$(stat -L -c %i -- "$data/member/snap/db" 2>/dev/null)
     # A file of another file system may have the same inode.

@@ -83,7 +83,7 @@ def log_of(data, indexes):
     return RaftLog(store.term, store.index, store.index, marks, written=written)
 
 
-async def data_at(run, place, *, runs):
+async def data_at(run, place, *, runs, turn=None):
     data = await data_in(run, place)
     return Known(report_of(data) if data else DataReport())
 

@@ -163,6 +163,7 @@ class ListedFile:
     owner: str
     mode: int  # with its type
     changed: float  # its ctime
+    stamp: str = field(default="", compare=False)  # see `hosts/file_stamps.py`
 
 
 class FileState(Enum):

@@ -7,7 +7,7 @@ written to this one.
 import posixpath
 import re
 import stat
-from collections.abc import Callable, Container, Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from io import BytesIO
@@ -33,14 +33,15 @@ from etcdpilot.model.reports.raft_logs import RaftLog
 from etcdpilot.model.reports.starts import Damage, DataReport, ListedFile, StartFault, StartQuestion
 from etcdpilot.model.units import size
 from etcdpilot.observing.starts.log_requests import ends_with_keys, is_write, writes_in
+from etcdpilot.observing.starts.read_once import ReadPiece as ReadPiece
+from etcdpilot.observing.starts.read_once import read_once
 from etcdpilot.observing.starts.stored_members import logged_members
 
-# Takes a path, an offset and a length, both multiples of BLOCK. Raises OSError.
-ReadPiece = Callable[[str, int, int], bytes]
 PIECE = 4 << 20
 WHOLE_DATABASE = 128 << 20  # of a larger one, only the small buckets are read
 SMALL_DATABASE = 16 << 20  # the same for a member that shows no sign of damage
 LARGEST_FILE = 128 << 20  # etcd begins a new WAL file after 64 MB
+LARGEST_KEPT = 1 << 20  # of a reading that stays in memory
 MOST_WAL_FILES = 6  # etcd keeps five
 ADD_VOTER, REMOVE = 0, 1  # types of raft's ConfChange
 V2_KEY = re.compile(rb'\x1a.{1,2}/1/|"Path":"/1/', re.DOTALL)  # in a request, or in a .snap file
@@ -77,6 +78,10 @@ class DatabaseReading:
     def applied(self) -> int:
         return self.progress.consistent_index
 
+    @property
+    def may_be_kept(self) -> bool:
+        return not self.damage
+
 
 @dataclass(slots=True)
 class WalReading:
@@ -101,6 +106,11 @@ class WalReading:
         while written in small and written - 1 in marks and not is_write(small[written]):
             written -= 1
         return RaftLog(term, max(self.last, applied), committed, marks, was_filled, written)
+
+    @property
+    def may_be_kept(self) -> bool:
+        held = sum(len(each) for log in self.files for each in log.requests.values())
+        return not self.damage and held <= LARGEST_KEPT
 
     @property
     def small_entries(self) -> dict[int, bytes]:
@@ -130,6 +140,10 @@ class RaftSnapshot:
     damaged: tuple[str, ...] = ()  # the names of newer ones
     v2_store: bytes | None = None
 
+    @property
+    def may_be_kept(self) -> bool:
+        return not self.damaged and len(self.v2_store or b"") <= LARGEST_KEPT
+
 
 def data_report(
     asked: StartQuestion,
@@ -144,22 +158,26 @@ def data_report(
     `needs_snap_files`: it is older than 3.7, which goes by the snapshot records in the WAL."""
     regular = {each.path: each for each in files if stat.S_ISREG(each.mode)}
     logs, snaps = named(regular, asked.wal, ".wal"), named(regular, asked.snap, ".snap")
-    file = regular.get(asked.database)
+    databases = [each for each in regular.values() if each.path == asked.database]
     limit = WHOLE_DATABASE if has_crashed else SMALL_DATABASE
-    database = read_database(file, read, limit)
+    database = read_once(asked, databases, read, read_database, limit=limit)
     version = database.progress.storage_version or database.progress.cluster_version
-    start = raft_snapshot(snaps, read)
+    start = read_once(asked, snaps, read, raft_snapshot)
     is_behind = bool(database.damage) or database.applied < start.index
     may_rebuild = is_behind and bool(logs) and (not database.damage or index_of(logs[0]) == 0)
     unapplied = range(database.applied + 1, database.applied + 1 + UNAPPLIED_ENTRIES)
     most = MOST_WAL_FILES if may_rebuild else 1
-    wal = read_wal(logs, read, most, unapplied, seeks_v2_keys=database.revision == 1)
+    is_empty = database.revision == 1
+    wal = read_once(
+        asked, logs, read, read_wal, most=most, wanted=unapplied, seeks_v2_keys=is_empty
+    )
     damage = [*wal_damage(asked, logs, wal, database)]
     if logs and not damage and needs_snap_files:
         damage += snapshot_damage(logs, wal, start)
     is_wal_sound = bool(logs) and not damage
     if damage and not has_crashed:  # its database may have to be restored
-        database = read_database(file, read, limit := WHOLE_DATABASE)
+        limit = WHOLE_DATABASE
+        database = read_once(asked, databases, read, read_database, limit=limit)
     # etcd replaces its database with one that the leader has sent.
     is_received = f"{asked.snap}/{start.index:016x}.snap.db" in regular
     if logs and not is_received:
@@ -219,7 +237,9 @@ def index_of(file: ListedFile) -> int:
     return indexes((name_of(file),))[0]
 
 
-def read_database(file: ListedFile | None, read: ReadPiece, limit: int) -> DatabaseReading:
+def read_database(files: list[ListedFile], read: ReadPiece, limit: int) -> DatabaseReading:
+    """Read the database, which is the only one of `files` unless it is missing."""
+    file = files[0] if files else None
     if file is None or not file.size:
         return DatabaseReading("is missing" if file is None else "is empty", is_absent=True)
     found = DatabaseReading()

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import NamedTuple, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from etcdpilot.hosts.data_files import LIST, listed_files
 from etcdpilot.hosts.failed_start_scripts import BLOCK, READ_BLOCKS, RunScript
@@ -35,18 +35,20 @@ from etcdpilot.observing.starts.data_damage import (
 
 T = TypeVar("T")
 DATA_SECONDS = 30.0
+TURN_SECONDS = 10 * DATA_SECONDS
+BYTES_WITHOUT_TURN = 8 << 20
 DOING = "reading the log and the data of etcd"
 
 
 async def data_at(
-    run: RunScript, place: StartQuestion, *, runs: bool
+    run: RunScript, place: StartQuestion, *, runs: bool, turn: asyncio.Lock | None = None
 ) -> Known[DataReport] | Unknown:
     """Raise HostFailed if its files cannot even be listed."""
     files = await files_at(run, place)
     report = partial(
         data_report, place, files, is_changing=runs, has_crashed=False, needs_snap_files=False
     )
-    return await in_pieces(run, report)
+    return await in_pieces(run, report, turn)
 
 
 async def entries_at(
@@ -110,9 +112,25 @@ async def files_at(run: RunScript, place: StartQuestion) -> tuple[ListedFile, ..
         raise HostFailed(place.name, f"The files in {place.data} could not be listed.") from None
 
 
-async def in_pieces(run: RunScript, reader: Callable[[ReadPiece], T]) -> Known[T] | Unknown:
-    """Run a blocking reader, whose reads become scripts."""
+async def in_pieces(
+    run: RunScript, reader: Callable[[ReadPiece], T], turn: asyncio.Lock | None = None
+) -> Known[T] | Unknown:
+    """Run a blocking reader, whose reads become scripts.
+
+    Readers that share a `turn` run in parallel, but only one of them holds much data in memory.
+    """
     loop, deadline = asyncio.get_running_loop(), time.monotonic() + DATA_SECONDS
+    fetched = 0
+    taking_turn: asyncio.Future[Any] | None = None
+
+    async def wait_for_turn(lock: asyncio.Lock) -> None:
+        nonlocal taking_turn, deadline
+        if deadline:
+            began = time.monotonic()
+            taking_turn = asyncio.ensure_future(lock.acquire())
+            await taking_turn
+            if deadline:
+                deadline += time.monotonic() - began
 
     async def fetch(path: str, offset: int, length: int) -> bytes:
         try:
@@ -123,8 +141,12 @@ async def in_pieces(run: RunScript, reader: Callable[[ReadPiece], T]) -> Known[T
             raise OSError(f"{path} could not be read") from error
 
     def read(path: str, offset: int, length: int) -> bytes:
+        nonlocal fetched
         if time.monotonic() > deadline:
             raise TimeoutError
+        fetched += length
+        if turn and taking_turn is None and fetched > BYTES_WITHOUT_TURN:
+            asyncio.run_coroutine_threadsafe(wait_for_turn(turn), loop).result(TURN_SECONDS)
         waiting = asyncio.run_coroutine_threadsafe(fetch(path, offset, length), loop)
         return waiting.result(DATA_SECONDS)
 
@@ -137,6 +159,10 @@ async def in_pieces(run: RunScript, reader: Callable[[ReadPiece], T]) -> Known[T
     finally:
         deadline = 0.0  # after a cancellation, the next read fails
         thread.shutdown(wait=False)
+        if turn and taking_turn:
+            taking_turn.cancel()
+            if taking_turn.done() and not taking_turn.cancelled():
+                turn.release()
 
 
 def why_not(error: Exception) -> Unknown:

@@ -9,6 +9,7 @@ from functools import partial
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.hosts import failed_start_scripts
 from etcdpilot.hosts.failed_start_scripts import EXAMINE, RunScript
+from etcdpilot.hosts.file_stamps import with_stamps
 from etcdpilot.hosts.script_output import complete_answers
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
@@ -122,7 +123,7 @@ def evidence_in(said: dict[str, list[str]], asked: StartQuestion) -> StartEviden
         else None
         if may_run
         else False,
-        files=tuple(map(failed_start_scripts.listed_file, said["file"])),
+        files=with_stamps(map(failed_start_scripts.listed_file, said["file"]), said),
         uid=int((said["uid"] or ["0"])[0] or 0),
         free_bytes=blocks * block if block else None,
         free_inodes=inodes if all_inodes else None,

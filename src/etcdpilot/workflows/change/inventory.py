@@ -100,7 +100,7 @@ class Inventory:
         on_disk += await asyncio.gather(*(self.read(each) for each in silent if each.runs))
 
         # 2. Ask the members that respond.
-        answering = [await self.located(each) for each in answering_copies(self.evidence)]
+        answering = await asyncio.gather(*map(self.located, answering_copies(self.evidence)))
         clients = {each.name: self.client_at(each.url) for each in answering}
         serving = {each.name: clients[each.name] for each in answering if each.leader}
         served = await asyncio.gather(*(data_served_by(self.client_at(x.url)) for x in answering))
@@ -132,8 +132,8 @@ class Inventory:
         unseen = ReadCopy(DataCopy(failed_member(seen, self.evidence).name, "", runs=runs))
         try:
             if isinstance(data, Unknown) and not seen.files:
-                async with self.shell(seen.asked) as run, self.one_reader:
-                    data = await data_at(run, seen.asked, runs=runs)
+                async with self.shell(seen.asked) as run:
+                    data = await data_at(run, seen.asked, runs=runs, turn=self.one_reader)
         except HostFailed:
             return unseen
         if isinstance(data, Unknown):
