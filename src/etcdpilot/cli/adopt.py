@@ -47,7 +47,8 @@ def adopt(user: str | None, etcd_dir: str | None, **options: Any) -> None:
     from etcdpilot.model.etcd.releases import warnings_when_building
     from etcdpilot.model.etcd.versions import Version
     from etcdpilot.workflows.context.initial_retention import with_retention
-    from etcdpilot.workflows.members.adopt import AdoptionOptions, describe
+    from etcdpilot.workflows.members.adopt import describe
+    from etcdpilot.workflows.members.adoption_options import AdoptionOptions
 
     repeat_only_options()
     login, password = ExternalCluster(user=user).login()

@@ -23,7 +23,7 @@ from etcdpilot.model.spec.cluster import USUAL_NAME
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.members.adopt import AdoptionOptions
+    from etcdpilot.workflows.members.adoption_options import AdoptionOptions
 
 BETWEEN = (
     Remedy(
@@ -110,7 +110,7 @@ def migrate(
     if not to:
         raise click.UsageError("Missing option '--to'. For a StatefulSet, use --pods.")
     from etcdpilot.workflows.members import migrate as workflow
-    from etcdpilot.workflows.members.adopt import AdoptionOptions
+    from etcdpilot.workflows.members.adoption_options import AdoptionOptions
 
     asked = AdoptionOptions(source, name, to_leave=True, **options)
     chosen = selected(call.file, call.state, asked)

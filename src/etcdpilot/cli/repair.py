@@ -70,11 +70,10 @@ def repair(
     fault is left, and with 3 if an answer is missing."""
     began = time.monotonic()  # on a busy disk, these imports take seconds
     from etcdpilot.console.documents import dump
-    from etcdpilot.console.repair.data_directory import repair_directory
     from etcdpilot.console.repair.report import report_document, report_text
     from etcdpilot.console.repair.terminal import RepairTerminal
     from etcdpilot.files.scratch import scratch_folder
-    from etcdpilot.workflows.members.adopt import AdoptionOptions
+    from etcdpilot.workflows.members.adoption_options import AdoptionOptions
     from etcdpilot.workflows.repair.interface import RepairRun
     from etcdpilot.workflows.repair.loop import RepairLoop
 
@@ -98,6 +97,8 @@ def repair(
         try:
             with terminal.heartbeat.beating(began, err=call.wants_json):
                 if data_dir:
+                    from etcdpilot.console.repair.data_directory import repair_directory
+
                     repair_directory(call, run, data_dir, wal_dir, member)
                 else:
                     RepairLoop(run).repair()

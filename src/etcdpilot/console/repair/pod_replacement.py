@@ -7,7 +7,7 @@ from etcdpilot.console.endpoints import ExternalCluster
 from etcdpilot.console.invocation import Invocation
 from etcdpilot.console.repair.terminal import RepairTerminal
 from etcdpilot.model.spec.pod_manager import InPods
-from etcdpilot.workflows.members.adopt import AdoptionOptions
+from etcdpilot.workflows.members.adoption_options import AdoptionOptions
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairRun
 from etcdpilot.workflows.repair.pod_replacement import replace_pod
 

@@ -1,9 +1,12 @@
 """Prints what a repair finds and does, and passes its questions to the user."""
 
+from __future__ import annotations
+
 import sys
 from collections.abc import Collection, Iterator
 from contextlib import AbstractAsyncContextManager, contextmanager
 from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING
 
 import click
 
@@ -16,7 +19,6 @@ from etcdpilot.console.diagnosis import finding_text
 from etcdpilot.console.dialog import Terminal, confirm_steps, ignoring_closed_output, prompting
 from etcdpilot.console.invocation import Format, Invocation
 from etcdpilot.console.losses import loss_text
-from etcdpilot.console.recoveries import survivors_text
 from etcdpilot.console.repair.heartbeat import CHECKING, Heartbeat
 from etcdpilot.console.repair.questions import ask_on_terminal, unanswered
 from etcdpilot.console.restores import after_text
@@ -30,11 +32,12 @@ from etcdpilot.model.plans.events import Done, Event, Started, Waiting
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.selection import Selection
-from etcdpilot.workflows.backup.restore import completed_restore
-from etcdpilot.workflows.backup.survivors import SurvivorCollector
 from etcdpilot.workflows.change.interface import Dialog
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.repair.interface import ForeignCluster
+
+if TYPE_CHECKING:
+    from etcdpilot.workflows.backup.survivors import SurvivorCollector
 
 
 @dataclass
@@ -118,6 +121,8 @@ class RepairTerminal:
         self.heartbeat.note_output()
 
     def show_copies(self, copies: SurvivorCollector, best: Survivor | None) -> None:
+        from etcdpilot.console.recoveries import survivors_text
+
         say(survivors_text(copies, best))
 
     def show_loss(self, loss: LossReport) -> None:
@@ -136,6 +141,8 @@ class RepairTerminal:
             self.show_loss(replace(question.loss, asks_again=not question.covers_later_writes))
 
     def show_restored(self, cluster: SelectedCluster) -> None:
+        from etcdpilot.workflows.backup.restore import completed_restore
+
         say(after_text(cluster.wanted, completed_restore(cluster.state)))
 
     def ask(self, question: Question, given: Collection[Option]) -> Repair:

@@ -34,7 +34,7 @@ from etcdpilot.model.next_step import Option, Question, Repair
 from etcdpilot.model.plans.events import Done, Event, Failed, Started, Waiting
 from etcdpilot.workflows.backup.restore import completed_restore
 from etcdpilot.workflows.context.prompts import ask_in_own_thread
-from etcdpilot.workflows.members.adopt import AdoptionOptions
+from etcdpilot.workflows.members.adoption_options import AdoptionOptions
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairRun
 from etcdpilot.workflows.repair.loop import RepairLoop
 

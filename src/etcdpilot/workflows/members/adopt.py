@@ -63,24 +63,9 @@ from etcdpilot.releases.shelf import release_in
 from etcdpilot.rendering.marker import read_marker
 from etcdpilot.workflows.context.adopted_state import first_access
 from etcdpilot.workflows.members import adoption_effects
+from etcdpilot.workflows.members.adoption_options import AdoptionOptions
 
 Hosts = Mapping[HostArgument, SshHost]
-
-
-@dataclass(frozen=True, slots=True)
-class AdoptionOptions:
-    """The arguments of `adopt`. `ca_key`: a file on this machine, or empty. `to_leave`: the members
-    will move to other hosts, so static pods are described among services."""
-
-    hosts: tuple[str, ...]
-    name: str = ""  # empty: the one that etcdpilot gave it, or else prod
-    identity: str = ""
-    accept_new: bool = False
-    ca_key: str = ""
-    to_leave: bool = False
-    user: str = ""  # of etcd
-    password: str = field(default="", repr=False)
-    etcd_dir: str = ""
 
 
 @dataclass(frozen=True, slots=True)

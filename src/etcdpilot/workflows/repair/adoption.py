@@ -1,13 +1,14 @@
 """Writes the cluster file that a repair needs, and finds it again from any directory."""
 
+from __future__ import annotations
+
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
+from typing import TYPE_CHECKING
 
-from etcdpilot.clusterfile.edit import add_member
-from etcdpilot.clusterfile.load import load
 from etcdpilot.diagnosing.member_pictures import SeenMember
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.libs.durable_files import make_directory
@@ -32,10 +33,12 @@ from etcdpilot.state.records import FORMER, LEFT
 from etcdpilot.workflows.backup.restore_plans import clusters_of
 from etcdpilot.workflows.context.cluster_file import read_file
 from etcdpilot.workflows.context.machines import document_of
-from etcdpilot.workflows.members.adopt import Adoption, describe, logins_of
 from etcdpilot.workflows.repair.advice_in_run import only_prose
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.symptoms import faults_in
+
+if TYPE_CHECKING:
+    from etcdpilot.workflows.members.adopt import Adoption
 
 ONLY_DESCRIBED = "only-described"  # an empty file beside the cluster file
 OTHER_RELEASE = "DATA-019"
@@ -82,6 +85,9 @@ async def adopt(
     newcomers: Iterable[tuple[str, str]] = (),
 ) -> None:
     """Write the cluster file with which the run goes on. Nothing is changed on the hosts."""
+    from etcdpilot.clusterfile.edit import add_member
+    from etcdpilot.workflows.members.adopt import describe
+
     try:
         adoption = await describe(replace(run.adoption, hosts=hosts_to_adopt(evidence)))
     except EtcdpilotError as error:
@@ -103,6 +109,8 @@ async def adopt(
 
 async def describe_rebuilt(installed: Sequence[InstalledMember], run: RepairRun) -> None:
     """Write a cluster file for other commands, if one can describe these members."""
+    from etcdpilot.workflows.members.adopt import describe
+
     with suppress(EtcdpilotError):
         adoption = await describe(replace(run.adoption, hosts=tuple(hosts_of(installed, [()]))))
         file = write_file(adoption, run)
@@ -120,6 +128,9 @@ def note_old_cluster(installed: Sequence[InstalledMember], adoption: Adoption, f
     present = {each.name for each in adoption.cluster.members}
     for name, url in record.left_out.items():
         if name not in present and (host := address_of([url])) and not is_own_machine(host):
+            from etcdpilot.clusterfile.edit import add_member
+            from etcdpilot.clusterfile.load import load
+
             text = add_member(adoption.text, {"name": name, "host": host})
             left.append(document_of(load(text).spec.member(name)))
     former = tuple(Former(each, "", now.isoformat(), may_run=False) for each in record.former_ids)
@@ -157,6 +168,8 @@ def earlier_adoption(evidence: ClusterEvidence, *, are_ours: bool = False) -> Pa
     for file in sorted(state_home().glob("adopted/*/cluster.yaml")):
         if file.with_name(ONLY_DESCRIBED).exists() and not are_ours:
             continue
+        from etcdpilot.workflows.members.adopt import logins_of
+
         wanted, _ = read_file(file)
         hosts = {each.host for each in logins_of(hosts_to_adopt(evidence))}
         known = set(clusters_of(StateFolder(state_root(file.parent, wanted.name))))

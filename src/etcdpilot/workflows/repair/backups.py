@@ -1,6 +1,9 @@
 """Makes the last resorts of a repair name the stored copy that they would use."""
 
+from __future__ import annotations
+
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.edits import SpecEdit
@@ -8,10 +11,11 @@ from etcdpilot.model.member_refs import retired
 from etcdpilot.model.next_step import ManualTask, NextStep, Question, Repair, Topic
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.sentences import listed
-from etcdpilot.workflows.backup.losses import survey_of
 from etcdpilot.workflows.change.planning_input import listed_member_ids
 from etcdpilot.workflows.context.cluster_context import ClusterContext
-from etcdpilot.workflows.context.stored_copies import StoredCopies, stored_copies
+
+if TYPE_CHECKING:
+    from etcdpilot.workflows.context.stored_copies import StoredCopies
 
 LATEST = ("restore", "latest")
 
@@ -28,6 +32,8 @@ async def with_best_backup(
     *others, answer = question.answers
     if not (isinstance(answer, Repair) and answer.command and answer.command.words[:2] == LATEST):
         return question
+    from etcdpilot.workflows.context.stored_copies import stored_copies
+
     stored = await stored_copies(context, inputs.observed.reachable)
     best = next(iter(stored.ranked(inputs.recorded.cluster_id)), None)
     repair = Command("repair --accept-data-loss").option(
@@ -54,6 +60,8 @@ async def with_best_backup(
 async def newer_kept_copies(
     context: ClusterContext, inputs: PlanningInput, stored: StoredCopies
 ) -> Remedy:
+    from etcdpilot.workflows.backup.losses import survey_of
+
     survey = await survey_of(context, inputs)
     survey.add_stored(stored, inputs.recorded.cluster_id)
     await survey.add_kept(context.state)
@@ -69,6 +77,8 @@ async def newer_kept_copies(
 
 async def recovery_on_old_host(context: ClusterContext, inputs: PlanningInput) -> Remedy | None:
     """Go back to a host that an unfinished move has left, with the best copy of the data."""
+    from etcdpilot.workflows.context.stored_copies import stored_copies
+
     for member in inputs.wanted.members:
         old = retired(member.name)
         if not ((host := inputs.observed.reachable.get(old)) and host.data.has_member):

@@ -13,7 +13,6 @@ from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import REBUILD
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.kept_copies import split_name
-from etcdpilot.workflows.context.kept_copies import IN_STATE
 from etcdpilot.workflows.repair.interface import RepairRun
 
 SET_ASIDE_FOLDER = "set-aside"  # in a state directory
@@ -37,6 +36,8 @@ def must_go_back(run: RepairRun | None) -> bool:
 
 
 def names_kept_copy(backup: str) -> bool:
+    from etcdpilot.workflows.context.kept_copies import IN_STATE
+
     path = PurePath(backup)
     is_in_state = any(path.match(x) or path.match(f"{x}.age") for x in IN_STATE)
     return is_in_state or ".aside-" in path.name or split_name(backup) is not None

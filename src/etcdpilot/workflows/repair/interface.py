@@ -19,15 +19,15 @@ from etcdpilot.model.next_step import ACCEPT_LOSS, Means, NextStep, Option, Ques
 from etcdpilot.model.repair_picture import Cure, Move, Picture
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.survivors import Survivor
-from etcdpilot.workflows.backup.survivors import SurvivorCollector
 from etcdpilot.workflows.change.interface import Change, Dialog
-from etcdpilot.workflows.context.over_pods import FoundPods
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.repair.dialog import RepairDialog
 from etcdpilot.workflows.repair.report import RepairReport
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.members.adopt import AdoptionOptions
+    from etcdpilot.workflows.backup.survivors import SurvivorCollector
+    from etcdpilot.workflows.context.over_pods import FoundPods
+    from etcdpilot.workflows.members.adoption_options import AdoptionOptions
 
 MOST_COMPACTIONS = 3  # of one kind, if crashes of a member interrupt them
 

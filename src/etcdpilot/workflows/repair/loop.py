@@ -1,6 +1,7 @@
 """Runs the rounds of `repair`: a look, the next step, its question, and its change.
 
 Nothing is remembered between runs. After an interruption, the first look finds what is left.
+Clients wait while modules load, so those of other platforms and of losses load on demand.
 """
 
 import asyncio
@@ -45,33 +46,24 @@ from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.model.reports.way_back import by_restore
 from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.state.store_patience import store_patience
-from etcdpilot.workflows.context.external import open_endpoints
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
-from etcdpilot.workflows.doctor.external import diagnose_external_cluster
 from etcdpilot.workflows.doctor.past_data import note_losses
 from etcdpilot.workflows.doctor.root_password import password_refusal
-from etcdpilot.workflows.doctor.unopened import diagnose_unopened
-from etcdpilot.workflows.repair.adoption import (
-    describe_rebuilt,
-    discard_if_unused,
-    earlier_adoption,
-)
 from etcdpilot.workflows.repair.advice_in_run import (
     advises_with_cluster,
     after_lost_lock,
     while_repairing,
 )
-from etcdpilot.workflows.repair.external import foreign_step
-from etcdpilot.workflows.repair.foreign_members import is_ours
 from etcdpilot.workflows.repair.going_back import must_go_back, use_restore
 from etcdpilot.workflows.repair.guesses import question_about_guess, wording_of
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairPlatform, RepairRun
-from etcdpilot.workflows.repair.losses import REBUILDS, explained, kept_for
 from etcdpilot.workflows.repair.lost_writes import losses_to_settle, settle_losses
 from etcdpilot.workflows.repair.next_step import (
     ABOUT_HISTORIES,
+    REBUILDS,
     answers_in,
+    is_about_loss,
     require_choice_honoured,
 )
 from etcdpilot.workflows.repair.own_step import own_platform, own_step, without_ca_key
@@ -118,6 +110,8 @@ class RepairLoop:
                     if self.is_done_after_round(cluster):
                         return
         except Refused as refusal:
+            from etcdpilot.workflows.repair.adoption import discard_if_unused
+
             is_needless = refusal.code in DECLINED and not advises_with_cluster(refusal)
             if report.cluster_file and is_needless and discard_if_unused(Path(report.cluster_file)):
                 report.cluster_file = None
@@ -128,6 +122,8 @@ class RepairLoop:
         """Only the last look may call this: a further one would use that cluster file."""
         report = self.run.report
         if report.is_rebuilt_in_place and not report.cluster_file:
+            from etcdpilot.workflows.repair.adoption import describe_rebuilt
+
             asyncio.run(describe_rebuilt(diagnosis.evidence.installed, self.run))
 
     def is_done_after_round(self, cluster: SelectedCluster | ForeignCluster) -> bool:
@@ -143,8 +139,7 @@ class RepairLoop:
         if step is None or (is_settled and isinstance(step, ManualTask)):
             self.explain_unused_reset(diagnosis, step)
         evidence = diagnosis.evidence
-        are_ours = isinstance(cluster, ForeignCluster) and is_ours(cluster.config)
-        if evidence.installed and (file := earlier_adoption(evidence, are_ours=are_ours)):
+        if file := adopted_file(cluster, diagnosis):
             run.user.tell(f"An earlier repair has adopted this cluster. Using {file}")
             run.report.cluster_file = str(file)
         elif losses := losses_to_settle(diagnosis, step, run):
@@ -204,11 +199,16 @@ class RepairLoop:
         if not run.dry_run:
             run.report.continue_earlier(selection_of(cluster))
         if isinstance(cluster, ForeignCluster):
+            from etcdpilot.workflows.doctor.external import diagnose_external_cluster
+            from etcdpilot.workflows.repair.external import foreign_step
+
             cluster = replace(cluster, ca_key=run.adoption.ca_key)
             diagnosis = await diagnose_external_cluster(
                 cluster.config, cluster.name, effort=effort, probes_ports=True
             )
             if can_be_measured(diagnosis):
+                from etcdpilot.workflows.context.external import open_endpoints
+
                 async with open_endpoints(cluster.config) as connection:
                     diagnosis = await with_space_forecast(diagnosis, connection, run)
             is_settled = time.monotonic() > self.settled_at
@@ -230,6 +230,8 @@ class RepairLoop:
                         run.report.given_up += (x for x in context.state.read(GIVEN_UP) if x.name)
                     return platform, step
         except EtcdpilotError as error:  # give the advice of `doctor`: the site may be lost
+            from etcdpilot.workflows.doctor.unopened import diagnose_unopened
+
             diagnosis = await diagnose_unopened(cluster.wanted, cluster.state, error)
             if error.facts.get("setting") == "adopted.ca-key" and error.edits:
                 return await self.look(without_ca_key(cluster, diagnosis.findings[0], error, run))
@@ -243,6 +245,8 @@ class RepairLoop:
         """
         answered, self.answered = self.answered, None
         if isinstance(step, ManualTask):
+            from etcdpilot.workflows.repair.losses import kept_for
+
             self.describe_if_rebuilt(platform.diagnosis)
             error = self.leaving_to_person(step, platform.diagnosis)
             if not self.run.backup and (loss := asyncio.run(kept_for(platform, self.run))):
@@ -264,7 +268,10 @@ class RepairLoop:
         if question.caution:
             run.user.tell(question.caution)
         repair = question.answered_by(run.options)
-        if repair is None or repair.move.cure is not Cure.REBUILD or run.dry_run:
+        shows_loss_now = repair is None or repair.move.cure is not Cure.REBUILD or run.dry_run
+        if shows_loss_now and is_about_loss(question):
+            from etcdpilot.workflows.repair.losses import explained
+
             question = asyncio.run(explained(question, platform, run))
         if repair is not None:
             run.show_loss(question.loss)
@@ -283,6 +290,8 @@ class RepairLoop:
             return False
         if self.accepted is None or question.topic is Topic.HISTORY:  # the gate checks that
             return True
+        from etcdpilot.workflows.repair.losses import explained
+
         now = asyncio.run(explained(question, platform, self.run, seconds=0.0)).loss
         if now is None or self.accepted.covers(now):
             return True
@@ -402,6 +411,8 @@ class RepairLoop:
                 raise refusal
             self.attempt(chosen, platform)
         elif topic is Topic.DATA_LOSS and not self.run.may_start_with_loss:
+            from etcdpilot.workflows.repair.losses import explained
+
             answer = Repair(
                 repair.cause, Remedy(*refusal.advice.lines()[:-1]), options=(ACCEPT_LOSS,)
             )
@@ -419,6 +430,17 @@ def selection_of(cluster: SelectedCluster | ForeignCluster) -> str:
     if isinstance(cluster, ForeignCluster):
         return cluster.selected_by
     return str(cluster.state.absolute())
+
+
+def adopted_file(cluster: SelectedCluster | ForeignCluster, diagnosis: Diagnosis) -> Path | None:
+    """Return the cluster file that an earlier repair has written for these members."""
+    if not diagnosis.evidence.installed:
+        return None
+    from etcdpilot.workflows.repair.adoption import earlier_adoption
+    from etcdpilot.workflows.repair.foreign_members import is_ours
+
+    are_ours = isinstance(cluster, ForeignCluster) and is_ours(cluster.config)
+    return earlier_adoption(diagnosis.evidence, are_ours=are_ours)
 
 
 def is_gone(member: MemberPicture) -> bool:

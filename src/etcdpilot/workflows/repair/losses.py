@@ -31,20 +31,10 @@ from etcdpilot.workflows.context.stored_copies import stored_copies
 from etcdpilot.workflows.repair.backups import LATEST
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.interface import RepairPlatform, RepairRun
+from etcdpilot.workflows.repair.next_step import is_about_loss, repairs_in
 from etcdpilot.workflows.repair.own_members import OwnMembers
 
-REBUILDS = (Cure.REBUILD, Cure.FINISH_REBUILD)
 SurveyedPlatform = OwnMembers | ForeignMembers  # those that lead to the members' data
-
-
-def repairs_in(question: Question) -> list[Repair]:
-    return [each for each in question.answers if isinstance(each, Repair)]
-
-
-def is_about_loss(question: Question) -> bool:
-    """To call a host lost also allows a rebuild without its writes."""
-    rebuilds = any(each.move.cure in REBUILDS for each in repairs_in(question))
-    return rebuilds or question.topic in (Topic.DATA_LOSS, Topic.HISTORY)
 
 
 async def explained(

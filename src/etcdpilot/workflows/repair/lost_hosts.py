@@ -1,7 +1,10 @@
 """Keeps `repair` from giving up members that the hosts which answer can reach."""
 
+from __future__ import annotations
+
 from collections.abc import Collection, Iterable
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.member_pictures import SeenMember
 from etcdpilot.libs.snapshot.table_values import StoredMember
@@ -12,7 +15,9 @@ from etcdpilot.model.reports.sightings import Sightings
 from etcdpilot.observing.probes.from_hosts import look_from
 from etcdpilot.workflows.change.lost_members import ways_forward
 from etcdpilot.workflows.context.cluster_context import ClusterContext
-from etcdpilot.workflows.repair.rebuild import Rebuild
+
+if TYPE_CHECKING:
+    from etcdpilot.workflows.repair.rebuild import Rebuild
 
 ALL_HOSTS = Remedy("Name the hosts of all members:", REPAIR_ON_HOSTS)
 REJOIN_INSTEAD = Remedy(

@@ -28,6 +28,7 @@ from etcdpilot.workflows.repair.interface import Attempts, RepairPlatform, Repai
 from etcdpilot.workflows.repair.symptoms import cause_of, task_for
 
 ABOUT_HISTORIES = ("CLU-001", "CLU-002", "DATA-002")
+REBUILDS = (Cure.REBUILD, Cure.FINISH_REBUILD)
 LOSS = "Keys that only the others have are lost."
 
 
@@ -181,3 +182,13 @@ def require_choice_honoured(repair: Repair, platform: RepairPlatform, run: Repai
             )
             what = f"{copy.name} is named by --member, but could only rejoin without its data."
             raise Refused(what, remedy=remedy, code="REF-001").with_facts(topic=Topic.HISTORY.value)
+
+
+def repairs_in(question: Question) -> list[Repair]:
+    return [each for each in question.answers if isinstance(each, Repair)]
+
+
+def is_about_loss(question: Question) -> bool:
+    """To call a host lost also allows a rebuild without its writes."""
+    rebuilds = any(each.move.cure in REBUILDS for each in repairs_in(question))
+    return rebuilds or question.topic in (Topic.DATA_LOSS, Topic.HISTORY)

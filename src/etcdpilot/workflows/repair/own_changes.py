@@ -29,7 +29,6 @@ from etcdpilot.workflows.change.returned_members import include_returned_hosts
 from etcdpilot.workflows.commands.table import open_change
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
-from etcdpilot.workflows.members.membership import dismiss
 
 OF_MEMBERS = (Cure.REMOVE, Cure.REJOIN, Cure.REPLACE_HOST, Cure.PROMOTE)
 
@@ -49,6 +48,8 @@ async def open_cure(
     if cure is Cure.DISARM:
         yield disarming()
     elif cure is Cure.REMOVE and cluster.wanted.abilities.follows_manager:
+        from etcdpilot.workflows.members.membership import dismiss
+
         yield dismiss(names[0])
     elif not is_narrow(repair) or cluster.wanted.abilities.follows_manager:
         async with open_change(command, cluster) as change:

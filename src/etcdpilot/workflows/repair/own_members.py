@@ -32,8 +32,6 @@ from etcdpilot.planning.commands.space import Worth, is_worth_it
 from etcdpilot.planning.repair.cures import is_mild
 from etcdpilot.state.runs import runs
 from etcdpilot.state.store_patience import store_patience
-from etcdpilot.workflows.backup import restore
-from etcdpilot.workflows.backup.restore_plans import RestoreOptions, staying
 from etcdpilot.workflows.change.edited_file import read_and_edit
 from etcdpilot.workflows.change.execute import execute, preview
 from etcdpilot.workflows.change.interface import Change, CurrentFile
@@ -42,7 +40,6 @@ from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_ref
 from etcdpilot.workflows.commands.table import open_change
 from etcdpilot.workflows.context.cluster_context import ClusterContext, open_cluster, open_through
 from etcdpilot.workflows.context.cluster_file import interpret
-from etcdpilot.workflows.context.kept_copies import is_kept
 from etcdpilot.workflows.repair.backups import LATEST
 from etcdpilot.workflows.repair.goal import OnlyCure, RepairGoal
 from etcdpilot.workflows.repair.interface import RepairRun
@@ -158,6 +155,8 @@ class OwnMembers:
 
     async def plan_without_data(self, command: Command) -> Plan:
         """Plan a recovery or a restore, but neither copy the members' data nor fetch a backup."""
+        from etcdpilot.workflows.backup.restore_plans import staying
+
         await require_allowed(self.context, command.verb)
         inputs = replace(self.inputs, observed=self.inputs.observed.without_silent_nodes())
         lost = command.values_of("--lost")
@@ -220,6 +219,8 @@ class OwnMembers:
         if dialog.unhealthy and dialog.unhealthy.edits:
             raise dialog.unhealthy
         if command.verb in RESTORES:
+            from etcdpilot.workflows.backup import restore
+
             run.user.show_restored(cluster)
             if (done := restore.completed_restore(cluster.state)) and done.v2_before:
                 importing = Command("kv import {} --api v2", done.v2_before)
@@ -231,6 +232,9 @@ class OwnMembers:
         if command.verb not in RECOVERIES and command.words[:2] != LATEST:
             cure = open_cure(repair, cluster, self.inputs, self.picture)
             return await files.enter_async_context(cure)
+        from etcdpilot.workflows.backup import restore
+        from etcdpilot.workflows.backup.restore_plans import RestoreOptions
+
         lost, backup = command.values_of("--lost"), None
         if run.backup:
             backup = await files.enter_async_context(run.user.open_backup(run.backup))
@@ -245,6 +249,8 @@ class OwnMembers:
             return files.enter_context(restore.recovery_change(cluster, recovery))
         if backup is None:
             return restore.BestBackupRestore(None, RestoreOptions(lost=lost), files=files).change
+        from etcdpilot.workflows.context.kept_copies import is_kept
+
         has_any_id = is_kept(backup.name, cluster.state)
         terms = restore.terms_for(cluster.state, backup.manifest, of_another=has_any_id)
         file = restore.SnapshotFile(backup.path, backup.name, terms, backup.is_temporary)

@@ -8,7 +8,6 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 
-from etcdpilot.clusterfile.edit import with_edit
 from etcdpilot.clusterfile.loaded import FilePlace
 from etcdpilot.files.user_files import folder_of, read_text
 from etcdpilot.model.advice import Command, Remedy
@@ -218,6 +217,8 @@ def without_ca_key(
     cluster: SelectedCluster, cause: Finding, error: EtcdpilotError, run: RepairRun
 ) -> SelectedCluster:
     """Ask whether the key of an adopted cluster is lost, and write that into its file."""
+    from etcdpilot.clusterfile.edit import with_edit
+
     edits = [each for each in error.edits if isinstance(each, SpecEdit)]
     elsewhere = Remedy("No: Start the host that has it, or set adopted.ca-key-file to a copy.")
     lost = Repair(cause, Remedy(f"Yes: {NEW_CA}", *edits), options=(("--new-ca",),))
