@@ -95,7 +95,7 @@ def repair(
         run = RepairRun(terminal, [*answers], adoption, backup, dry_run, scratch, tools_image)
         report = run.report
         try:
-            with terminal.heartbeat.beating(began, err=call.wants_json):
+            with terminal.heartbeat.beating(began, err=call.wants_json), run.cleanup:
                 if data_dir:
                     from etcdpilot.console.repair.data_directory import repair_directory
 

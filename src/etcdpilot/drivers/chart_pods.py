@@ -9,8 +9,15 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
-from etcdpilot.drivers.helper_pods import AGAIN, START_SECONDS, helper_failure, started
-from etcdpilot.drivers.pod_facts import is_ending, is_ready
+from etcdpilot.drivers.helper_pods import (
+    AGAIN,
+    LOOK_SECONDS,
+    START_SECONDS,
+    helper_failure,
+    started,
+)
+from etcdpilot.drivers.pod_facts import is_ending, is_ready, status_of
+from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.interface import CLAIM, POD, STATEFUL_SET, KubeObject
 from etcdpilot.kube.objects import items, name_of, owner_of, part, selector_text
@@ -38,6 +45,8 @@ class ChartPods:
     replicas: int
     helpers: dict[str, str] = field(default_factory=dict)  # by the pod whose volume they have
     unusable: tuple[str, ...] = ()  # the pods that cannot start with their data
+    kills: bool = False  # a stop gives no pod its grace period
+    checked: set[str] = field(default_factory=set)  # the helpers that were seen running
 
     @property
     def is_stopped(self) -> bool:
@@ -66,7 +75,8 @@ class ChartPods:
             await self.api.delete(POD, self.kubectl.namespace, unusable, grace_seconds=1)
         await self.mark(str(self.replicas), replicas=0)
         for pod in await self.pods():  # `OrderedReady` would wait for those that crash
-            grace = 1 if name_of(pod) in self.unusable else None  # it may be back already
+            is_unusable = name_of(pod) in self.unusable  # it may be back already
+            grace = 1 if self.kills or is_unusable else None
             await self.api.delete(POD, self.kubectl.namespace, name_of(pod), grace_seconds=grace)
         await self.wait_until("stopped", lambda pods: not pods)
         return True
@@ -89,10 +99,10 @@ class ChartPods:
         return [each for each in pods if owner_of(each).get("name") == name_of(self.stateful_set)]
 
     async def wait_until(self, state: str, holds: Callable[[list[KubeObject]], bool]) -> None:
-        for _ in range(int(START_SECONDS)):
+        for _ in range(int(START_SECONDS / LOOK_SECONDS)):
             if holds(await self.pods()):
                 return
-            await asyncio.sleep(1)
+            await asyncio.sleep(LOOK_SECONDS)
         raise self.failure(state)
 
     def failure(self, state: str) -> HostFailed:
@@ -111,18 +121,36 @@ class ChartPods:
         seconds: float = 0,
     ) -> bytes:
         """Run it beside the volume of `pod`. The first call starts a helper with `spec`."""
-        namespace, failed = self.kubectl.namespace, partial(helper_failure, pod)
-        if pod not in self.helpers:
-            name = self.helpers[pod] = f"{pod}-repair-{secrets.token_hex(2)}"
-            labels = {UNDER_REPAIR: name_of(self.stateful_set)}
-            about = {"name": name, "namespace": namespace, "labels": labels}
-            helper = {"apiVersion": "v1", "kind": "Pod", "metadata": about, "spec": spec}
-            await self.api.create(helper)
-            events = self.kubectl.command.plus("events --for pod/{}", name)
-            await started(self.api, namespace, name, failed, events, OTHER_IMAGE)
-            await self.run_in(name, CONTAINER, pod, "checking its tools", HAS_TOOLS, OTHER_IMAGE)
+        if not await self.has_helper(pod):
+            await self.start_helper(pod, spec)
         target = (self.helpers[pod], CONTAINER, pod, doing, script)
         return await self.run_in(*target, *arguments, stdin=stdin, seconds=seconds)
+
+    async def has_helper(self, pod: str) -> bool:
+        """Tell whether one runs. That of an earlier look may have ended, or been evicted."""
+        name = self.helpers.get(pod)
+        if name and name not in self.checked:
+            helper = await self.api.get(POD, self.kubectl.namespace, name)
+            if helper and not is_ending(helper) and "running" in status_of(helper).get("state", {}):
+                await self.require_tools(pod)
+            else:
+                await self.release(pod)
+        return pod in self.helpers
+
+    async def start_helper(self, pod: str, spec: KubeObject) -> None:
+        namespace, failed = self.kubectl.namespace, partial(helper_failure, pod)
+        name = self.helpers[pod] = f"{pod}-repair-{secrets.token_hex(2)}"
+        labels = {UNDER_REPAIR: name_of(self.stateful_set)}
+        about = {"name": name, "namespace": namespace, "labels": labels}
+        await self.api.create({"apiVersion": "v1", "kind": "Pod", "metadata": about, "spec": spec})
+        events = self.kubectl.command.plus("events --for pod/{}", name)
+        await started(self.api, namespace, name, failed, events, OTHER_IMAGE)
+        await self.require_tools(pod)
+
+    async def require_tools(self, pod: str) -> None:
+        name = self.helpers[pod]
+        await self.run_in(name, CONTAINER, pod, "checking its tools", HAS_TOOLS, OTHER_IMAGE)
+        self.checked.add(name)
 
     async def run_in(
         self,
@@ -146,12 +174,21 @@ class ChartPods:
             raise failed(doing, outcome.stderr.decode(errors="replace").strip())
         return outcome.stdout
 
+    async def release(self, pod: str) -> None:
+        """Remove the helper of this pod, because it keeps the volume on its node."""
+        if pod in self.helpers:
+            await self.delete(self.helpers[pod])
+            del self.helpers[pod]
+
     async def remove_helpers(self) -> None:
-        """Also remove those of a killed command: they keep their volumes on their nodes."""
+        await gather_all(*map(self.release, tuple(self.helpers)))
+
+    async def remove_leftovers(self) -> None:
+        """Remove the helpers of a killed command."""
         labels = f"{UNDER_REPAIR}={name_of(self.stateful_set)}"
         for pod in await self.api.list(POD, self.kubectl.namespace, labels=labels):
-            await self.delete(name_of(pod))
-        self.helpers.clear()
+            if name_of(pod) not in self.helpers.values():
+                await self.delete(name_of(pod))
 
 
 def ready_names(pods: Sequence[KubeObject]) -> set[str]:

@@ -12,6 +12,8 @@ from etcdpilot.model.reports.starts import ListedFile
 from etcdpilot.model.steps.steps import KEPT_COPY
 
 PIECE = 128 * BLOCK
+HEAD = 8 * BLOCK  # the first piece, which is all that a small cluster has written
+MOST_UNUSED = 3 * PIECE  # bbolt allocates 16 MiB in advance
 
 # $1 the data directory, $2 that of the WAL. Fails if it may not look, because that is no proof
 # that there is no data.
@@ -64,23 +66,26 @@ done
 
 # $1 a file, $2 a block, $3 the bytes from there to its end. Says so if all are zeros.
 ONLY_ZEROS = rf"""
+! cmp -s -n "$3" -i $(($2 * {BLOCK})):0 -- "$1" /dev/zero 2>/dev/null || {{ echo zeros; exit 0; }}
 rest=$(dd if="$1" bs={BLOCK} skip="$2" 2>/dev/null | cksum 2>/dev/null) || exit 0
 [ -z "$rest" ] || [ "$rest" != "$(head -c "$3" /dev/zero | cksum)" ] || echo zeros
 """
 
 
 async def download(run: RunScript, path: str, size: int, into: Path) -> None:
-    """etcd allocates 64 MB for a WAL file. The part that it has not written is not transferred."""
+    """Copy a file. The end that etcd has allocated, but not written, is not transferred."""
     piece, doing = b"", f"reading {path}"
     with writing(into), created(into) as copy:
-        for offset in range(0, size, PIECE):
+        for offset in (0, *range(HEAD, size, PIECE)):
             block = str(offset // BLOCK)
-            may_have_ended = path.endswith(".wal") and piece.endswith(bytes(BLOCK))
+            may_be_unused = path.endswith(".wal") or size - offset <= MOST_UNUSED
+            may_have_ended = may_be_unused and piece.endswith(bytes(BLOCK))
             rest = (path, block, str(size - offset))
             if may_have_ended and await run(doing, ONLY_ZEROS, *rest) == b"zeros\n":
                 copy.truncate(size)
                 return
-            piece = await run(doing, READ_BLOCKS, path, block, str(PIECE // BLOCK))
+            length = PIECE if offset else HEAD
+            piece = await run(doing, READ_BLOCKS, path, block, str(length // BLOCK))
             copy.write(piece)
 
 

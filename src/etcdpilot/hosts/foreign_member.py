@@ -271,7 +271,7 @@ class ForeignMember:
         program, name = self.installed.log.container
         if words[0] in ("stop", "restart"):
             await self.run("checking its container", OWN_ENGINE + KILL_PAUSED, program, name)
-        if self.unit and words == ("stop",):
+        if self.unit and words[0] == "stop":
             said = await self.run(f"stopping {self.unit}", STOP_UNIT, self.unit)
             await self.run("stopping its container", STOP_LEFTOVER, program, name)
         elif self.unit and words == ("start",):

@@ -6,6 +6,9 @@ can it open it.
 """
 
 import posixpath
+import stat
+from collections.abc import Mapping
+from dataclasses import field
 from datetime import UTC, datetime
 from functools import partial
 from io import BytesIO
@@ -14,11 +17,13 @@ from typing import BinaryIO
 
 from etcdpilot.hosts.data_download import KEPT
 from etcdpilot.hosts.data_files import PIECE, download
+from etcdpilot.hosts.data_mirror import DataMirror
 from etcdpilot.hosts.deleted_files import keep_open_files
 from etcdpilot.hosts.failed_start_scripts import RunScript
+from etcdpilot.hosts.file_stamps import STAMPS, with_stamps
 from etcdpilot.hosts.script_output import answers
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.starts import ListedFile, StartQuestion
 from etcdpilot.model.state.rebuild_record import JOIN_MARK, REBUILD_FILE
 from etcdpilot.model.state.written_cluster import WrittenCluster
 
@@ -55,7 +60,9 @@ block() {
     mkdir -p -- "$blocker" && sync -f -- "$wal"
 }
 """
-LOOK = r"""
+LOOK = (
+    STAMPS
+    + r"""
 for each in stamp written; do printf '%s\0' "$each" "$(cat -- "$new/$each" 2>/dev/null)"; done
 [ ! -e "$blocker" ] && [ ! -e "$new/blocked" ] || printf 'blocked\0\0'
 [ ! -s "$new/stamp" ] || [ ! -e "${volume:-$data}/member.$(cat -- "$new/stamp")" ] || printf 'moving\0\0'
@@ -64,7 +71,9 @@ for each in stamp written; do printf '%s\0' "$each" "$(cat -- "$new/$each" 2>/de
 for each in "$snap"/* "$wal"/*.wal; do
     [ ! -f "$each" ] || stat -L --printf 'file\0%s %.9Y %n\0' -- "$each"
 done
+stamps "$snap"/* "$wal"/*.wal
 """
+)
 CLEAR = 'rm -rf -- "$blocker" "$new/stamp" && rm -rf -- "$new"'
 # $1 the name of a file, $2 the size of its next piece.
 APPEND = r"""
@@ -72,6 +81,22 @@ make_data && mkdir -p -- "$new" && enter
 size=$(stat -c %s -- "$1" 2>/dev/null || echo 0)
 head -c "$2" >>"$1"
 [ "$(stat -c %s -- "$1")" = $((size + $2)) ]
+"""
+# $1 the stamp, $2 the size of the input, then the name and size of each small file in it.
+# The stamp says that all files are complete, so it comes last.
+SEAL = r"""
+enter
+stamp=$1 at=0
+head -c "$2" >bundle
+[ "$(stat -c %s bundle)" = "$2" ]
+shift 2
+while [ $# != 0 ]; do
+    dd if=bundle of="$1" bs=1 skip=$at count="$2"
+    at=$((at + $2))
+    shift 2
+done
+printf %s "$stamp" >bundle
+sync -f . && mv bundle stamp && sync -f .
 """
 BLOCK_STARTS = r"""
 enter
@@ -157,6 +182,11 @@ def new_stamp() -> str:
     return f"aside-{datetime.now(UTC):%Y%m%dT%H%M%S.%f}Z"
 
 
+def parse_data_file(line: str) -> ListedFile:
+    size, _, path = line.split(" ", 2)
+    return ListedFile(path, int(size), 0, "", stat.S_IFREG, 0.0)
+
+
 @dataclass(frozen=True, slots=True)
 class SwapState:
     files: tuple[str, ...]  # size, time and path of each
@@ -166,6 +196,7 @@ class SwapState:
     written: WrittenCluster | None = None
     has_moved_files: bool = False  # at least some of the old ones
     has_blocker: bool = False
+    listed: tuple[ListedFile, ...] = field(default=(), compare=False)  # with their stamps
 
 
 @dataclass(frozen=True, slots=True)
@@ -175,6 +206,7 @@ class MemberData:
     run_script: RunScript
     place: StartQuestion
     bitnami_volume: str = ""  # has the old data, because the script empties the data directory
+    mirror: DataMirror | None = None  # if its data may be copied more than once
 
     def aside(self, stamp: str) -> str:
         return f"{self.bitnami_volume or self.place.data}/member.{stamp}"
@@ -208,13 +240,19 @@ class MemberData:
             written,
             bool(said["moving"] or said["moved"]),
             bool(said["blocker"]),
+            with_stamps(map(parse_data_file, said["file"]), said),
         )
 
     async def copy_data(self, into: Path) -> None:
-        for size, _, path in (each.split(" ", 2) for each in (await self.look()).files):
-            name = f"member/{'wal' if path.endswith('.wal') else 'snap'}/{posixpath.basename(path)}"
-            if KEPT.fullmatch(name):
-                await download(self.run_script, path, int(size), into / name)
+        for file in (await self.look()).listed:
+            folder = "wal" if file.path.endswith(".wal") else "snap"
+            name = f"member/{folder}/{posixpath.basename(file.path)}"
+            if not KEPT.fullmatch(name):
+                continue
+            if self.mirror:
+                await self.mirror.copy(self.run_script, file, into / name)
+            else:
+                await download(self.run_script, file.path, file.size, into / name)
 
     async def keep_open_files(self, pid: int) -> str:
         """Copy the deleted files of its process to where old data goes. Return that place."""
@@ -222,7 +260,20 @@ class MemberData:
         volume = self.bitnami_volume or self.place.data
         return await keep_open_files(run, self.place.name, pid, volume, stamp, inside=True)
 
+    async def stage(self, database: Path, small_files: Mapping[str, bytes], stamp: str) -> None:
+        """Put the files of a rebuild beside the data."""
+        with database.open("rb") as file:
+            await self.append("db", file)
+        bundle = b"".join(small_files.values())
+        sizes = [str(len(bundle))]
+        for name, content in small_files.items():
+            sizes += (name, str(len(content)))
+        await self.run("writing to", SEAL, stamp, *sizes, stdin=bundle)
+
     async def send(self, name: str, content: BinaryIO) -> None:
+        await self.append(name, content)
+        await self.run("writing to", 'sync -f -- "$new"')
+
+    async def append(self, name: str, content: BinaryIO) -> None:
         while piece := content.read(PIECE):
             await self.run("writing to", APPEND, name, str(len(piece)), stdin=piece)
-        await self.run("writing to", 'sync -f -- "$new"')

@@ -74,7 +74,7 @@ class Release:
             self.entry = None
         self.step()
 
-    async def remove_helpers(self):
+    async def release(self, pod):
         self.step()
 
     async def pods(self):

@@ -3,14 +3,16 @@
 The directories and the scripts are real. A database is a text, and a member is a name in a set.
 """
 
+import asyncio
 import subprocess
 from contextlib import suppress
 from itertools import count
 
 import pytest
 
+from etcdpilot.hosts import file_stamps
 from etcdpilot.hosts.disk_room import MEASURE
-from etcdpilot.hosts.member_data import APPEND, BLOCKER, LOOK, MemberData
+from etcdpilot.hosts.member_data import BLOCKER, LOOK, MemberData
 from etcdpilot.libs.identifiers import as_hex, cluster_id
 from etcdpilot.libs.salvage.new_member import raft_files
 from etcdpilot.model.errors import HostFailed, Refused
@@ -33,6 +35,8 @@ class Site:
     def __init__(self, root):
         self.root, self.running, self.calls = root, set("abc"), []
         self.after_call, self.free_kib = lambda: None, 1 << 20
+        self.is_killed, self.waiting, self.round_trips = False, 0, 0
+        self.order = "abc"  # in which parallel scripts arrive
         for name in "abc":
             (root / name / "member/wal").mkdir(parents=True)
             self.database(name).parent.mkdir()
@@ -49,6 +53,18 @@ class Site:
         for name in names:
             self.database(name).write_text(text)
 
+    async def travel(self, name="a"):
+        """Let parallel calls share one round trip. After a kill, no call arrives."""
+        self.round_trips += not self.waiting
+        self.waiting += 1
+        for _ in range(1 + self.order.index(name)):
+            await asyncio.sleep(0)
+        self.waiting -= 1
+        for _ in range(len(self.order)):
+            await asyncio.sleep(0)
+        if self.is_killed:
+            raise Killed
+
     def note(self, call):
         self.calls.append(call)
         self.after_call()
@@ -57,26 +73,26 @@ class Site:
         return "".join(each[-1] for each in self.calls if each.startswith(verb))
 
     async def stop(self, name):
+        await self.travel()
         was_running = name in self.running
         self.running.discard(name)
         self.note(f"stop {name}")
         return was_running
 
     async def start(self, name):
+        await self.travel()
         assert name in self.startable()
         self.running.add(name)
         self.note(f"start {name}")
 
     async def run(self, doing, script, *words, stdin=b"", seconds=0):
+        await self.travel(doing[-1] if doing[-2] == "/" else "a")
         if script == MEASURE:
             return b"disk\0%d disk 9 9 %d 50%% /\0" % (1, self.free_kib) * 3
-        if script.endswith('sync -f -- "$new"'):
-            return b""
         assert not (doing.startswith("replacing") and doing[-1] in self.running)
         command = ["sh", "-c", f"sync() {{ :; }}; truncate() {{ :; }}\n{script}", "sh", *words]
         said = subprocess.check_output(command, input=stdin)
-        is_between = script.endswith(APPEND) and words[-2] not in ("db", "stamp")
-        if not (script.endswith(LOOK) or is_between):
+        if not script.endswith(LOOK):
             self.note(doing)
         return said
 
@@ -107,6 +123,7 @@ class Site:
 
         def fail():
             if self.calls[-1].startswith(verb) and next(numbers) == number:
+                self.is_killed = isinstance(error, Killed)
                 raise error
 
         self.after_call = fail
@@ -116,6 +133,7 @@ class Site:
         with pytest.raises(Killed):
             await self.repair()
         self.calls.clear()
+        self.is_killed = False
 
     def assert_serves(self, text, running="abc"):
         assert self.startable() == dict.fromkeys("abc", text)
@@ -126,6 +144,7 @@ class Site:
 @pytest.fixture
 def site(tmp_path, monkeypatch):
     site = Site(tmp_path)
+    monkeypatch.setattr(file_stamps, "QUIET_SECONDS", -1)
     monkeypatch.setattr("etcdpilot.workflows.repair.rebuild.write_database", site.write_database)
     return site
 
@@ -146,6 +165,28 @@ async def test_each_member_founds_the_new_cluster_and_keeps_its_old_data(site):
         assert files == raft_files(founder, site.founders)
 
 
+async def test_three_members_take_no_more_round_trips_than_the_steps_need(site):
+    await site.repair()
+    assert site.round_trips <= 18
+
+
+@pytest.mark.parametrize("cleaned", [1, 2])
+async def test_no_member_is_left_alone_with_the_files_of_an_earlier_attempt(site, cleaned):
+    await site.kill_repair(1, "blocking")
+    site.order = "cba"
+    await site.kill_repair(cleaned, "cleaning")
+    await site.repair()
+    site.assert_serves("new at 7: old")
+
+
+async def test_a_stateful_set_is_scaled_once_in_each_step(site):
+    rebuild = site.rebuild()
+    rebuild.is_one_unit, site.running = True, set()
+    for step in await rebuild.steps(site.choose):
+        await rebuild.take(step.action)
+    assert (site.called("stop"), site.called("start")) == ("ba", "a")
+
+
 async def test_every_attempt_has_new_member_ids(site):
     ids = set()
     for _ in range(2):
@@ -159,6 +200,12 @@ async def test_every_attempt_has_new_member_ids(site):
 async def test_a_write_before_the_stop_is_kept(site):
     await site.repair(while_asking=lambda: site.write("old and late"))
     site.assert_serves("new at 7: old and late")
+
+
+async def test_files_that_are_too_new_for_a_stamp_are_read_again(site, monkeypatch):
+    monkeypatch.setattr(file_stamps, "QUIET_SECONDS", 3600)
+    await site.repair()
+    assert site.called("read") == "bb"
 
 
 async def test_old_and_new_data_can_never_start_together(site):

@@ -24,4 +24,5 @@ def replace_in_pods(call: Invocation, pods: ExternalCluster, name: str, tools_im
     cluster = ForeignCluster(pods.config(), pods.name, pods.state, pods.in_pods)
     user = ReplacementTerminal(call, call.dry_run)
     run = RepairRun(user, [], AdoptionOptions(()), dry_run=call.dry_run, tools_image=tools_image)
-    return asyncio.run(replace_pod(cluster, name, run))
+    with run.cleanup:
+        return asyncio.run(replace_pod(cluster, name, run))

@@ -18,7 +18,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.state.member_state import Port
 from etcdpilot.observing.members.member_status import ANSWER_SECONDS, CROSSINGS, entries_in
 from etcdpilot.observing.probes.metrics import read_arguments
-from etcdpilot.observing.probes.pages import context_of, page, read_page
+from etcdpilot.observing.probes.pages import context_of, metrics_at, page, read_page
 from etcdpilot.observing.probes.ports import PeerAnswer, ask_peer
 from etcdpilot.observing.probes.sockets import ports_beside
 from etcdpilot.rendering.process_options import command_line_options
@@ -27,6 +27,24 @@ from etcdpilot.rendering.process_options import command_line_options
 async def list_without_quorum(connection: ClusterConnection) -> MemberList | None:
     listed, peers = await asyncio.gather(list_without_login(connection), peers_of(connection))
     return listed or list_in(peers)
+
+
+async def is_leaderless_minority(connection: ClusterConnection, voters: int) -> bool:
+    """Tell whether all that listen say that they have no leader, and are too few to elect one.
+
+    That needs no login, and no member beyond the endpoints. False proves nothing.
+    """
+    names, within = await connection.listening(), patience(connection)
+    if not names or 2 * len(names) > voters:
+        return False
+    asking = (metrics_at(connection.endpoints[name], connection, within) for name in names)
+    for metrics in await asyncio.gather(*asking):
+        if not isinstance(metrics, Known) or metrics.value.has_leader is not False:
+            return False
+        linked = 1 + sum(is_on for _, is_on in metrics.value.connected)
+        if 2 * linked > voters:
+            return False
+    return True
 
 
 def list_in(peers: dict[str, PeerAnswer]) -> MemberList | None:

@@ -10,21 +10,26 @@ from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.reports.sightings import Sightings
 
+KNOCK_SECONDS = 2.0
+
 
 async def look_from(
-    shells: Mapping[str, RunScript], urls: Mapping[str, Iterable[str]]
+    shells: Mapping[str, RunScript],
+    urls: Mapping[str, Iterable[str]],
+    seconds: float = KNOCK_SECONDS,
 ) -> Sightings:
     """Connect from each host in `shells` to the peer `urls` of each member."""
     ways = [(name, url, host) for name, own in urls.items() for url in own for host in shells]
-    answers = await asyncio.gather(*(knock(shells[host], url) for _, url, host in ways))
+    answers = await asyncio.gather(*(knock(shells[host], url, seconds) for _, url, host in ways))
     results = list(zip(ways, answers, strict=True))
     seen = {name: (url, host) for (name, url, host), answer in results if answer == "open"}
     probed = {name for (name, _, _), answer in results if answer in ("open", "closed")}
     return Sightings(seen, tuple(name for name in urls if name not in probed))
 
 
-async def knock(run: RunScript, url: str) -> str:
+async def knock(run: RunScript, url: str, seconds: float = KNOCK_SECONDS) -> str:
     with suppress(HostFailed, ValueError):
         place = MemberUrl.parse(url)
-        return (await run(f"probing {url}", KNOCK, place.host, str(place.port))).decode().strip()
+        printed = await run(f"probing {url}", KNOCK, place.host, str(place.port), f"{seconds:g}")
+        return printed.decode().strip()
     return ""

@@ -87,9 +87,12 @@ async def examine_once(
 
 
 async def damage_of(run: RunScript, asked: StartQuestion) -> tuple[str, ...]:
+    return start_damage(await examine(run, asked))
+
+
+def start_damage(found: StartEvidence) -> tuple[str, ...]:
     """Why it cannot start with its data, as `doctor` says it. The log counts only if nothing was
     put in the place of the data since."""
-    found = await examine(run, asked)
     if isinstance(found.data, Known) and found.data.value.damage:
         return tuple(each.sentence for each in found.data.value.damage)
     log = found.log.value if isinstance(found.log, Known) else LogReport()

@@ -363,7 +363,7 @@ class SurvivorCollector:
 
     async def from_copy(self, name: str) -> Survivor:
         driver, folder = self.driver(name), recovery_folder(self.state) / name
-        if damage := await damage_of(driver.run_script, driver.start_question()):
+        if damage := await self.damage_in_place(name):
             self.damage[name] = damage
         data = await self.copies.enter_async_context(copy_of_data(driver, folder))
         log = self.logs[name] = await asyncio.to_thread(log_end, data / "member" / "wal")
@@ -379,6 +379,10 @@ class SurvivorCollector:
         if log.index < result.database_index or (result.wal and not result.wal.is_end_certain):
             self.logs[name] = replace(log, is_certain=False)
         return survivor
+
+    async def damage_in_place(self, name: str) -> tuple[str, ...]:
+        driver = self.driver(name)
+        return await damage_of(driver.run_script, driver.start_question())
 
     def note_damage(self, name: str, of_copy: tuple[str, ...]) -> None:
         """A member that runs may have written while it was copied. It may even be part of a quorum

@@ -103,6 +103,7 @@ class ChartMembers(VolumeMembers):
     ) -> None:
         """`requested`: a member that the user wants to rejoin, whatever ails it."""
         volumes = self.volumes = ChartRepair(found, run.tools_image)
+        volumes.keep_helpers_for(run)
         self.namespace = found.kubectl.namespace
         self.rebuild, note = volumes.rebuild, found.group.repair_note
         self.faults += [INTERRUPTED] if note else []
@@ -124,6 +125,7 @@ class ChartMembers(VolumeMembers):
                     if x.needs_reading or x.pod.member == requested
                 }
                 self.reports = await volumes.read([*suspects])
+                self.examined = volumes.examined
                 self.unusable = {
                     name: data
                     for name, data in self.reports.items()
@@ -228,7 +230,9 @@ class ChartMembers(VolumeMembers):
             return run.user.tell("Temporary pods will read the volumes. The plan depends on them.")
         if repair.cause == self.rollout and self.cluster.pods:
             working = [x.pod.name for x in advisers_of(self.diagnosis.evidence) if x.works]
-            return await ChartRepair(self.cluster.pods, "").follow_rollout(run.user.tell, working)
+            volumes = ChartRepair(self.cluster.pods, "")
+            volumes.keep_helpers_for(run)
+            return await volumes.follow_rollout(run.user.tell, working)
         await super().carry_out(repair, run)
 
     async def change_volumes(self, repair: Repair, run: RepairRun, state: LockedState) -> None:
@@ -242,6 +246,7 @@ class ChartMembers(VolumeMembers):
                 await self.rejoin(repair, run)
             elif cure is not Cure.MEND:
                 volumes.chart.unusable = tuple(volumes.members[x].place.host for x in self.unusable)
+                volumes.chart.kills = self.serves_nobody
                 async with volumes.stopping(run.user.tell):
                     if (
                         cure is Cure.REBUILD

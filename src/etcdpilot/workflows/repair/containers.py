@@ -29,10 +29,12 @@ MOST_MISSES = 10
 @dataclass(frozen=True)
 class EngineSupervisor:
     members: Mapping[str, InstalledMember]
+    kills: bool = False  # a stop gives no container its grace period
 
     async def stop(self, name: str) -> bool:
         member = self.members[name]
-        await ForeignMember(member).tell_engine("stop")
+        grace = ("-t", "0") if self.kills else ()
+        await ForeignMember(member).tell_engine("stop", *grace)
         return bool(member.engine and member.engine.is_up)
 
     async def start(self, name: str) -> None:
@@ -115,6 +117,7 @@ class ContainerMembers(VolumeMembers):
         if repair.move.cure in (Cure.REJOIN, Cure.REMOVE):
             return await self.rejoin(repair, run)
         members = {each.name: each for each in self.cluster.config.installed if each.is_on_volume}
+        self.rebuild.supervisor = EngineSupervisor(members, kills=self.serves_nobody)
         change = HostRebuild(
             run,
             repair,

@@ -40,13 +40,14 @@ from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.edited_members import after_edits
 from etcdpilot.observing.installed.routes import distinct_url
 from etcdpilot.observing.members.evidence import look_at_members
+from etcdpilot.observing.members.leaderless import is_leaderless_minority
 from etcdpilot.planning.repair.classifier import classify
 from etcdpilot.workflows.change.execute import execute_external
 from etcdpilot.workflows.change.interface import Change
 from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
 from etcdpilot.workflows.commands.table import open_change
 from etcdpilot.workflows.context.cluster_context import open_external
-from etcdpilot.workflows.context.external import open_members
+from etcdpilot.workflows.context.external import open_endpoints, open_members
 from etcdpilot.workflows.members.in_place import (
     change_for,
     correct_in_place,
@@ -308,6 +309,9 @@ class ForeignMembers:
         """Return False if a cluster that had no quorum serves now."""
         if not (self.diagnosis.quorum.holds or must_go_back(run)):
             with suppress(EtcdpilotError):
+                async with open_endpoints(self.cluster.config) as connection:
+                    if await is_leaderless_minority(connection, self.diagnosis.quorum.voters):
+                        return True
                 async with open_members(self.cluster.config) as (_, connection):
                     members = (await look_at_members(connection, effort=Effort.NONE)).members
                     foreign = {each.url for each in self.strangers}

@@ -1,17 +1,22 @@
 """Guards a rebuild of members on hosts, whether they run as services or in containers."""
 
+import asyncio
 from dataclasses import dataclass
 
 from etcdpilot.diagnosing.cluster_state import quorum_of
 from etcdpilot.diagnosing.start_faults import failed_members
+from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.model.errors import EtcdpilotError, StalePlanError
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
+from etcdpilot.state.directory import LockedState
 from etcdpilot.workflows.repair.lost_hosts import require_left_out_lost
 from etcdpilot.workflows.repair.rebuild import NewCluster
 from etcdpilot.workflows.repair.rebuild_change import RebuildChange
 from etcdpilot.workflows.repair.service_supervisor import ServiceSupervisor
+
+LAST_KNOCK_SECONDS = 0.5  # a round trip between peers takes less, also between continents
 
 
 @dataclass(kw_only=True)
@@ -21,6 +26,34 @@ class HostRebuild(RebuildChange):
     supervisor: ServiceSupervisor
     evidence: ClusterEvidence
     is_called_off: bool = False
+    probing: asyncio.Task[str] | None = None  # those that are left out, during the first steps
+    probed: tuple[str, ...] = ()
+
+    def __post_init__(self) -> None:
+        self.examined = self.evidence.starts
+
+    async def carry_out(self, state: LockedState) -> None:
+        try:
+            await super().carry_out(state)
+        finally:
+            await self.end_probing()
+
+    async def take(self, step: ChangeVolumes) -> None:
+        """Let the timeout of a host that is off pass while the members stop and get their files."""
+        if step.action in (VolumeAction.STOP, VolumeAction.STOP_NODES):
+            await self.end_probing()
+            probe = require_left_out_lost(self.rebuild, self.left_out, self.stored)
+            self.probing, self.probed = asyncio.create_task(probe), self.left_out
+        await super().take(step)
+
+    async def end_probing(self) -> None:
+        if self.probing:
+            await cancel_all(self.probing)
+        self.probing = None
+
+    async def probe_left_out(self) -> None:
+        if not (self.probing and self.probed == self.left_out):
+            await super().probe_left_out()
 
     async def choose(self) -> NewCluster | None:
         if not self.has_stopped:
@@ -30,6 +63,7 @@ class HostRebuild(RebuildChange):
         return await super().choose()
 
     async def steps(self) -> list[ChangeVolumes]:
+        await self.end_probing()
         self.is_called_off = await self.is_overtaken()
         if not self.is_called_off:
             return await super().steps()
@@ -57,7 +91,11 @@ class HostRebuild(RebuildChange):
         """Write the new files. The old data must then be as it was read, and nobody be back."""
         try:
             await self.rebuild.stage()
-            await require_left_out_lost(self.rebuild, self.left_out, self.stored)
+            await require_left_out_lost(
+                self.rebuild, self.left_out, self.stored, seconds=LAST_KNOCK_SECONDS
+            )
+            if self.probing:
+                await self.probing
             if changed := await self.rebuild.changed_since_stop():
                 what = f"Something has started {listed(changed)} during the rebuild."
                 raise StalePlanError(what, remedy="Stop what starts it, then run this again.")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Collection, Iterable
-from contextlib import AbstractAsyncContextManager, AbstractContextManager
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, ExitStack
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
@@ -150,6 +150,8 @@ class RepairRun:
     has_chosen_history: bool = False  # by an answer
     full_at: int = 0  # the revision at which it has first measured a full database
     has_tried_other_hosts: bool = False  # than those that the user has named
+    helper_pods: dict[str, str] = field(default_factory=dict)  # by the pod whose volume they have
+    cleanup: ExitStack = field(default_factory=ExitStack)  # whoever starts the run closes it
 
     @property
     def selection(self) -> object:

@@ -12,7 +12,7 @@ from etcdpilot.model.advice import REPAIR_ON_HOSTS, Command, Remedy
 from etcdpilot.model.next_step import ManualTask, NextStep, Question, Topic
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.sightings import Sightings
-from etcdpilot.observing.probes.from_hosts import look_from
+from etcdpilot.observing.probes.from_hosts import KNOCK_SECONDS, look_from
 from etcdpilot.workflows.change.lost_members import ways_forward
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 
@@ -56,6 +56,7 @@ async def require_left_out_lost(
     left_out: Collection[str],
     stored: Iterable[StoredMember],
     ways: Remedy = ALL_HOSTS,
+    seconds: float = KNOCK_SECONDS,
 ) -> str:
     """Return what could not be probed. Raises Refused if a member runs that a rebuild lacks."""
     members = rebuild.members.values()
@@ -66,7 +67,7 @@ async def require_left_out_lost(
     taken = {url for each in members for url in each.place.peer_urls}
     shells = {each.place.host or "this machine": each.run_script for each in members}
     asked = (x for x in left_out if rebuild.foreign_urls.isdisjoint(known.get(x, ())))
-    sightings = await look_from(shells, {x: set(known.get(x, ())) - taken for x in asked})
+    sightings = await look_from(shells, {x: set(known.get(x, ())) - taken for x in asked}, seconds)
     if sightings.alive:
         raise sightings.refusal(ways)
     return sightings.caution

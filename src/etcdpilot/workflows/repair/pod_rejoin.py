@@ -35,7 +35,7 @@ class ChartRejoin(VolumeRejoin):
         return super().can_learn() or self.is_since_11
 
     async def start(self) -> None:
-        await self.supervisor.remove_helpers()
+        await self.supervisor.release(self.member.place.host)
         if self.is_since_11:
             await self.supervisor.renew(self.member.place.host)
 

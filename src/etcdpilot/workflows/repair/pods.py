@@ -9,6 +9,7 @@ from functools import partial
 
 from etcdpilot.drivers.chart_pods import ChartPods, ready_names
 from etcdpilot.etcd.client import CoreClient
+from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.kube.errors import KubeFailed
 from etcdpilot.kube.objects import name_of, part
@@ -17,7 +18,7 @@ from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.copies import DataCopy, judged
 from etcdpilot.model.reports.raft_logs import Relation
-from etcdpilot.model.reports.starts import DataReport
+from etcdpilot.model.reports.starts import DataReport, StartEvidence
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.pod_manager import helm_values
 from etcdpilot.observing.keys.separate_histories import data_served_by, log_served_by, with_samples
@@ -30,6 +31,7 @@ from etcdpilot.observing.starts.data_files import entries_at
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.workflows.change.failed_starts import question_about
 from etcdpilot.workflows.context.over_pods import FoundPods
+from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild import Rebuild
 
 ROLLOUT_LOOKS = 150  # for each pod
@@ -42,6 +44,7 @@ class ChartRepair:
         self.found = found
         self.chart = ChartPods(found.api, found.kubectl, found.group.stateful_set, len(found.pods))
         self.members: dict[str, MemberData] = {}
+        self.examined: list[StartEvidence] = []
         self.has_claims = all(map(claim_of, found.pods))
         for pod, member in zip(found.pods, found.config.installed, strict=True):
             run = partial(self.chart.run_script, pod.name, helper_spec(pod, tools_image))
@@ -52,19 +55,32 @@ class ChartRepair:
             place = replace(question_about(member), user=str(security.get("runAsUser", "")))
             volume = mount_point(pod) if pod.is_bitnami else ""
             self.members[member.name] = MemberData(run, place, volume)
-        self.rebuild = Rebuild(self.members, self.chart, trusts_options=True)
+        self.rebuild = Rebuild(self.members, self.chart, trusts_options=True, is_one_unit=True)
         self.is_since_11 = has_upgrade_hook(found.group.stateful_set, found.pods[0])
 
+    def keep_helpers_for(self, run: RepairRun) -> None:
+        """Share the temporary pods with the other looks of a repair, and remove them at its end."""
+        self.chart.helpers = run.helper_pods
+        run.cleanup.callback(self.end_helpers)
+
+    def end_helpers(self) -> None:
+        with suppress(KubeFailed):  # the next repair removes them
+            self.chart.api.blocking(self.chart.remove_helpers())
+        self.chart.helpers.clear()
+
     async def read(self, names: list[str]) -> dict[str, DataReport]:
+        reports = await gather_all(*map(self.read_volume, names))
+        return dict(zip(names, reports, strict=True))
+
+    async def read_volume(self, name: str) -> DataReport:
         """A helper that fails is an error. An emptyDir is unchecked while its container is down."""
-        reports = {}
-        await asyncio.gather(*(self.members[each].look() for each in names if self.has_claims))
-        for name in names:
-            seen = (await examine(self.members[name].run_script, self.members[name].place)).data
-            reports[name] = (
-                seen.value if isinstance(seen, Known) else DataReport(unchecked=seen.why)
-            )
-        return reports
+        member = self.members[name]
+        if self.has_claims:
+            await member.look()
+        evidence = await examine(member.run_script, member.place)
+        self.examined.append(evidence)
+        seen = evidence.data
+        return seen.value if isinstance(seen, Known) else DataReport(unchecked=seen.why)
 
     async def judged_copies(
         self, client: CoreClient, working: DataCopy, unusable: dict[str, DataReport]
@@ -113,6 +129,7 @@ class ChartRepair:
         api, name = self.chart.api, name_of(self.chart.stateful_set)
         if not is_rolling(self.found.group):
             return
+        await self.chart.remove_helpers()  # a new pod may need its volume on another node
         waiting = tuple(reversed(awaiting_update(self.found.group)))
         tell(f"the rollout goes on with {listed(waiting or ('its last pod',))}", "… ")
         sound = {x["metadata"].get("uid") for x in self.found.group.pods if name_of(x) in working}
@@ -163,8 +180,10 @@ class ChartRepair:
                 await chart.mark(None)
             raise
         await chart.start()
-        await chart.remove_helpers()
-        if self.rebuild.stamp or self.found.group.repair_note.isdecimal():
+        was_rebuilt = self.rebuild.stamp or self.found.group.repair_note.isdecimal()
+        if was_rebuilt or self.rebuild.stopped:
+            await chart.remove_helpers()
+        if was_rebuilt:
             tell("waiting for the pods", "… ")
             try:
                 await chart.wait_until("started", lambda x: len(ready_names(x)) >= chart.replicas)
@@ -173,8 +192,12 @@ class ChartRepair:
 
     @asynccontextmanager
     async def helping(self) -> AsyncIterator[None]:
+        """Work on the volumes, under the lock. Their temporary pods stay, unless that fails."""
+        self.chart.checked.clear()
+        await self.chart.remove_leftovers()
         try:
             yield
-        finally:
-            with suppress(KubeFailed):  # the next repair removes them
+        except EtcdpilotError:
+            with suppress(KubeFailed):  # the end of the repair tries again
                 await self.chart.remove_helpers()
+            raise

@@ -2,17 +2,17 @@
 
 All members get their new files before the first is blocked. Until the last is blocked, an
 interrupted rebuild begins again: the others may have accepted writes since. From then on it is
-finished, and needs nothing but these files.
+finished, and needs nothing but these files. Each step works on all members in parallel.
 """
 
 import secrets
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from io import BytesIO
 from pathlib import Path
 from typing import Protocol
 
 from etcdpilot.files.atomic_writes import writing
+from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.member_data import BLOCK_STARTS, CLEAR, SWAP, MemberData, SwapState, new_stamp
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.libs.salvage.new_member import raft_files, write_database
@@ -28,6 +28,7 @@ from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.workflows.change.room import RoomRequest, room_refusals
+from etcdpilot.workflows.repair.earlier_reading import are_same
 
 
 class MemberSupervisor(Protocol):
@@ -54,6 +55,7 @@ class Rebuild:
     members: Mapping[str, MemberData]
     supervisor: MemberSupervisor
     trusts_options: bool = False  # their peer URLs count, and not those in the data
+    is_one_unit: bool = False  # to stop or start one member does that to all
     foreign_urls: frozenset[str] = frozenset()  # of peers, where another cluster answers now
     stamp: str = ""  # of the new files, once all members have them
     stopped: list[str] = field(default_factory=list)
@@ -69,17 +71,19 @@ class Rebuild:
         return tuple(sorted(names - {"", *self.members}))
 
     async def look(self) -> dict[str, SwapState]:
-        return {name: await each.look() for name, each in self.members.items()}
+        states = await gather_all(*(each.look() for each in self.members.values()))
+        return dict(zip(self.members, states, strict=True))
 
     async def unfinished(self) -> str:
         """Return the stamp of a rebuild that must be finished, or an empty text."""
-        return max((x.stamp for x in (await self.look()).values() if x.has_begun), default="")
+        return unfinished_stamp(await self.look())
 
     async def steps(
         self, choose: Callable[[], Awaitable[NewCluster | None]]
     ) -> list[ChangeVolumes]:
         """Return the steps that are left, and change nothing. `choose` reads the data and asks."""
-        self.stamp, self.before = await self.unfinished(), await self.look()
+        self.before = await self.look()
+        self.stamp = unfinished_stamp(self.before)
         actions = [VolumeAction.BLOCK, VolumeAction.SWAP, VolumeAction.START, VolumeAction.CLEAN]
         names = tuple(name for name, each in self.before.items() if each.stamp == self.stamp)
         if not (self.stamp and all(self.before[name].has_begun for name in names)):
@@ -124,39 +128,58 @@ class Rebuild:
     async def call_off(self) -> None:
         for name in reversed(self.stopped):
             await self.supervisor.start(name)
-        await self.run_on([*self.members], "cleaning", CLEAR)
+        await self.clear(self.before)
+
+    async def clear(self, states: Mapping[str, SwapState]) -> None:
+        """Remove the temporary files, first where a rebuild has begun. If only those members kept
+        theirs, the next run would finish it without the others."""
+        begun = [name for name, each in states.items() if each.has_begun]
+        await self.run_on(begun, "cleaning", CLEAR)
+        await self.run_on([name for name in states if name not in begun], "cleaning", CLEAR)
 
     async def stop(self) -> None:
         """The best member stops last, so that empty ones found no cluster. Until then they may
-        accept writes, so data that has changed is read again."""
-        await self.keep_deleted_files()
-        for name in reversed([*self.new.peer_urls]):
-            if await self.supervisor.stop(name):
-                self.stopped.append(name)
+        accept writes, so the data is read again unless its stamps prove that it is unchanged."""
+        await gather_all(*map(self.keep_deleted_files, self.members.values()))
+        best, *others = self.units(tuple(self.new.peer_urls))
+        await gather_all(*map(self.stop_member, reversed(others)))
+        await self.stop_member(best)
         self.after_stop = await self.look()
-        if self.after_stop != self.before:
+        is_proven = all(
+            are_same(x.listed, self.after_stop[name].listed) for name, x in self.before.items()
+        )
+        if self.after_stop != self.before or not is_proven:
             self.new = await self.choose() or self.new
+
+    async def stop_member(self, name: str) -> None:
+        if await self.supervisor.stop(name):
+            self.stopped.append(name)
+
+    def units(self, names: Sequence[str]) -> Sequence[str]:
+        """Return the names that the supervisor needs to stop or start these members."""
+        return names[:1] if self.is_one_unit else names
 
     async def changed_since_stop(self) -> tuple[str, ...]:
         states = (await self.look()).items()
         return tuple(name for name, each in states if each.files != self.after_stop[name].files)
 
-    async def keep_deleted_files(self) -> None:
+    async def keep_deleted_files(self, member: MemberData) -> None:
         """Copy the data that only a process on a host still has. Its stop would free it."""
-        for member in (each for each in self.members.values() if each.place.log != LogSource()):
-            seen = await examine(member.run_script, member.place, with_data=False)
-            if isinstance(seen.log, Unknown) and not seen.is_examined:
-                what = f"It could not be checked whether {member.place.name} runs on deleted files."
-                remedy = "Its stop would free them. Run this again."
-                raise HostFailed(member.place.name, what, why=f"{seen.log.why}.", remedy=remedy)
-            if seen.open_database:
-                pid = int(seen.open_database.split("/")[2])  # /proc/PID/fd/NUMBER
-                kept = await member.keep_open_files(pid)
-                if not kept:
-                    what = f"{member.place.name} has exited, so its deleted files are gone."
-                    remedy = "No member was stopped. Run this again to go on without these files."
-                    raise HostFailed(member.place.name, what, remedy=remedy)
-                self.rescued.append((member.place.host, kept))
+        if member.place.log == LogSource():
+            return
+        seen = await examine(member.run_script, member.place, with_data=False)
+        if isinstance(seen.log, Unknown) and not seen.is_examined:
+            what = f"It could not be checked whether {member.place.name} runs on deleted files."
+            remedy = "Its stop would free them. Run this again."
+            raise HostFailed(member.place.name, what, why=f"{seen.log.why}.", remedy=remedy)
+        if seen.open_database:
+            pid = int(seen.open_database.split("/")[2])  # /proc/PID/fd/NUMBER
+            kept = await member.keep_open_files(pid)
+            if not kept:
+                what = f"{member.place.name} has exited, so its deleted files are gone."
+                remedy = "No member was stopped. Run this again to go on without these files."
+                raise HostFailed(member.place.name, what, remedy=remedy)
+            self.rescued.append((member.place.host, kept))
 
     async def stage(self) -> None:
         """The new IDs keep members with old data out."""
@@ -174,15 +197,13 @@ class Rebuild:
             ).content
         with writing(database):
             write_database(new.snapshot, database, founders, new.revision)
-        await self.run_on([*self.members], "cleaning", CLEAR)
+        await self.clear(self.after_stop)
         await self.require_room(database)  # the data, or the disks, may have changed since the plan
+        uploads = []
         for founder in founders:
-            member = self.members[founder.name]
-            with database.open("rb") as file:
-                await member.send("db", file)
-            notes = {"id": b"%x" % founder.id, **shared, "stamp": stamp.encode()}
-            for name, content in (raft_files(founder, founders) | notes).items():
-                await member.send(name, BytesIO(content))
+            files = raft_files(founder, founders) | {"id": b"%x" % founder.id, **shared}
+            uploads.append(self.members[founder.name].stage(database, files, stamp))
+        await gather_all(*uploads)
         self.stamp = stamp
 
     async def finish(self, action: VolumeAction) -> None:
@@ -191,17 +212,18 @@ class Rebuild:
         match action:
             case VolumeAction.BLOCK:
                 self.written = {name: x.written for name, x in states.items() if x.written}
-                for name in waiting:
-                    await self.supervisor.stop(name)
+                await gather_all(*map(self.supervisor.stop, self.units(waiting)))
                 await self.run_on(waiting, "blocking", BLOCK_STARTS)
             case VolumeAction.SWAP:
                 await self.run_on(waiting, "replacing the data in", SWAP)
             case VolumeAction.START:
-                for name in states:
-                    await self.supervisor.start(name)
+                await gather_all(*map(self.supervisor.start, self.units(tuple(states))))
             case VolumeAction.CLEAN:
-                await self.run_on([*states], "cleaning", CLEAR)
+                await self.clear(states)
 
     async def run_on(self, names: Sequence[str], doing: str, script: str) -> None:
-        for name in names:
-            await self.members[name].run(doing, script)
+        await gather_all(*(self.members[name].run(doing, script) for name in names))
+
+
+def unfinished_stamp(states: Mapping[str, SwapState]) -> str:
+    return max((each.stamp for each in states.values() if each.has_begun), default="")

@@ -1,6 +1,6 @@
 """Makes a rebuild in place a change: chooses the data, gets the consent, and has it carried out."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
@@ -8,6 +8,8 @@ from pathlib import Path
 
 from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.files.scratch import scratch_folder
+from etcdpilot.hosts.data_mirror import DataMirror
+from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.libs.snapshot.tables import read_tables
@@ -20,6 +22,7 @@ from etcdpilot.model.next_step import ACCEPT_LOSS, REBUILD, Option, Question, Re
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.clearance import Clearance, open_topic
 from etcdpilot.model.reports.copies import as_shown
+from etcdpilot.model.reports.starts import StartEvidence
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.model.steps.step_facts import DataEffect
@@ -39,6 +42,7 @@ from etcdpilot.workflows.backup.losses import (
 from etcdpilot.workflows.context.cluster_context import ClusterContext, with_lock
 from etcdpilot.workflows.context.copy_sites import CopySite
 from etcdpilot.workflows.context.loss_survey import LossSurvey
+from etcdpilot.workflows.repair.earlier_reading import EarlierReading
 from etcdpilot.workflows.repair.going_back import must_go_back
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.lost_hosts import ALL_HOSTS, REJOIN_INSTEAD, require_left_out_lost
@@ -70,6 +74,9 @@ class RebuildChange:
     backup: BackupInput | None = None
     topic: Topic = Topic.CONSENT  # of its question, unless writes are known to be lost
     decision: SourceDecision = field(default_factory=SourceDecision)
+    examined: Sequence[StartEvidence] = ()  # by the diagnosis
+    readings: dict[str, EarlierReading] = field(default_factory=dict)
+    mirrors: dict[str, DataMirror] = field(default_factory=dict)
 
     async def carry_out(self, state: LockedState) -> None:
         context = self.context = context_for_files(state, self.take_and_record)
@@ -113,6 +120,9 @@ class RebuildChange:
             raise StalePlanError("The cluster has a quorum again.")
         self.has_stopped = True
         await self.make(step.action)
+        if is_first:  # the new database needs their room
+            for mirror in self.mirrors.values():
+                mirror.discard()
 
     async def take_and_record(self, step: ChangeVolumes) -> None:
         """Record what is given up once the stopped data is read, and its place after the swap."""
@@ -152,10 +162,8 @@ class RebuildChange:
         best = self.decision.member.name if self.decision.member else ""
         lost = self.decision.lost
         peer_urls = self.peer_urls(remains, best, source)
-        stored = self.stored = remains.member_list(best)
-        ways = REJOIN_INSTEAD if self.is_directory else ALL_HOSTS
-        if caution := await require_left_out_lost(self.rebuild, self.left_out, stored, ways):
-            self.run.user.tell(caution)
+        self.stored = remains.member_list(best)
+        await self.probe_left_out()
         self.ask(
             f"{listed(tuple(remains.members))} will be rebuilt from {source.name} at revision {source.revision}. "
             "Old revisions and alarms are dropped. The revision is raised, so clients must restart their watches.",
@@ -165,8 +173,28 @@ class RebuildChange:
         seen.append(revision_by_clock(datetime.now(UTC)) if lost else 0)
         return NewCluster(Path(source.path), self.work / "db", max(seen) + BUMP, peer_urls)
 
+    async def probe_left_out(self) -> None:
+        ways = REJOIN_INSTEAD if self.is_directory else ALL_HOSTS
+        if caution := await require_left_out_lost(self.rebuild, self.left_out, self.stored, ways):
+            self.run.user.tell(caution)
+
     def new_remains(self) -> Remains:
-        return Remains(self.rebuild.members, self.work)
+        return Remains(self.mirrored_members(), self.work)
+
+    def mirrored_members(self) -> dict[str, MemberData]:
+        members = {}
+        for number, (name, member) in enumerate(self.rebuild.members.items()):
+            mirror = self.mirrors.setdefault(name, DataMirror(self.work / f"mirror-{number}"))
+            members[name] = replace(member, mirror=mirror)
+        return members
+
+    def earlier_readings(self) -> dict[str, EarlierReading]:
+        for name, member in self.rebuild.members.items():
+            seen = next((each for each in self.examined if each.asked == member.place), None)
+            reading = self.readings.setdefault(name, EarlierReading(seen))
+            if self.has_stopped:
+                reading.forget_process()
+        return self.readings
 
     async def read(self) -> Remains:
         run, remains = self.run, self.new_remains()
@@ -174,7 +202,7 @@ class RebuildChange:
         remains.named = next((str(x[1]) for x in options if x[0] == "--member"), None)
         if run.backup and self.backup is None:  # only once: its pod may be stopped later
             self.backup = await self.stack.enter_async_context(run.user.open_backup(run.backup))
-        remains.base = self.backup
+        remains.base, remains.earlier = self.backup, self.earlier_readings()
         async for doing in remains.gather():
             run.user.tell(Remedy(doing), "… ")
         for error in remains.uncopied.values():
@@ -228,10 +256,10 @@ class RebuildChange:
         )
 
     async def described(self, remains: Remains, decision: SourceDecision) -> LossReport:
-        sites = [
-            CopySite.at(member.run_script, replace(member.place, name=name))
-            for name, member in self.rebuild.members.items()
-        ]
+        members, sites = self.rebuild.members, []
+        for name, member in members.items():
+            beside = (x.place.data for x in members.values() if x.place.host == member.place.host)
+            sites.append(CopySite.at(member.run_script, replace(member.place, name=name), beside))
         survey = LossSurvey(datetime.now(UTC), sites)
         await add_survivors(survey, remains)
         for name in () if self.has_stopped else survey.copies.keys() & self.answering:

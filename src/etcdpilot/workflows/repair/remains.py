@@ -13,10 +13,11 @@ from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.model.etcd.revisions import RevisionFloor
 from etcdpilot.model.reports.survivors import Survivor
-from etcdpilot.observing.starts.failed_starts import examine
+from etcdpilot.observing.starts.failed_starts import examine, start_damage
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.workflows.backup.survivors import SurvivorCollector
 from etcdpilot.workflows.context.stored_copies import StoredCopies
+from etcdpilot.workflows.repair.earlier_reading import EarlierReading
 
 
 class Remains(SurvivorCollector):
@@ -36,6 +37,7 @@ class Remains(SurvivorCollector):
         self.take_snapshot = take_snapshot
         self.members, self.find_stored = members, self.own_snapshots
         self.results: dict[str, Salvage] = {}
+        self.earlier = {name: EarlierReading() for name in members}
 
     async def examine(self, name: str) -> AsyncIterator[str]:
         """A member with neither a WAL nor keys counts as a lost disk, and not as a damaged one."""
@@ -47,6 +49,13 @@ class Remains(SurvivorCollector):
             self.damage.pop(name, None)
             if not (copy / "member").exists():
                 self.failed[name] = f"{self.members[name].place.data} has no data."
+
+    async def damage_in_place(self, name: str) -> tuple[str, ...]:
+        earlier = self.earlier[name]
+        earlier.forget_changed((await self.members[name].look()).listed)
+        if earlier.evidence:
+            return start_damage(earlier.evidence)
+        return await super().damage_in_place(name)
 
     async def snapshot_of(self, name: str) -> Path:
         assert self.take_snapshot is not None
@@ -68,8 +77,15 @@ class Remains(SurvivorCollector):
     async def salvaged(
         self, name: str, out: Path, base: BackupInput | None
     ) -> tuple[Salvage, Survivor]:
-        self.results[name], survivor = await super().salvaged(name, out, base)
-        return self.results[name], replace(survivor, running=await self.is_running(name))
+        earlier = self.earlier[name]
+        if base is None:
+            salvage = earlier.salvage = earlier.salvage or await super().salvaged(name, out, None)
+        else:
+            earlier.salvage = None  # the new snapshot may take the place of that one
+            salvage = await super().salvaged(name, out, base)
+        self.results[name], survivor = salvage
+        runs = bool(earlier.evidence.runs) if earlier.evidence else await self.is_running(name)
+        return self.results[name], replace(survivor, running=runs)
 
     async def is_running(self, name: str) -> bool:
         member = self.members[name]

@@ -46,6 +46,7 @@ from etcdpilot.workflows.repair.rebuild_change import DELETE_HISTORY
 from etcdpilot.workflows.repair.remains import Remains
 
 START_SECONDS = 300
+LOOK_SECONDS = 0.25
 PEER_URLS = "initial-advertise-peer-urls"
 
 
@@ -69,12 +70,12 @@ class ServiceRebuild(HostRebuild):
 
     def new_remains(self) -> Remains:
         serving = [name for name in self.rebuild.members if name in self.answering]
-        return Remains(self.rebuild.members, self.work, serving, self.snapshot_of)
+        return Remains(self.mirrored_members(), self.work, serving, self.snapshot_of)
 
     async def snapshot_of(self, name: str) -> Path:
         """Ask a running member whose files lack something. After its stop, the last one counts."""
         if name not in self.snapshots or not self.has_stopped:
-            folder, clock = self.work / "snapshots", self.context.clock
+            folder, clock = self.work / "snapshots" / name, self.context.clock
             async with open_members(self.config) as (_, connection):
                 if name not in connection.endpoints:
                     raise ClusterFailed(f"{name} is not in the member list.")
@@ -213,7 +214,7 @@ class ServiceRebuild(HostRebuild):
                 cluster.require_shown(name, status)
             if 2 * sum(bool(each.leader) for each in statuses.values()) > len(written):
                 return
-            await asyncio.sleep(1)
+            await asyncio.sleep(LOOK_SECONDS)
         raise ClusterFailed(
             "The control plane was not started, because the rebuilt etcd has no quorum.",
             remedy=Remedy("Find the cause, then run this command again:", Command("doctor")),

@@ -3,7 +3,8 @@
 import asyncio
 import posixpath
 from collections.abc import Mapping
-from dataclasses import dataclass
+from contextlib import nullcontext
+from dataclasses import dataclass, field
 
 from etcdpilot.applying.nodes import wait_for_api_servers
 from etcdpilot.hosts.concurrency import gather_all
@@ -12,6 +13,7 @@ from etcdpilot.hosts.static_pods import CAN_STOP, START_CONTROL_PLANE, STOP_CONT
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.spec.managers import Kubeadm
+from etcdpilot.model.spec.other_managers import Supervisord
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.workflows.change.failed_starts import question_about
 from etcdpilot.workflows.context.cluster_context import ClusterContext
@@ -28,6 +30,7 @@ IS_OTHER = '[ ! -e "$1" ] || [ "$1" -ef "$2" ] || echo other'
 @dataclass(frozen=True)
 class ServiceSupervisor:
     members: Mapping[str, InstalledMember]
+    starting: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     async def stop(self, name: str) -> bool:
         """Raise Refused if its data is still in use afterwards."""
@@ -47,37 +50,36 @@ class ServiceSupervisor:
         )
 
     async def start(self, name: str) -> None:
-        await ForeignMember(self.members[name]).start()
+        """supervisord's `update` reloads what all of its programs share, so they take turns."""
+        member = self.members[name]
+        async with self.starting if isinstance(member.manager, Supervisord) else nullcontext():
+            await ForeignMember(member).start()
 
     async def require_data_in_use(self, last_served: Mapping[str, str]) -> None:
         """Refuse if a member's files name other data than it has used, such as an earlier copy.
 
         `last_served` has the directories that the logs show, for members that do not run.
         """
-        for name, member in self.members.items():
-            await require_same_mount(member)
-            if member.process and member.process.data:
-                used, root, script = (
-                    member.process.data,
-                    f"/proc/{member.process.pid}/root",
-                    IS_OTHER,
-                )
-            elif last_served.get(name) and not member.engine:
-                used, root, script = (
-                    posixpath.join(member.directory, last_served[name]),
-                    "",
-                    IS_NEWER,
-                )
-            else:
-                continue
-            files = f"{root}{used}/member/snap/db", question_about(member).database
-            if await member.machine.run("comparing its databases", script, *files):
-                raise Refused(
-                    f"{name} has last used the data in {used}, but its files name {member.data}.",
-                    why="A rebuild from there would lose its newest writes.",
-                    remedy=f"On {member.machine.name}, set `data-dir` back to {used}. Run this again, without a restart.",
-                    code="I7",
-                )
+        checks = (self.require_own_data(x, last_served.get(x, "")) for x in self.members)
+        await gather_all(*checks)
+
+    async def require_own_data(self, name: str, last_served: str) -> None:
+        member = self.members[name]
+        await require_same_mount(member)
+        if member.process and member.process.data:
+            used, root, script = member.process.data, f"/proc/{member.process.pid}/root", IS_OTHER
+        elif last_served and not member.engine:
+            used, root, script = posixpath.join(member.directory, last_served), "", IS_NEWER
+        else:
+            return
+        files = f"{root}{used}/member/snap/db", question_about(member).database
+        if await member.machine.run("comparing its databases", script, *files):
+            raise Refused(
+                f"{name} has last used the data in {used}, but its files name {member.data}.",
+                why="A rebuild from there would lose its newest writes.",
+                remedy=f"On {member.machine.name}, set `data-dir` back to {used}. Run this again, without a restart.",
+                code="I7",
+            )
 
     async def is_in_use(self, name: str) -> bool:
         member = self.members[name]

@@ -1,7 +1,7 @@
 """Is the base of the platforms whose members are repaired on their volumes."""
 
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import AbstractContextManager, AsyncExitStack, asynccontextmanager
 from dataclasses import replace
 from functools import partial
@@ -13,6 +13,7 @@ from etcdpilot.model.next_step import Means, NextStep, Repair
 from etcdpilot.model.repair_picture import Cure, Data, MemberPicture, Move, Picture
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
+from etcdpilot.model.reports.starts import StartEvidence
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.given_up import note_place
@@ -35,6 +36,7 @@ class VolumeMembers(ForeignMembers, ABC):
     namespace = ""  # of its lock
     about_to_stop: tuple[str, ...] = ()  # when a rejoin resumes a rollout, so they cannot watch it
     volume_copies: tuple[DataCopy, ...] = ()
+    examined: Sequence[StartEvidence] = ()  # the volumes that this look has read
 
     @abstractmethod
     def ways_to_rejoin(self, repair: Repair, member: MemberPicture) -> Iterator[NextStep]: ...
@@ -61,6 +63,15 @@ class VolumeMembers(ForeignMembers, ABC):
         """Given-up members that serve are stopped only by a rebuild, which reads them again."""
         return bool(picture.names(lambda x: x.data is Data.GIVEN_UP and x.name in self.answering))
 
+    @property
+    def serves_nobody(self) -> bool:
+        """Tell whether a clean stop would only wait for requests that cannot succeed.
+
+        That takes etcd up to 7 s. Its WAL has every acknowledged write, also after a kill.
+        """
+        has_leader = any(each.leader for each in answering_copies(self.diagnosis.evidence))
+        return not (self.diagnosis.quorum.holds or has_leader)
+
     def can_rebuild(self) -> bool:
         """A rebuild keeps the peer URLs that are in the data."""
         return not self.symptoms.has_moved
@@ -85,6 +96,7 @@ class VolumeMembers(ForeignMembers, ABC):
             return await self.rejoin(repair, run)
         is_needed = partial(self.needs_rebuild, run)
         change = RebuildChange(run, repair, self.rebuild, is_needed, answering=self.answering)
+        change.examined = self.examined
         await change.carry_out(state)
 
     @asynccontextmanager

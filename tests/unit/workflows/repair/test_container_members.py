@@ -270,3 +270,8 @@ async def test_a_rejoin_is_locked_and_gives_up_a_voter_only_by_choice(
     )
     assert joining.is_given_up is is_given_up
     volume_members.hosts_locked.assert_called_once()
+
+
+async def test_only_members_without_a_quorum_lose_their_grace_period():
+    assert (await containers(all_down())).serves_nobody
+    assert not (await containers(one_down(STOPPED))).serves_nobody

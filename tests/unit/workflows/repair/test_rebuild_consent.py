@@ -273,7 +273,7 @@ async def test_what_naming_a_member_gives_up(change_for, disks, options, questio
     },
 )
 async def test_what_no_option_allows(change_for, probe, disks, error, text):
-    probe.side_effect = lambda _, urls: Sightings({x: ("h1", min(urls[x])) for x in urls})
+    probe.side_effect = lambda _, urls, _seconds: Sightings({x: ("h1", min(urls[x])) for x in urls})
     with pytest.raises(error, match=text):
         await change_for(disks, unattended(" ".join(EVERY_OPTION))).choose()
 

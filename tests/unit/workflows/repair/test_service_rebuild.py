@@ -1,5 +1,6 @@
 """A rebuild of other people's services, with real files and a manager that only takes notes."""
 
+import asyncio
 import fcntl
 import os
 import shutil
@@ -141,6 +142,27 @@ async def test_a_lost_member_that_returns_in_time_calls_the_rebuild_off(change, 
     with pytest.raises(Refused):
         await take_all(change, lambda: probe.configure_mock(return_value=back))
     assert change.supervisor.notes == DOWN_AND_UP and await data.look() == before
+
+
+async def test_the_timeout_of_a_lost_host_passes_during_the_steps_and_a_late_answer_counts(
+    change, probe
+):
+    stop, stage, *_ = await change.steps()
+    is_staged, patience = asyncio.Event(), []
+
+    async def answer_slowly(shells, urls, seconds):
+        patience.append(seconds)
+        if seconds < 1:
+            is_staged.set()
+            return Sightings()
+        await is_staged.wait()
+        return Sightings({"new": ("h1", "http://new:2380")})
+
+    probe.side_effect = answer_slowly
+    await change.take(stop)
+    with pytest.raises(Refused, match="new is not lost"):
+        await change.take(stage)
+    assert patience == [2, 0.5] and change.supervisor.notes == DOWN_AND_UP
 
 
 async def test_data_that_changes_after_it_was_read_is_not_replaced(change, data):

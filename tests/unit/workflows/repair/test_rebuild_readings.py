@@ -1,0 +1,82 @@
+"""A rebuild reads a member again only if its files may have changed."""
+
+import shutil
+from collections import Counter
+from dataclasses import replace
+from unittest.mock import AsyncMock, Mock
+
+import pytest
+
+from etcdpilot.hosts import file_stamps
+from etcdpilot.hosts.failed_start_scripts import EXAMINE, READ_BLOCKS
+from etcdpilot.hosts.this_machine import LocalMachine
+from etcdpilot.libs.salvage import pipeline
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.next_step import Repair
+from etcdpilot.observing.members import leaderless
+from etcdpilot.observing.starts.failed_starts import examine
+from etcdpilot.workflows.repair.rebuild import Rebuild
+from etcdpilot.workflows.repair.rebuild_change import RebuildChange
+from etcdpilot.workflows.repair.symptoms import INTERRUPTED
+from tests.unit.tables import cases
+from tests.unit.workflows.repair.runs import unattended
+from tests.unit.workflows.stopped_members import MEMBERS, request, stopped_member
+
+WRITES = [request(4, b"precious", b"kept")]
+
+
+def counting(member, calls):
+    async def run(doing, script, *words, **options):
+        calls[member.place.name, script] += 1
+        return await LocalMachine().run(doing, script, *words, **options)
+
+    return replace(member, run_script=run)
+
+
+@pytest.mark.parametrize("has_stamps", [True, False])
+async def test_only_a_member_with_a_late_write_is_read_again(tmp_path, monkeypatch, has_stamps):
+    monkeypatch.setattr(file_stamps, "QUIET_SECONDS", -1 if has_stamps else 3600)
+    monkeypatch.setattr(pipeline, "salvage", salvage := Mock(wraps=pipeline.salvage))
+    calls = Counter()
+    members = {x: counting(stopped_member(tmp_path, x, 2, WRITES), calls) for x in MEMBERS}
+    run, repair = unattended("--rebuild"), Repair(INTERRUPTED, Remedy())
+    change = RebuildChange(run, repair, Rebuild(members, AsyncMock()), AsyncMock())
+    seen = [await examine(LocalMachine().run, each.place) for each in members.values()]
+    change.work, change.examined = tmp_path / "work", [replace(x, runs=False) for x in seen]
+    stop, *_ = await change.steps()
+    assert (calls["old", EXAMINE] == 0) is has_stamps
+    shutil.rmtree(tmp_path / "new")
+    stopped_member(tmp_path, "new", 2, [*WRITES, request(4, b"late write", b"1")])
+    calls.clear()
+
+    await change.take(stop)
+
+    assert b"late write" in change.rebuild.new.snapshot.read_bytes()
+    assert (calls["old", EXAMINE] + calls["old", READ_BLOCKS] == 0) is has_stamps
+    assert salvage.call_count == (3 if has_stamps else 4)
+    assert not list(change.work.glob("mirror-*"))
+
+
+def metrics(*, has_leader=False, connected=()):
+    return Known(Mock(has_leader=has_leader, connected=connected))
+
+
+@cases(
+    "listening, page, is_proven",
+    {
+        "alone": ("a", metrics(connected=[("b", False)]), True),
+        "it has a leader": ("a", metrics(has_leader=True), False),
+        "a peer is back": ("a", metrics(connected=[("b", True)]), False),
+        "a majority listens": ("ab", metrics(), False),
+        "no metrics": ("a", Unknown("it hangs"), False),
+        "nobody listens": ("", metrics(), False),
+    },
+)
+async def test_only_a_leaderless_minority_saves_the_look_at_all_members(
+    monkeypatch, listening, page, is_proven
+):
+    monkeypatch.setattr(leaderless, "metrics_at", AsyncMock(return_value=page))
+    connection = Mock(endpoints=dict.fromkeys("abc"), distance=0)
+    connection.listening = AsyncMock(return_value=frozenset(listening))
+    assert await leaderless.is_leaderless_minority(connection, 3) is is_proven
