@@ -64,6 +64,7 @@ class StepContext:
     uncorrected: dict[str, MemberCorrection] = field(default_factory=dict)  # of these, by name
     problems: list[str] = field(default_factory=list)  # that do not stop the present step
     change_volumes: Callable[[ChangeVolumes], Awaitable[None]] | None = None  # set by `repair`
+    compacted: set[str] = field(default_factory=set)  # members that have finished a compaction
     is_proven: bool = False  # this run has checked the restored members
     _last_observation: tuple[float, EtcdObservation] | None = None
 

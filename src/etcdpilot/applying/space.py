@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.applying.health import prove
 from etcdpilot.applying.members import hand_over_first
 from etcdpilot.applying.waits import answers, time_for_data
-from etcdpilot.etcd.errors import Compacted, Unavailable, UnknownOutcome
+from etcdpilot.etcd.errors import Compacted, EtcdError, Unavailable, UnknownOutcome
 from etcdpilot.etcd.failures import is_answer_lost
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
@@ -41,6 +41,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.state.observation import EtcdObservation
 
 COMPACTING_SECONDS = 300.0
+CONFIRMING_SECONDS = 5.0
 LEAST_SECONDS = 60.0  # for a defragmentation
 PATIENCE = 120.0
 SAME_FOR = 3  # equal results in a row, a quarter of a second apart, after which compaction counts as finished
@@ -49,6 +50,7 @@ SAME_FOR = 3  # equal results in a row, a quarter of a second apart, after which
 async def compact(step: CompactHistory, context: StepContext) -> None:
     """It is not an error if the revision is already compacted, or if the answer is lost: the next
     step waits until the compaction is finished."""
+    context.compacted.clear()
     seconds = COMPACTING_SECONDS + await time_for_data(context)
     try:
         await context.connection.client().kv.compact(step.revision, physical=True, timeout=seconds)
@@ -57,6 +59,25 @@ async def compact(step: CompactHistory, context: StepContext) -> None:
     except UnknownOutcome as error:
         if not is_answer_lost(error):
             raise
+        return
+    steps = (each.step for each in context.planned)
+    names = [each.member for each in steps if isinstance(each, DefragmentMember)]
+    await asyncio.gather(*(confirm_compaction(name, step.revision, context) for name in names))
+
+
+async def confirm_compaction(name: str, revision: int, context: StepContext) -> None:
+    """Note that this member has finished the compaction, if it says so soon.
+
+    Each member compacts by itself, in the background. It refuses a repetition with `physical` only
+    when that work is done.
+    """
+    member = context.connection.client().at(context.connection.endpoints[name])
+    try:
+        await member.kv.compact(revision, physical=True, timeout=CONFIRMING_SECONDS)
+    except Compacted:
+        context.compacted.add(name)
+    except EtcdError:
+        pass  # `settled` watches its size instead
 
 
 async def defragment(step: DefragmentMember, context: StepContext) -> None:
@@ -104,6 +125,8 @@ def require_member(name: str, status: MemberStatus, context: StepContext) -> Non
 
 async def settled(name: str, context: StepContext) -> MemberStatus:
     """Its status when the compaction is finished, which continues after the answer."""
+    if name in context.compacted:
+        return await status_of(name, context)
     began, observed = context.clock.monotonic(), [await status_of(name, context)]
     while len({each.db_size_in_use for each in observed}) > 1 or len(observed) < SAME_FOR:
         if context.clock.monotonic() - began > PATIENCE:
@@ -122,7 +145,9 @@ async def caught_up(name: str, context: StepContext) -> None:
     """Wait until it has received the writes that it missed."""
 
     async def behind() -> str:
-        statuses = (await ask(context.connection)).answers
+        observed = await ask(context.connection)
+        context.note_observation(observed)  # the next step need not ask again
+        statuses = observed.answers
         applied = {other: status.raft_applied_index for other, status in statuses.items()}
         if name in applied and max(applied.values()) - applied[name] <= LAGGING:
             return ""
