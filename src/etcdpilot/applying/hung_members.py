@@ -11,6 +11,7 @@ from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command
 from etcdpilot.model.errors import ClusterFailed, HostFailed
 from etcdpilot.model.state.member_state import Port
+from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.observing.members.suspension import stands_still
 from etcdpilot.observing.probes.ports import ask_peer
 from etcdpilot.platforms.registry import platform_of
@@ -26,11 +27,10 @@ grep -hs ctxt_switches "/proc/$1"/task/*/status || :
 WATCH_SECONDS = 2  # before a suspended member is killed
 
 
-async def restart_if_suspended(name: str, context: StepContext) -> None:
+async def restart_if_suspended(name: str, host: HostObservation, context: StepContext) -> None:
     """A former leader that is resumed finds its leases expired, and has their keys deleted,
     although the clients have renewed them at the new leader."""
     driver = context.driver(name)
-    host = await driver.inspect()
     if not (host.process and host.process.is_suspended):
         return
     if await has_only_copy(name, context):

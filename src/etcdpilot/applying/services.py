@@ -15,7 +15,7 @@ from etcdpilot.etcd.endpoints import Endpoint
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.model.errors import PLAN_AGAIN, ClusterFailed, StalePlanError
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.state.observation import EtcdObservation
+from etcdpilot.model.state.observation import EtcdObservation, HostObservation
 from etcdpilot.model.steps.adoption_steps import MoveIntoService
 from etcdpilot.model.steps.member_steps import StartLearner
 from etcdpilot.model.steps.steps import (
@@ -61,8 +61,8 @@ async def start_and_wait(
 ) -> None:
     """A start does nothing to a member that still runs. If such a member then ends, because an
     interrupted command had already sent it the signal, it is started again."""
-    earlier = await still_running(names, context) if context.recorded.formed else ()
-    await gather_all(*(restart_if_suspended(name, context) for name in earlier))
+    earlier = await still_running(names, context) if context.recorded.formed else {}
+    await gather_all(*(restart_if_suspended(name, host, context) for name, host in earlier.items()))
     starting = names
     while True:
         await start_all(starting, context)
@@ -71,7 +71,7 @@ async def start_and_wait(
             await answers_beside_others(names, context, copies=copies)
             return
         except ClusterFailed:
-            left = await still_running(earlier, context)
+            left = await still_running(tuple(earlier), context)
             starting, earlier = tuple(name for name in earlier if name not in left), left
             if not starting:
                 raise
@@ -106,22 +106,24 @@ async def answers_beside_others(
                 await require_others_running(names, context)
 
 
-async def still_running(names: tuple[str, ...], context: StepContext) -> tuple[str, ...]:
-    found = await gather_all(*(context.driver(name).inspect() for name in names))
-    return tuple(
-        name for name, host in zip(names, found, strict=True) if not host.service.has_ended
-    )
+async def still_running(names: tuple[str, ...], context: StepContext) -> dict[str, HostObservation]:
+    hosts = await gather_all(*(context.driver(name).inspect() for name in names))
+    return {
+        name: host for name, host in zip(names, hosts, strict=True) if not host.service.has_ended
+    }
 
 
 async def start_all(names: tuple[str, ...], context: StepContext) -> None:
     """Start them at once. In a new cluster, let one listen first, unless that takes long."""
     for name in names:
         note_suspension(context.wanted.machine(name), is_suspended=False)
-    first, *others = in_order_of_asking(names, context)
-    await context.driver(first).start()
-    if others and not context.recorded.formed and context.wanted.abilities.starts_promptly:
-        await listens(first, context)
-    await gather_all(*(context.driver(name).start() for name in others))
+    waiting = in_order_of_asking(names, context)
+    if not context.recorded.formed:
+        first = waiting.pop(0)
+        await context.driver(first).start()
+        if waiting and context.wanted.abilities.starts_promptly:
+            await listens(first, context)
+    await gather_all(*(context.driver(name).start() for name in waiting))
 
 
 # A new member first asks the others whether it is already part of the cluster. If another one
