@@ -8,6 +8,7 @@ import pytest
 
 from etcdpilot.etcd.errors import OutOfSpace
 from etcdpilot.etcd.txn import Put
+from etcdpilot.observing.keys import compaction
 from etcdpilot.observing.keys.contents import scan
 from lab.generators.doctor.real_faults import client_of, settled
 from lab.support.extent import only_long
@@ -90,3 +91,34 @@ async def test_only_the_revisions_since_the_last_compaction_are_counted(small):
     await client.kv.compact(revisions[-4])
     largest = (await scan(client, only_sizes=True)).prefixes[0]
     assert (largest.prefix, largest.records) == (LARGE.encode(), 4)
+
+
+def queue(number):
+    return f"/queue/{number // 2}", None if number % 2 else "x" * 100_000
+
+
+def shrinking(number):
+    return LARGE, "x" * (100_000 if number < 39 else 1)
+
+
+def growing(number):
+    return LARGE, "x" * (20_000 if number < 39 else 500_000)
+
+
+def emptied(number):
+    return f"/app/{number % 20}", "x" * (100_000 if number < 20 else 1)
+
+
+async def test_what_a_compaction_leaves_is_known_before(small, monkeypatch):
+    """In none of these histories do the present values tell the size of the earlier ones."""
+    client, _ = small
+    monkeypatch.setattr(compaction, "STEP", 7)
+    for history in (queue, shrinking, growing, emptied):
+        for key, value in map(history, range(40)):
+            await (client.kv.put(key, value) if value else client.kv.delete(key))
+        revision = (await client.maintenance.status()).revision - 20
+        _, at_once = await compaction.estimate_compaction(client, revision, QUOTA)
+        _, in_steps = await compaction.estimate_compaction(client, revision, 2**30)
+        await client.kv.compact(revision, physical=True)
+        await client.maintenance.defragment()
+        assert at_once == in_steps == pytest.approx(await file_size(client), rel=0.13), history

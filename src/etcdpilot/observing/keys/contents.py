@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from dataclasses import replace
 from itertools import islice
@@ -22,6 +22,7 @@ from etcdpilot.observing.keys.key_history import oldest_revision
 from etcdpilot.observing.members.member_status import cause_of
 
 if TYPE_CHECKING:
+    from etcdpilot.etcd import etcd_pb2 as pb
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.libs.key_value import KeyValue
 
@@ -43,29 +44,17 @@ async def look_at_contents(client: CoreClient, *, only_sizes: bool) -> Known[Con
         return Unknown(cause_of(error))
 
 
-async def estimate_compaction(client: CoreClient, revision: int) -> tuple[Contents, int]:
-    """Return the present keys, and the bytes that a compaction at this revision leaves at least.
+async def scan(
+    client: CoreClient,
+    *,
+    only_sizes: bool,
+    since: int = 0,
+    visit: Callable[[KeyValue, int], None] | None = None,
+) -> Contents:
+    """Read all keys, and count their history from `since`, or else from the last compaction.
 
-    It keeps the keys of that revision, also those that were deleted since, and all later changes.
+    `visit` gets each key, and the bytes that it takes.
     """
-    contents = await scan(client, only_sizes=True, since=revision)
-    now, then = [
-        await client.kv.range(
-            END_OF_KEYS, range_end=END_OF_KEYS, revision=each, count_only=True, timeout=SECONDS
-        )
-        for each in (0, revision)
-    ]
-    earlier = 0
-    if then.count > now.count:
-        async for page in client.kv.pages(
-            END_OF_KEYS, range_end=END_OF_KEYS, revision=revision, timeout=SECONDS
-        ):
-            earlier += sum(map(stored_bytes, page))
-    return contents, max(earlier, sum(each.record_bytes for each in contents.prefixes))
-
-
-async def scan(client: CoreClient, *, only_sizes: bool, since: int = 0) -> Contents:
-    """Read all keys, and count their history from `since`, or else from the last compaction."""
     # The leases come first: one that is granted during the scan would seem to have no key.
     leases = None if only_sizes else await lease_ids(client)
     granted = len(leases or ())
@@ -74,6 +63,8 @@ async def scan(client: CoreClient, *, only_sizes: bool, since: int = 0) -> Conte
         for kv, records in zip(page, await kept_records(client, page, oldest), strict=True):
             stored = stored_bytes(kv)
             tree.add(kv.key, stored, records, records * stored)
+            if visit:
+                visit(kv, stored)
             if leases:
                 leases.discard(kv.lease)
             if not only_sizes:
@@ -103,7 +94,7 @@ async def all_pages(client: CoreClient) -> AsyncIterator[tuple[KeyValue, ...]]:
             return
 
 
-def stored_bytes(kv: KeyValue) -> int:
+def stored_bytes(kv: KeyValue | pb.KeyValue) -> int:
     """About how much of the database one revision of this key takes."""
     record = len(kv.key) + len(kv.value) + RECORD_OVERHEAD
     together = max(2, int(FILLED * PAGE / record))

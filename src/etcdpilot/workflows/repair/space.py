@@ -90,7 +90,7 @@ async def measured(
     evidence: ClusterEvidence, status: MemberStatus, quota: int, client: CoreClient, run: RepairRun
 ) -> ClusterEvidence:
     """Estimate both sizes. Once this run has made a compaction, its real result counts instead."""
-    from etcdpilot.observing.keys.contents import estimate_compaction
+    from etcdpilot.observing.keys.compaction import estimate_compaction
     from etcdpilot.observing.keys.key_history import oldest_revision
 
     made = [repair.command for *_, repair in run.attempts.made]
@@ -100,7 +100,7 @@ async def measured(
     if is_nearly_full(status.most_in_use, quota):  # otherwise a defragmentation is enough
         oldest = await oldest_revision(client)
         kept_from = max(oldest, status.revision - Compaction.OLD_HISTORY.value)
-        contents, with_history = await estimate_compaction(client, kept_from)
+        contents, with_history = await estimate_compaction(client, kept_from, status.most_in_use)
         evidence = replace(evidence, contents=Known(contents))
         done = {each for each in tried if oldest >= run.full_at - each.value}
         after = sizes_after(status.most_in_use, contents, with_history, done, kept_from)
