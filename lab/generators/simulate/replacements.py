@@ -26,7 +26,7 @@ import etcdpilot
 from etcdpilot.applying import outside_signer
 from etcdpilot.console.repair.heartbeat import Heartbeat
 from etcdpilot.etcd import connections, dialer, fast_stream, v2_api
-from etcdpilot.hosts import consumer_host, install, ssh, wal_extent
+from etcdpilot.hosts import consumer_host, install, lost_host_watch, ssh, wal_extent
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.kube import api_factory, port_forward
 from etcdpilot.libs.salvage import pipeline
@@ -131,6 +131,8 @@ def of_etcdpilot(stage):
         api_factory.open_api: lambda *_: stage.kube,
         port_forward.forward_into: lambda *_: None,  # the network knows the names of pods
         consumer_host.open_consumer: stage.open_consumer,
+        lost_host_watch.host_answers: lambda *given: stage.network.host_answers(*given),
+        lost_host_watch.direct_sshd: lambda x: asyncio.sleep(0, (x.host, x.ssh.port)),
         handshake.shake_hands: lambda *given, **more: stage.network.shake_hands(*given, **more),
         handshake.served_chain: lambda *given: stage.network.served_chain(*given),
         listeners.certificate_end: lambda *given: stage.network.certificate_end(*given),

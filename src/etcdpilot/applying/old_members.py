@@ -47,6 +47,7 @@ async def look_again(restore: Restore, context: StepContext) -> Hosts:
         except (HostFailed, TimeoutError):
             return None
 
+    await context.hosts.probe_lost()
     names = [each.name for each in (*context.wanted.members, *context.wanted.former)]
     hosts = await gather_all(*map(at, names))
     return {name: host for name, host in zip(names, hosts, strict=True) if host is not None}

@@ -43,7 +43,9 @@ from etcdpilot.model.errors import PLAN_AGAIN, ClusterFailed, HostFailed, Refuse
 from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.etcd.comparison import is_quick_to_hash
 from etcdpilot.model.etcd.deadlines import seconds_for
+from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.health import Health
+from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.restore_record import ReplacedCluster, Restore, can_bump, restore_flags
 from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.restore_steps import (
@@ -56,6 +58,7 @@ from etcdpilot.model.steps.restore_steps import (
     SwitchToRestoredCluster,
 )
 from etcdpilot.model.steps.steps import StartMembers
+from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.members.member_status import DECIDING_SECONDS, ask
 from etcdpilot.observing.recorded_state import former_ids
 from etcdpilot.state.restores import (
@@ -142,6 +145,7 @@ async def switch_to_restored_cluster(step: SwitchToRestoredCluster, context: Ste
     if step.stopping and context.wanted.serves_v2 and context.recorded.formed:
         await keep_v2_keys(record(context), context)
     restore = record(context)
+    await context.hosts.probe_lost()
     await require_no_quorum(restore, context)
     left_out = set(restore.lost) - set(step.stopping)
     if listening := left_out & await context.connection.listening():
@@ -150,9 +154,10 @@ async def switch_to_restored_cluster(step: SwitchToRestoredCluster, context: Ste
         refuse_strays(listening, restore, context)
     await require_rescued(step.stopping, restore, context)
     notes_terms = restore.source.old_logs is None and context.wanted.abilities.has_shell
-    statuses = (await ask(context.connection)).answers if step.stopping else {}
+    observed = await ask(context.connection)
+    statuses = observed.answers if step.stopping else {}
     said = await last_answers(statuses, restore.source, context)
-    await stop_leader_last(step.stopping, context)
+    await stop_old_members(step.stopping, observed, restore, context)
     await require_gone(step.stopping, restore, context)
     hosts = await look_again(restore, context)
     old = with_old_data(hosts, restore, context)
@@ -177,6 +182,23 @@ async def switch_to_restored_cluster(step: SwitchToRestoredCluster, context: Ste
     note_revision(context.state, restore)
     context.switch_to_restored_cluster(restore)
     context.connection.former_ids = former_ids(context.state)
+
+
+async def stop_old_members(
+    names: tuple[str, ...], observed: EtcdObservation, restore: Restore, context: StepContext
+) -> None:
+    """Stop them gracefully, unless the cluster is known to have no quorum.
+
+    A recovery has proven that. Otherwise each member must say that it has no leader.
+    """
+    statuses = map(observed.status, names)
+    is_leaderless = all(isinstance(x, Unknown) and x.kind is NoAnswer.NO_LEADER for x in statuses)
+    logs = restore.source.old_logs
+    is_proven = logs is not None and logs.ends_with_quorum_of(context.recorded.cluster_id)
+    if (is_leaderless or is_proven) and not observed.answers:
+        await gather_all(*(context.driver(name).stop_at_once() for name in names))
+    else:
+        await stop_leader_last(names, context)
 
 
 async def require_rescued(names: Iterable[str], restore: Restore, context: StepContext) -> None:

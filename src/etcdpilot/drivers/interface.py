@@ -111,6 +111,14 @@ class Driver(ABC):
     async def stop(self, *, stay_down: bool = False) -> None:
         """Waits until its process has ended. `stay_down`: it does not start at the next boot."""
 
+    async def stop_at_once(self) -> None:
+        """Stop a member without a leader, with SIGKILL where the platform can.
+
+        It commits nothing, and all that it has acknowledged is in its WAL. A graceful shutdown
+        waits for its clients and peers: a second at least, and minutes if their hosts are off.
+        """
+        await self.stop()
+
     @abstractmethod
     async def way_to_stop(self) -> Command | None:
         """Return what a person types for `stop`, or None if nothing runs or would start it."""

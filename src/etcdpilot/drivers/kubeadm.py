@@ -84,6 +84,10 @@ class KubeadmDriver(SystemdDriver):
         """It always stays down."""
         await self._change("stopping the pod of etcd", static_pods.STOP_ETCD)
 
+    async def stop_at_once(self) -> None:
+        """Leave it to the kubelet, which would restart a process that was killed."""
+        await self.stop()
+
     async def _change(self, doing: str, script: str) -> None:
         host = await self.hosts.ssh(self.name)
         await host.shell.run(doing, script, patience=static_pods.STOP_SECONDS)

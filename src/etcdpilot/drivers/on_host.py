@@ -105,6 +105,9 @@ class HostDriver(Driver):
         host = await self.host()
         await (host.disable if stay_down else host.stop)(self.member.service.unit)
 
+    async def stop_at_once(self) -> None:
+        await (await self.host()).stop_at_once(self.member.service.unit)
+
     async def remove(self, files: tuple[str, ...]) -> None:
         member, paths = self.member, self.member.paths
         installed = Installation(

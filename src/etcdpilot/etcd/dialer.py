@@ -57,6 +57,8 @@ SUSPENDED: dict[tuple[str, int], float] = {}
 SUSPENDED_SECONDS = 5.0  # for which that counts
 # The ports that this observation has waited for in vain, and whether they accept connections.
 MUTE: ContextVar[Mapping[tuple[str, int], bool]] = ContextVar("mute")
+# The silent ports of each host that `hosts/lost_host_watch.py` probes in the background.
+WATCHED: list[set[tuple[str, int]]] = []
 
 
 def is_suspended(host: str, port: int) -> bool:
@@ -66,6 +68,8 @@ def is_suspended(host: str, port: int) -> bool:
 
 
 def is_mute(host: str, port: int) -> bool:
+    if any((host, port) in ports for ports in WATCHED):
+        return True
     return is_suspended(host, port) or (host, port) in MUTE.get({})
 
 

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
+from functools import partial
 from typing import TYPE_CHECKING
 
+from etcdpilot.etcd import dialer
 from etcdpilot.etcd.probe_deadlines import IF_SLOW
 from etcdpilot.hosts.member_routes import MemberRoutes
 from etcdpilot.model.errors import HostFailed
@@ -13,6 +15,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec, HostKind, MemberSpec
 
 if TYPE_CHECKING:
     from etcdpilot.hosts.interface import Host
+    from etcdpilot.hosts.lost_host_watch import LostHostWatch
     from etcdpilot.hosts.ssh import SshHost
     from etcdpilot.kube.client import KubeApi
     from etcdpilot.model.spec.pods import PodsSpec
@@ -29,6 +32,7 @@ class ClusterHosts:
         self.failed_logins: dict[tuple[str, int], str] = {}  # why, by host and port
         self.given_up: dict[tuple[str, int], str] = {}  # those that are not waited for again
         self.login_seconds: float | None = None  # for a first answer, if less than SSH allows
+        self._watches: dict[tuple[str, int], LostHostWatch] = {}
         self.routes = MemberRoutes(self)
         # Confirms the lock, on platforms whose members cannot do that themselves.
         self.before_change: Callable[[], Awaitable[None]] | None = None
@@ -43,17 +47,26 @@ class ClusterHosts:
         if address in self.given_up:
             raise HostFailed(member.name, self.given_up[address])
         self.failed_logins.pop(address, None)
+        watch = self._watches.get(address)
+        if watch is not None and watch.is_sshd_silent:
+            what = f"{member.name} ({member.host}) cannot be reached."
+            why = f"It answers neither at the port of SSH nor at those of etcd. {IF_SLOW}"
+            self.failed_logins[address] = f"{what} {why}"
+            raise HostFailed(member.name, what, why=why)
         login = asyncio.ensure_future(self._connect(member))
         try:
             await asyncio.wait([login], timeout=self.login_seconds)
             if not login.done():
                 self._require_answer(member)
-            return await login
+            host = await login
         except HostFailed as error:
             self.failed_logins[address] = f"{error.what} {error.why}"
             raise
         finally:
             login.cancel()
+        if address in self._watches:
+            self._watches[address].end()
+        return host
 
     def _require_answer(self, member: MemberSpec) -> None:
         from etcdpilot.hosts.login import has_answered
@@ -72,6 +85,27 @@ class ClusterHosts:
         """Forget that the connection has failed: the host may be back."""
         if name in self.not_reached:
             del self._hosts[name]
+
+    async def watch_lost(self, names: Collection[str]) -> None:
+        """Stop waiting for the hosts of these members, for as long as they give no sign of life."""
+        if not (names and self.wanted.abilities.uses_ssh) or dialer.DETOURS:
+            return
+        from etcdpilot.hosts.lost_host_watch import LostHostWatch
+
+        members = (*self.wanted.members, *self.wanted.former)
+        staying = {each.host for each in members if each.name not in names}
+        reached = {x for x, login in self._hosts.items() if login.done()} - self.not_reached
+        new = []
+        for member in members:
+            address = (member.host, member.ssh.port)
+            if not (member.host in staying or member.name in reached or address in self._watches):
+                self._watches[address] = LostHostWatch(member, partial(self.try_again, member.name))
+                new.append(self._watches[address])
+        await asyncio.gather(*(each.begin() for each in new))
+
+    async def probe_lost(self) -> None:
+        """Give the hosts that are watched a chance to answer now."""
+        await asyncio.gather(*(each.probe_now() for each in self._watches.values()))
 
     async def ssh(self, name: str) -> SshHost:
         """For platforms with the ability `uses_ssh`."""
@@ -95,6 +129,8 @@ class ClusterHosts:
         return self._hosts.get(name)
 
     async def close(self) -> None:
+        while self._watches:
+            await self._watches.popitem()[1].close()
         await self.routes.close()
         for task in self._hosts.values():
             if task.done() and not task.cancelled() and task.exception() is None:

@@ -117,6 +117,9 @@ class Host(Protocol):
     async def stop(self, unit: str) -> None:
         """Waits until its process has ended."""
 
+    async def stop_at_once(self, unit: str) -> None:
+        """Like `stop`, but kills etcd."""
+
     async def disable(self, unit: str) -> None: ...
 
     async def free(self, installed: Installation) -> None:

@@ -34,7 +34,7 @@ is_etcd() {
 
 # kill_suspended UNIT: to stop a process, systemd resumes it. A former leader then revokes leases.
 # The unit's journal gets a line, so that nobody takes this for a crash.
-OWN_KILL = "etcd is suspended, so etcdpilot kills it"
+OWN_KILL = "so etcdpilot kills it"
 KILL_SUSPENDED = rf"""
 kill_suspended() {{
     pids=$(grep -ls '^State:.T' /proc/[0-9]*/status | cut -d / -f 3)
@@ -43,7 +43,7 @@ kill_suspended() {{
     for pid in $(printf '%s\n' $pids | sort -u); do
         group=$(systemctl show --value -p ControlGroup -- "$1")
         cut -d : -f 3- "/proc/$pid/cgroup" | grep -qxF -- "$group" || continue
-        printf '%s\n' 'MESSAGE={OWN_KILL}' "OBJECT_SYSTEMD_UNIT=${{group##*/}}" | logger --journald
+        printf '%s\n' 'MESSAGE=etcd is suspended, {OWN_KILL}' "OBJECT_SYSTEMD_UNIT=${{group##*/}}" | logger --journald
         kill -s KILL "$pid"
     done 2>/dev/null
     [ -z "$frozen" ] || systemctl thaw -- "$1" 2>/dev/null || :

@@ -141,6 +141,10 @@ class LocalHost:
             remedy=f"Read its log: {self.log}",
         )
 
+    async def stop_at_once(self, unit: str) -> None:
+        if not await self._signal(signal.SIGKILL, STOP_SECONDS):
+            await self.stop(unit)
+
     async def disable(self, unit: str) -> None:
         await self.stop(unit)
 

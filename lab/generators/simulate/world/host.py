@@ -272,6 +272,9 @@ class MemoryHost:
         async with self.changing("stopping etcd", stops=True) as machine:
             self.world.stop(machine.service(unit))
 
+    async def stop_at_once(self, unit):
+        await self.stop(unit)
+
     async def disable(self, unit):
         async with self.changing("disabling etcd", stops=True) as machine:
             self.world.stop(machine.service(unit))

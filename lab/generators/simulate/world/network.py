@@ -86,6 +86,10 @@ class Network:
             return Unknown(outcome.value)
         return Known(tls.parsed(listener.party.certificate)[0].not_valid_after_utc)
 
+    async def host_answers(self, host, port):
+        machine = self.world.machines.get(host)
+        return bool(self.listener(host, port) or (machine and machine.is_reachable))
+
     async def open_connection(self, host, port, *, ssl=None, **_):
         """Certificates are not checked here."""
         listener, machine = self.listener(host, port), self.world.machines.get(host)

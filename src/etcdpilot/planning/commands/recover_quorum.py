@@ -5,12 +5,14 @@ from dataclasses import dataclass, replace
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.facts import LOST_DATA
+from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.next_step import ON_NEW_MEMBERS, USE_REPAIR
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.reports.survivors import RECOVER_DATA
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.member_state import Standing, majority
 from etcdpilot.model.state.returned import BEFORE
+from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.planning.checks.data import lost_data
 from etcdpilot.planning.checks.scattered import moved_members
 from etcdpilot.planning.checks.stops import deleted_volumes
@@ -52,6 +54,20 @@ def survivors_among(
         tuple(name for name in names if hosts[name].runs),
         tuple(name for name in names if not hosts[name].runs),
     )
+
+
+def has_single_copy(inputs: PlanningInput) -> bool:
+    """Tell whether only one member has files or a process, so that nothing can be compared."""
+    observed = inputs.observed
+    if not inputs.wanted.abilities.has_shell or inputs.entries.keys() - dict(observed.hosts).keys():
+        return False
+    holders = {
+        name for name, host in observed.reachable.items() if host.data.has_files or host.runs
+    }
+    for name, status in observed.etcd.statuses:
+        if not (isinstance(status, Unknown) and status.kind is NoAnswer.SILENT):
+            holders.add(name)
+    return len(holders) == 1
 
 
 def raft_group(inputs: PlanningInput, name: str) -> tuple[str, ...]:

@@ -36,6 +36,7 @@ from etcdpilot.observing.restore_source import Terms, judged_source
 from etcdpilot.planning.checks.copies import Stakes
 from etcdpilot.planning.checks.scattered import separate_cluster_refusals
 from etcdpilot.planning.commands.recover_quorum import (
+    has_single_copy,
     majority_refusal,
     raft_group,
     with_data,
@@ -455,6 +456,8 @@ async def sides_among(
     """Compare the members. Whoever names one may have seen a difference in a large database."""
     returned = with_former_id(inputs)
     if not (named or inputs.entries or returned):
+        return []
+    if not (named or returned) and has_single_copy(inputs):
         return []
     members = context.wanted.names | inputs.observed.membership.voters
     reachable = frozenset(members & inputs.observed.reachable.keys()).union(returned)

@@ -92,6 +92,7 @@ async def open_and_lock(
     """Connect to the cluster and lock its hosts, until `held` is closed."""
     cluster = cluster_context.open_cluster(file.wanted, state, file.warnings)
     context = await held.enter_async_context(cluster)
+    await context.hosts.watch_lost(change.lost)
     async with outdated_first(file.wanted_before, file.users_file, state, change.waived, context):
         lock = hosts_locked(context, state, without=change.lost)
         return await held.enter_async_context(lock)
@@ -148,6 +149,7 @@ async def preview(path: Path, root: Path, change: Change, dialog: Dialog | None 
     state = StateFolder(root)
     file = await read_and_edit(path, state, change)
     async with cluster_context.open_cluster(file.wanted, state, file.warnings) as context:
+        await context.hosts.watch_lost(change.lost)
         context.waived = change.waived
         planning = plan_if_allowed(context, change)
         plan = await if_current(context, planning, file.users_file)

@@ -26,6 +26,7 @@ async def require_lost(context: ClusterContext, lost: Collection[str]) -> tuple[
         lost = set(lost) - set(restore.lost)  # the new cluster is in use without them already
     sightings = await sightings_of(context, lost)
     if sightings.alive:  # their hosts may have come back since the last login
+        await context.hosts.probe_lost()
         for name in sightings.alive:
             context.hosts.try_again(name)
         sightings = await sightings_of(context, lost)

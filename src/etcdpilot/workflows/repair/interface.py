@@ -159,6 +159,11 @@ class RepairRun:
         return self.report.cluster_file, self.has_tried_other_hosts
 
     @property
+    def lost(self) -> list[str]:
+        """Name the members whose hosts an option declares lost."""
+        return [str(each[1]) for each in self.options if each[0] == "--lost"]
+
+    @property
     def named(self) -> tuple[str, ...]:
         return tuple(str(each[1]) for each in self.options if each[0] == "--member")
 

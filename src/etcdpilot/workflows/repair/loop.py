@@ -216,6 +216,7 @@ class RepairLoop:
         try:
             async with cluster.open() as context:
                 run.user.log_in(context.connection)
+                await context.hosts.watch_lost(run.lost)
                 diagnosis = await diagnose_cluster(
                     context, effort=effort, reads_volumes=bool(effort)
                 )

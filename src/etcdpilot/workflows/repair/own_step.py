@@ -79,6 +79,7 @@ async def own_platform(
             context.waived |= {REVERT}  # the first diagnosis has checked the user's file
             if run is not None:
                 run.user.log_in(context.connection)
+                await context.hosts.watch_lost(run.lost)
             diagnosis = await diagnose_cluster(context, effort=effort, reads_volumes=bool(effort))
             inputs = await input_for_plans(context, diagnosis)
         if run is not None:
