@@ -72,10 +72,21 @@ def advised_cluster(evidence: ClusterEvidence) -> AdvisedCluster:
         unwritten=frozenset(unstarted | {each.name for each in failed if each.has_no_write}),
         only_copies=dict.fromkeys(apart, LEAVE_RUNNING),
         fragile=dict.fromkeys(fragile(evidence), SAVE_DELETED),
+        unread=unread_members(evidence),
         releases={name: x for x, names in versions_of(evidence).items() for name in names},
         options=with_files(evidence),
     )
     return with_pod_volumes(cluster, evidence)
+
+
+def unread_members(evidence: ClusterEvidence) -> frozenset[str]:
+    """Return the members whose hosts `--host` did not name, or could not read."""
+    if evidence.managed or not any(each.host for each in evidence.installed):
+        return frozenset()
+    if len(evidence.installed) >= len(evidence.members):
+        return frozenset()  # a member may have another name in its files
+    read = {each.name for each in evidence.installed}
+    return frozenset(each.name for each in evidence.members if each.name not in read)
 
 
 def fragile(evidence: ClusterEvidence) -> Iterator[str]:

@@ -146,6 +146,17 @@ def test_no_restart_is_advised_that_is_known_to_fail(tmp_path):
     assert "CLU-081" in advice and "Restart all" not in advice
 
 
+@pytest.mark.parametrize(("named", "is_warned"), [(3, False), (2, True)])
+def test_an_upgrade_waits_until_all_hosts_were_read(tmp_path, named, is_warned):
+    evidence = with_second(tmp_path, start=NextStart())
+    read = tuple(replace(each, host=each.name) for each in evidence.installed[:named])
+    evidence = replace(evidence, installed=read)
+    bugs = Finding.warning("VER-001", "cluster", "", "", instruct("Upgrade.", Act.UPGRADE))
+
+    advice = str(with_judged_steps([bugs], evidence)[0].remedy)
+    assert ("doctor --host HOST…" in advice.partition("Upgrade.")[0]) == is_warned
+
+
 @pytest.mark.parametrize(
     "line",
     [

@@ -47,6 +47,11 @@ Line = tuple[Part, ...]
 # These check themselves, but the steps by hand around them depend on what they do.
 OWN_ACTS = {"member remove": Act.REMOVE, "member replace": Act.REMOVE, "backup save": Act.COPY}
 LOOK_AGAIN = "Then check again: " + Command("doctor")
+READ_ALL_HOSTS = Remedy(
+    "A member whose host was not read may fail to start again. Name all hosts, and go on only if "
+    "no restart would fail:",
+    Command("doctor --host HOST…", selects=False),
+)
 COMPARE = Remedy(
     "Keep its data. This compares the members, and asks which to keep:", Command("repair")
 )
@@ -66,6 +71,7 @@ class AdvisedCluster:
     fragile: Mapping[str, Advice] = field(default_factory=dict)
     # It works, but would not start again:
     unstartable: Mapping[str, Advice] = field(default_factory=dict)
+    unread: frozenset[str] = frozenset()  # its host was not read, although those of others were
     releases: Mapping[str, Version] = field(default_factory=dict)
     options: Mapping[str, Mapping[str, str]] = field(default_factory=dict)
 
@@ -202,6 +208,8 @@ class Rehearsal:
     def restart(self, name: str) -> Iterator[Advice]:
         if first := self.cluster.unstartable.get(name):
             raise UnsafeAdvice(f"That needs a restart of {name}, which would fail. " + first)
+        if name in self.cluster.unread and self.works(name):
+            yield READ_ALL_HOSTS
         yield from self.stop(name, Act.RESTART)
         self.start(name)
 
