@@ -119,6 +119,7 @@ def of_etcdpilot(stage):
     return {
         stored_data.stored_data: read_stored,
         data_files.head_at: raft_files.head_at,
+        data_copies.copy_of_data: raft_files.noted_copy_of_data,
         data_copies.report_of_copy: raft_files.report_of_copy,
         data_copies.entries_of_copy: raft_files.entries_of_copy,
         data_files.data_at: raft_files.data_at,

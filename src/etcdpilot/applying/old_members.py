@@ -42,12 +42,12 @@ async def look_again(restore: Restore, context: StepContext) -> Hosts:
         if name not in restore.lost:
             return await context.driver(name).inspect()
         try:
+            await context.hosts.probe_lost(name)
             await asyncio.wait_for(context.hosts.reach(name), LOGIN_SECONDS)
             return await context.driver(name).inspect()
         except (HostFailed, TimeoutError):
             return None
 
-    await context.hosts.probe_lost()
     names = [each.name for each in (*context.wanted.members, *context.wanted.former)]
     hosts = await gather_all(*map(at, names))
     return {name: host for name, host in zip(names, hosts, strict=True) if host is not None}

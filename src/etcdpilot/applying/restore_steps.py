@@ -246,7 +246,7 @@ async def start_restored(step: StartMembers, context: StepContext) -> None:
         note_restore(context.state, restore.with_logs(None))
     try:
         try:
-            await start(step, context)
+            await start(step, context, hosts)
         except ClusterFailed as failed:
             await return_to_own_units(step.members, failed, context)
     except (ClusterFailed, HostFailed):

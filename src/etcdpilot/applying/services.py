@@ -1,6 +1,6 @@
 """Starts, stops and restarts members, and waits until they are ready."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import replace
 
@@ -32,23 +32,25 @@ from etcdpilot.observing.members.suspension import note_suspension
 from etcdpilot.platforms.registry import platform_of
 from etcdpilot.rendering.schedule import script_path
 
+SeenHosts = Mapping[str, HostObservation] | None
+
 
 async def enable(step: EnableServices, context: StepContext) -> None:
     await gather_all(*(context.driver(name).enable() for name in step.members))
 
 
-async def start(step: StartMembers, context: StepContext) -> None:
-    for name in step.members:
-        if name not in context.reconfigured or name in step.running:
-            continue
-        host = await context.driver(name).inspect()
-        if platform_of(context.wanted).ignores_start(host):
+async def start(step: StartMembers, context: StepContext, seen: SeenHosts = None) -> None:
+    """Start the members. Hosts that this step has `seen` already are not inspected again."""
+    changed = [x for x in step.members if x in context.reconfigured and x not in step.running]
+    hosts = await inspected(step.members if context.recorded.formed else changed, context, seen)
+    for name in changed:
+        if platform_of(context.wanted).ignores_start(hosts[name]):
             raise StalePlanError(
                 f"{name} has started by itself, perhaps with its previous configuration.",
                 remedy=PLAN_AGAIN,
             )
     await record_configured_releases(step.members, context)
-    await start_and_wait(step.members, context, step.silent)
+    await start_and_wait(step.members, context, step.silent, seen=hosts)
     await record_running(step.members, context)
 
 
@@ -58,10 +60,11 @@ async def start_and_wait(
     silent: tuple[str, ...] = (),
     *,
     copies: bool = False,
+    seen: SeenHosts = None,
 ) -> None:
     """A start does nothing to a member that still runs. If such a member then ends, because an
     interrupted command had already sent it the signal, it is started again."""
-    earlier = await still_running(names, context) if context.recorded.formed else {}
+    earlier = await still_running(names, context, seen) if context.recorded.formed else {}
     await gather_all(*(restart_if_suspended(name, host, context) for name, host in earlier.items()))
     starting = names
     while True:
@@ -106,11 +109,23 @@ async def answers_beside_others(
                 await require_others_running(names, context)
 
 
-async def still_running(names: tuple[str, ...], context: StepContext) -> dict[str, HostObservation]:
-    hosts = await gather_all(*(context.driver(name).inspect() for name in names))
-    return {
-        name: host for name, host in zip(names, hosts, strict=True) if not host.service.has_ended
-    }
+async def inspected(
+    names: Sequence[str], context: StepContext, seen: SeenHosts
+) -> dict[str, HostObservation]:
+    async def inspect(name: str) -> HostObservation:
+        if seen and name in seen:
+            return seen[name]
+        return await context.driver(name).inspect()
+
+    hosts = await gather_all(*map(inspect, names))
+    return dict(zip(names, hosts, strict=True))
+
+
+async def still_running(
+    names: tuple[str, ...], context: StepContext, seen: SeenHosts = None
+) -> dict[str, HostObservation]:
+    hosts = await inspected(names, context, seen)
+    return {name: host for name, host in hosts.items() if not host.service.has_ended}
 
 
 async def start_all(names: tuple[str, ...], context: StepContext) -> None:

@@ -103,9 +103,11 @@ class ClusterHosts:
                 new.append(self._watches[address])
         await asyncio.gather(*(each.begin() for each in new))
 
-    async def probe_lost(self) -> None:
-        """Give the hosts that are watched a chance to answer now."""
-        await asyncio.gather(*(each.probe_now() for each in self._watches.values()))
+    async def probe_lost(self, *names: str) -> None:
+        """Give the watched hosts of these members, or all, a chance to answer now."""
+        asked = {self.wanted.machine(name).host for name in names}
+        watches = [x for (host, _), x in self._watches.items() if host in asked or not names]
+        await asyncio.gather(*(each.probe_now() for each in watches))
 
     async def ssh(self, name: str) -> SshHost:
         """For platforms with the ability `uses_ssh`."""

@@ -1,5 +1,7 @@
 """Takes the place of the readers of a member's database and WAL."""
 
+from contextlib import asynccontextmanager
+from contextvars import ContextVar
 from dataclasses import replace
 from weakref import WeakValueDictionary
 
@@ -14,13 +16,15 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog
 from etcdpilot.model.reports.starts import Damage, DataReport, StartFault
 from etcdpilot.model.steps.steps import KEPT_COPY
+from etcdpilot.observing.starts.data_copies import copy_of_data
 from etcdpilot.observing.starts.kept_copies import DataOwner
 from etcdpilot.observing.starts.last_revision import RevisionInFiles
 from lab.generators.simulate.world.salvage import DAMAGED
 
 LISTED = {}  # what the script LIST has just found, by the number that it printed
 INODES = WeakValueDictionary()  # what a search has found, by the inode of its database
-COPIED = {}  # the data that was copied to each folder; under None until it is read
+COPIED = {}  # the data that was copied to each folder
+DESTINATION = ContextVar("destination", default=None)  # of the copy that this task makes
 
 
 def listing(data):
@@ -127,12 +131,18 @@ async def entries_at(run, place, owner_id, indexes):
     return log_of(data, indexes or ())
 
 
+@asynccontextmanager
+async def noted_copy_of_data(driver, folder, **options):
+    DESTINATION.set(folder / "data")
+    async with copy_of_data(driver, folder, **options) as data:
+        yield data
+
+
 def note_copy(data):
-    COPIED[None] = replace(data)
+    COPIED[DESTINATION.get()] = replace(data)
 
 
 def report_of_copy(folder):
-    COPIED[folder] = COPIED.pop(None)
     return report_of(COPIED[folder])
 
 

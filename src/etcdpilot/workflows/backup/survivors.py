@@ -27,6 +27,7 @@ from etcdpilot.backups.save import save_to_store
 from etcdpilot.backups.sealed_copies import keep_snapshot
 from etcdpilot.drivers.interface import Driver
 from etcdpilot.files.atomic_writes import writing
+from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.hosts.wal_extent import log_end
 from etcdpilot.libs.durable_files import rename_durably
@@ -123,6 +124,7 @@ class SurvivorCollector:
     v2_keys: dict[str, int] = field(default_factory=dict)
     given_up: dict[Path, Survivor] = field(default_factory=dict)  # by where each will be saved
     loss: LossReport | None = None  # of the decision that is shown
+    fetches: dict[str, asyncio.Task[Path]] = field(default_factory=dict)
     copies: AsyncExitStack = field(default_factory=AsyncExitStack)
 
     async def gather(self) -> AsyncIterator[str]:
@@ -361,11 +363,27 @@ class SurvivorCollector:
         survivor = Survivor(name, True, progress.term, progress.consistent_index, source, note)
         return self.described(replace(survivor, writes=writes))
 
-    async def from_copy(self, name: str) -> Survivor:
-        driver, folder = self.driver(name), recovery_folder(self.state) / name
+    async def fetched(self, name: str) -> Path:
+        """Return the copy of a member's data. The first call begins to fetch those of all.
+
+        They are salvaged one after the other, which limits the memory.
+        """
+        if not self.fetches:
+            folders = await self.copies.enter_async_context(AsyncExitStack())
+            for member in (*self.running, *self.stopped):
+                self.fetches[member] = asyncio.create_task(self.fetch(member, folders))
+            self.copies.callback(self.fetches.clear)
+            self.copies.push_async_callback(cancel_all, *self.fetches.values())
+        return await self.fetches[name]
+
+    async def fetch(self, name: str, folders: AsyncExitStack) -> Path:
         if damage := await self.damage_in_place(name):
             self.damage[name] = damage
-        data = await self.copies.enter_async_context(copy_of_data(driver, folder))
+        folder = recovery_folder(self.state) / name
+        return await folders.enter_async_context(copy_of_data(self.driver(name), folder))
+
+    async def from_copy(self, name: str) -> Survivor:
+        data = await self.fetched(name)
         log = self.logs[name] = await asyncio.to_thread(log_end, data / "member" / "wal")
         self.incomplete[name] = data
         self.reports[name] = data, await asyncio.to_thread(report_of_copy, data)
