@@ -156,8 +156,8 @@ class Driver(ABC):
         """Make the restored data its own. HostFailed if it has other data."""
 
     @abstractmethod
-    async def copy_data(self, into: Path) -> None:
-        """Copy its WAL and its database to a folder of this machine."""
+    async def copy_data(self, into: Path, *, only_last_wal: bool = False) -> None:
+        """Copy its WAL and its database, or only its last WAL file, to a folder of this machine."""
 
     @abstractmethod
     async def data_size(self) -> int:

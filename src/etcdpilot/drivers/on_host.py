@@ -151,12 +151,13 @@ class HostDriver(Driver):
         if paths.wal:
             await self._for_wal(separate_wal.PLACE, paths.wal)
 
-    async def copy_data(self, into: Path) -> None:
+    async def copy_data(self, into: Path, *, only_last_wal: bool = False) -> None:
         paths = self.member.paths
         if paths.wal:
-            await (await self.hosts.ssh(self.name)).copy_data(paths.data, into, paths.wal)
+            host = await self.hosts.ssh(self.name)
+            await host.copy_data(paths.data, into, paths.wal, only_last_wal=only_last_wal)
         else:
-            await (await self.host()).copy_data(paths.data, into)
+            await (await self.host()).copy_data(paths.data, into, only_last_wal=only_last_wal)
 
     async def v2_data(self) -> Known[str] | Absent | Unknown:
         """Asks the etcdutl of the release that runs, about the data with which it runs."""

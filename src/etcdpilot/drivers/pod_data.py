@@ -31,7 +31,7 @@ from etcdpilot.files.atomic_writes import writing
 from etcdpilot.files.permissions import make_directory
 from etcdpilot.hosts import v2_store
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
-from etcdpilot.hosts.data_download import KEPT
+from etcdpilot.hosts.data_download import KEPT, last_wal
 from etcdpilot.hosts.failed_start_scripts import RunScript
 from etcdpilot.hosts.stand_in import StandIn
 from etcdpilot.kube.interface import CLAIM, POD, KubeObject
@@ -210,7 +210,7 @@ class PodData(InNamespace, Driver):
 
             yield run
 
-    async def copy_data(self, into: Path) -> None:
+    async def copy_data(self, into: Path, *, only_last_wal: bool = False) -> None:
         data = self.member.paths.data
         async with self._tools_pod("copy") as name:
             try:
@@ -219,6 +219,8 @@ class PodData(InNamespace, Driver):
                 if not (kept := list(filter(KEPT.fullmatch, map(os.fsdecode, files)))):
                     whose = self.member.name
                     raise VolumeIsEmpty(whose, f"The volume of {whose} has no data.")
+                if only_last_wal:
+                    kept = last_wal(kept)
                 for file in kept:
                     await self._fetch(name, f"{data}/{file}", into / file, b"gzip" in files)
             except (TimeoutError, zlib.error) as error:

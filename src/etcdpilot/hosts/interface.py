@@ -135,7 +135,7 @@ class Host(Protocol):
     async def fetch(self, path: str, into: Callable[[bytes], None]) -> None:
         """Read a file in pieces. FileNotFoundError if it is missing."""
 
-    async def copy_data(self, path: str, into: Path) -> None:
+    async def copy_data(self, path: str, into: Path, *, only_last_wal: bool = False) -> None:
         """Copy the log and the database from the data directory `path` to a folder of this
         machine."""
 

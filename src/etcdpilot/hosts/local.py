@@ -180,11 +180,11 @@ class LocalHost:
         except OSError as error:
             raise self._failed(f"{path} could not be read", error) from error
 
-    async def copy_data(self, path: str, into: Path) -> None:
+    async def copy_data(self, path: str, into: Path, *, only_last_wal: bool = False) -> None:
         from etcdpilot.hosts.data_download import copy_here
 
         with self._blamed(f"The data of {self.name} could not be copied"), writing(into):
-            await asyncio.to_thread(copy_here, Path(path), into)
+            await asyncio.to_thread(copy_here, Path(path), into, only_last_wal=only_last_wal)
 
     async def prepare_data(self, restoration: Restoration) -> None:
         from etcdpilot.hosts.data_restore import prepare_here

@@ -297,7 +297,9 @@ class SshHost:
         ):
             raise FileNotFoundError(path)
 
-    async def copy_data(self, path: str, into: Path, wal: str = "") -> None:
+    async def copy_data(
+        self, path: str, into: Path, wal: str = "", *, only_last_wal: bool = False
+    ) -> None:
         try:
             with writing(into), closing(data_download.Unpacking(into)) as unpacking:
                 await self.shell.pour(
@@ -306,6 +308,7 @@ class SshHost:
                     unpacking.mark,
                     path,
                     wal,
+                    "yes" if only_last_wal else "",
                     into=unpacking.feed,
                 )
                 unpacking.end()

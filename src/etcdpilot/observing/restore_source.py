@@ -1,7 +1,8 @@
 """Checks the snapshot of a restore before anything is changed."""
 
 import asyncio
-from collections.abc import Mapping
+import os
+from collections.abc import Collection
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -11,11 +12,12 @@ from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.cluster_identity import is_of_cluster
 from etcdpilot.libs.snapshot.hashes import hash_of_keys
-from etcdpilot.libs.snapshot.mvcc import KEYS, live_names, newest_record, records
+from etcdpilot.libs.snapshot.live_records import LiveRecords
+from etcdpilot.libs.snapshot.mvcc import newest_record
 from etcdpilot.libs.snapshot.records import REVISION
 from etcdpilot.libs.snapshot.table_values import AlarmKind, StoredAlarm, Tables
 from etcdpilot.libs.snapshot.tables import read_tables
-from etcdpilot.libs.snapshot.trailer import read_trailer
+from etcdpilot.libs.snapshot.trailer import DIGEST, read_trailer
 from etcdpilot.libs.snapshot.values import Expected, FaultKind, KeysHash, Manifest, Verdict
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.advice import Command, Remedy
@@ -27,6 +29,10 @@ from etcdpilot.model.spec.users import AuthObservation, RoleSpec
 from etcdpilot.model.state.restore_record import REGISTRY_PREFIX, Programs, RestoreSource
 from etcdpilot.observing.members.users import grant_of
 from etcdpilot.state.places import FETCHED
+
+QUICK_TO_HASH = 8 << 20
+# The SHA-256 of each large snapshot that this process has verified, by `identity_of_file`.
+VERIFIED: dict[tuple[int | bytes, ...], str] = {}
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,18 +58,21 @@ async def judged_source(path: Path, name: str, terms: Terms, floor: RevisionFloo
 
 
 def judge(path: Path, name: str, terms: Terms, floor: RevisionFloor) -> RestoreSource:
-    verdict = verify(path, Expected(manifest=terms.manifest))
+    identity = identity_of_file(path)
+    live = LiveRecords(REGISTRY_PREFIX, PATRONI)
+    verdict = verify(path, Expected(manifest=terms.manifest), on_keys=live.add)
     require_sound(verdict, name, terms)
+    live.finish()
+    if identity and verdict.sound and verdict.size > QUICK_TO_HASH:
+        VERIFIED[identity] = verdict.sha256
     assert verdict.snapshot is not None
     try:
         with BoltFile.open(path) as database:
             tables = read_tables(database)
             of_another = is_of_another_cluster(tables, terms)
             seen = floor.highest(verdict.snapshot.current_revision, of_another=of_another)
-            live = live_names(database)
             bump = seen + BUMP - newest_record(database) if floor.raises else 0
             keys = keys_after_restore(database, live, bump, by_etcd=floor.by_etcd)
-            programs = find_programs(live)
     except Corrupt as wrong:
         raise damaged(name, str(wrong)) from None
     if of_another and not terms.of_another:
@@ -80,7 +89,7 @@ def judge(path: Path, name: str, terms: Terms, floor: RevisionFloor) -> RestoreS
         alarms=tuple(dict.fromkeys(in_words(alarm) for alarm in tables.alarms)),
         auth_enabled=tables.auth_enabled,
         etcd=progress.storage_version or progress.cluster_version,
-        programs=programs,
+        programs=Programs(patroni=patroni_scopes(live.with_suffix), kubernetes=live.has_prefix),
         seen=seen,
         bump=bump,
         auth=stored_auth(tables),
@@ -181,9 +190,27 @@ def of_another_cluster(tables: Tables, name: str, terms: Terms) -> Refused:
     )
 
 
+def identity_of_file(path: Path) -> tuple[int | bytes, ...]:
+    """Return its inode, size, times and checksum; nothing if it cannot be read.
+
+    A write within the same tick of the clock keeps the times. But then either the checksum is
+    another one, or it does not fit any more, and etcd's tool refuses the file.
+    """
+    try:
+        with path.open("rb") as file:
+            status = os.fstat(file.fileno())
+            file.seek(-DIGEST, os.SEEK_END)
+            times = status.st_mtime_ns, status.st_ctime_ns
+            return status.st_dev, status.st_ino, status.st_size, *times, file.read()
+    except OSError:
+        return ()
+
+
 async def require_unchanged(source: RestoreSource) -> None:
     """Refused if the snapshot of an interrupted restore is missing or has changed."""
     path = Path(source.path)
+    if VERIFIED.get(identity_of_file(path)) == source.sha256:
+        return
     try:
         sha256 = (await asyncio.to_thread(read_trailer, path)).whole.hex()
     except OSError as error:
@@ -215,21 +242,18 @@ async def require_unchanged(source: RestoreSource) -> None:
 PATRONI = (b"/initialize", b"/config")  # written when a Patroni cluster is created, and kept
 
 
-def find_programs(live: Mapping[bytes, bytes]) -> Programs:
-    """Whose keys are among the live ones, as `live_names` returns them."""
+def patroni_scopes(live: Collection[bytes]) -> tuple[str, ...]:
+    """Find the prefixes of Patroni's clusters among these live keys."""
     first, *others = PATRONI
     prefixes = [key.removesuffix(first) for key in live if key.endswith(first)]
     patroni = sorted(
         prefix for prefix in prefixes if prefix and all(prefix + each in live for each in others)
     )
-    return Programs(
-        patroni=tuple(prefix.decode(errors="replace") for prefix in patroni),
-        kubernetes=any(key.startswith(REGISTRY_PREFIX) for key in live),
-    )
+    return tuple(prefix.decode(errors="replace") for prefix in patroni)
 
 
 def keys_after_restore(
-    database: BoltFile, live: Mapping[bytes, bytes], bump: int, *, by_etcd: bool = True
+    database: BoltFile, live: LiveRecords, bump: int, *, by_etcd: bool = True
 ) -> KeysHash | None:
     """The hash that a restored member will return, computed from the snapshot. None if unknown.
 
@@ -244,14 +268,4 @@ def keys_after_restore(
         return None
     name = REVISION.pack(newest + bump, b"_", 0)
     compacted = newest + bump if by_etcd else newest + bump - 1
-    return KeysHash(extend(hash_of_living(database, live), name), newest + bump, compacted)
-
-
-def hash_of_living(database: BoltFile, live: Mapping[bytes, bytes]) -> int:
-    """Of the newest record of each live key."""
-    staying = set(live.values())
-    value: int = extend(0, KEYS)
-    for name, content in records(database):
-        if name in staying:
-            value = extend(value, name + content)
-    return value
+    return KeysHash(extend(live.hash_in(database), name), newest + bump, compacted)

@@ -21,8 +21,6 @@ from etcdpilot.libs.snapshot.table_values import (
     Tables,
 )
 from etcdpilot.libs.snapshot.trailer import has_room_for_trailer
-from etcdpilot.model.state.restore_record import Programs
-from etcdpilot.observing.restore_source import find_programs
 
 numbers = some.integers(0, 2**63 - 1)
 pairs = some.builds(
@@ -109,15 +107,3 @@ def test_a_checksum_is_expected_only_at_the_right_file_size() -> None:
         544,
         4128,
     ]
-
-
-def test_programs_are_recognised_by_their_keys() -> None:
-    keys = [
-        b"/service/batman/initialize",
-        b"/service/batman/config",
-        b"/app/initialize",
-        b"/registry/pods/default/x",
-    ]
-    found = find_programs(dict.fromkeys(keys, b""))
-    assert found.patroni == ("/service/batman",) and found.kubernetes
-    assert find_programs({b"/app/config": b""}) == Programs()

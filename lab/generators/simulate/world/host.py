@@ -332,7 +332,7 @@ class MemoryHost:
                 f"The data of a running member was moved on {self.login.host}."
             )
 
-    async def copy_data(self, path, into):
+    async def copy_data(self, path, into, *, only_last_wal=False):
         data = self.machine.data.get(path)
         if data is None:
             raise self.failed(f"{path}/member is missing")

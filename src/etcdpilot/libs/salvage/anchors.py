@@ -32,6 +32,7 @@ from etcdpilot.libs.salvage.checked_replay import CheckedReplay, Mismatch
 from etcdpilot.libs.salvage.database import SalvagedState, joined
 from etcdpilot.libs.salvage.gaps import Gap
 from etcdpilot.libs.salvage.history import END, RecordHistory
+from etcdpilot.libs.salvage.records import fingerprint
 from etcdpilot.libs.snapshot.records import key_value
 from etcdpilot.libs.wal.entries import RaftEntry, WalEntries
 
@@ -110,7 +111,7 @@ class GapFiller:
         rows = self._history.between((first, 0), (gap.first[0], 0))
         newest = {row.main: row for row in rows if row.version and row.doubt == Doubt.NONE}
         return [
-            (main, hash((row.key, key_value(self._history.content(row)).value)))
+            (main, hash((row.key, fingerprint(key_value(self._history.content(row)).value))))
             for main, row in reversed(newest.items())
         ]
 
@@ -121,7 +122,7 @@ class GapFiller:
                 self._writes.append(entry)
             if kind in KEY_REQUESTS:
                 marks = {
-                    hash((x.key, x.value))
+                    hash((x.key, fingerprint(x.value)))
                     for _, name, x in parts_of(kind, request)
                     if name == "put"
                 }

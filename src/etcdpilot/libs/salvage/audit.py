@@ -9,7 +9,7 @@ from __future__ import annotations
 import heapq
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
-from itertools import chain, groupby
+from itertools import chain, groupby, islice
 from operator import itemgetter
 from pathlib import Path
 
@@ -37,15 +37,23 @@ class Audit:
         self._written = stack.enter_context(BoltFile.open(out))
         self._keys = ExpectedKeys(self._written, out.parent, stack)
 
-    def discrepancies(self, database: Path | None, base: Path | None, last: int) -> Iterator[str]:
-        """Yield what is wrong, as words that follow "it". `last` is the last entry to apply."""
+    def discrepancies(
+        self, database: Path | None, base: Path | None, last: int, most: int
+    ) -> tuple[str, ...]:
+        """Return what is wrong, as words that follow "it". `last` is the last entry to apply."""
         report = self._report
-        yield from self._compare_report(last)
-        if report.guessed or any(
-            x.first <= report.revision and not x.is_compacted for x in report.lost
-        ):
-            return  # the report already says that any key may be missing
-        yield from self._compare_records(database, base)
+        has_gap = any(x.first <= report.revision and not x.is_compacted for x in report.lost)
+        written = self._keys.read_result()
+        lacking: list[str] = []
+        if not (report.guessed or has_gap):  # otherwise the report says that any key may be missing
+            of_records = self._compare_records(written, database, base)
+            lacking += islice(chain(of_records, self._compare_keys(base)), most)
+        for _ in written:  # the count of keys needs the rest
+            pass
+        return (*self._compare_report(last), *lacking)[:most]
+
+    def _compare_keys(self, base: Path | None) -> Iterator[str]:
+        report = self._report
         if self._wal is not None:
             is_rebuilt = bool(report.damage or base)
             after = 0 if is_rebuilt else report.database_index
@@ -62,11 +70,13 @@ class Audit:
         if (index := read_progress(self._written).consistent_index) < last and not report.lost:
             yield f"ends at raft index {index} instead of {last}"
 
-    def _compare_records(self, database: Path | None, base: Path | None) -> Iterator[str]:
+    def _compare_records(
+        self, written: Iterator[NamedRecord], database: Path | None, base: Path | None
+    ) -> Iterator[str]:
         """Look for each record of the inputs. One that a compaction can have removed needs a later
         change of its key, which can be checked only if the WAL continues that input."""
         report = self._report
-        sources = {WRITTEN: records(self._written)}
+        sources = {WRITTEN: written}
         indexes = {}
         if base is not None:
             opened = self._stack.enter_context(BoltFile.open(base))

@@ -13,6 +13,7 @@ from etcdpilot.libs.messages import MESSAGES, Parsed
 from etcdpilot.libs.replay import machine
 from etcdpilot.libs.replay.auth import READ, WRITE, AuthTables, limit_of
 from etcdpilot.libs.replay.keys import EQUAL, TARGETS, direct
+from etcdpilot.libs.salvage.records import fingerprint
 from etcdpilot.libs.salvage.scratch import scratch_database
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.mvcc import KEYS, read_revisions, records
@@ -31,18 +32,24 @@ SCHEMA = """
 class ExpectedKeys:
     def __init__(self, file: BoltFile, folder: Path, stack: ExitStack) -> None:
         self._db = scratch_database(folder, stack, SCHEMA)
-        for _, content in records(file):
-            pair = parse_record(content)
-            numbers = (pair.version, pair.create_revision, pair.mod_revision, pair.lease)
-            row = (pair.key, hash(pair.value), *numbers)
-            self._db.execute("REPLACE INTO written VALUES (?, ?, ?, ?, ?, ?)", row)
-            self._note_lease(pair)
-        self._db.execute("DELETE FROM written WHERE version = 0")
-        self.written: int = self._db.execute("SELECT count(*) FROM written").fetchone()[0]
+        self._file = file
+        self.written = 0  # live keys of the result
         self._tables = {x.name: dict(file.items(x)) for x in file.buckets() if x.name != KEYS}
         self._auth = AuthTables(self._tables)
         self._compacted = read_revisions(file).compacted
         self._judged_after = self._last_revocation = 0  # raft indexes
+
+    def read_result(self) -> Iterator[tuple[bytes, bytes]]:
+        """Note and yield the records of the result. `follow` and `missing` need all of them."""
+        for name, content in records(self._file):
+            pair = parse_record(content)
+            numbers = (pair.version, pair.create_revision, pair.mod_revision, pair.lease)
+            row = (pair.key, fingerprint(pair.value), *numbers)
+            self._db.execute("REPLACE INTO written VALUES (?, ?, ?, ?, ?, ?)", row)
+            self._note_lease(pair)
+            yield name, content
+        self._db.execute("DELETE FROM written WHERE version = 0")
+        self.written = self._db.execute("SELECT count(*) FROM written").fetchone()[0]
 
     def expect_successor(self, record: bytes, source: str) -> None:
         """Note a record that the result lacks. Its key must have been changed later."""
@@ -123,7 +130,7 @@ class ExpectedKeys:
             if others or not is_own or compare.result != EQUAL or compare.target not in TARGETS:
                 return
             target, operand = compare.target, getattr(compare, TARGETS[compare.target])
-        row = (put.key, hash(put.value), entry, target, operand)
+        row = (put.key, fingerprint(put.value), entry, target, operand)
         self._db.execute("INSERT INTO puts VALUES (?, ?, ?, ?, ?)", row)
 
     def _is_accepted(self, name: str, part: Parsed, header: Parsed) -> bool:

@@ -12,7 +12,6 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import replace
-from itertools import islice
 from pathlib import Path
 
 from etcdpilot.libs.replay.keys import Doubt
@@ -36,7 +35,7 @@ from etcdpilot.libs.snapshot.mvcc import KEYS
 from etcdpilot.libs.snapshot.tables import read_progress, read_tables
 from etcdpilot.libs.snapshot.trailer import has_room_for_trailer, read_trailer
 from etcdpilot.libs.snapshot.writer import write_snapshot
-from etcdpilot.libs.wal.entries import WalEntries
+from etcdpilot.libs.wal.entries import WalEntries, entries_in
 
 KeyListener = Callable[[bytes, bool], None]  # a key, and whether it is certain
 # A WAL up to this size is replayed from its origin in any case, because that checks every value.
@@ -51,20 +50,23 @@ def salvage(
     base: Path | None = None,
     uncommitted: bool = True,
     on_key: KeyListener | None = None,
+    wal: WalEntries | None = None,
 ) -> Salvage:
     """Create the snapshot `out`. The input is only read.
 
     `uncommitted`: also apply the entries after the commit mark. A member writes that mark only some
-    time after the client got its answer. `on_key` gets every key of the result, in order. Raises
-    Unsalvageable, FileExistsError and OSError.
+    time after the client got its answer. `on_key` gets every key of the result, in order.
+    `wal`: that of `places`, if it was read already.
+    Raises Unsalvageable, FileExistsError and OSError.
     """
     if os.path.lexists(out):
         raise FileExistsError(out)
+    wal = wal or entries_in(places.wal)
     try:
         for is_hurried in (True, False):
             with ExitStack() as stack:
                 work = SalvageWork(places, RecordHistory(out.parent, stack), stack)
-                work.read(base)
+                work.read(wal, base)
                 if work.repair(is_hurried=is_hurried):
                     report = work.finish(out, uncommitted)
                     report = work.audited(report, out, base, uncommitted)
@@ -90,10 +92,8 @@ class SalvageWork:
         self._database_index = self._start = 0
         self._are_values_checked = self._is_damage_hidden = False
 
-    def read(self, base: Path | None) -> None:
-        folder = self._places.wal
-        if folder is not None and folder.is_dir() and (wal := WalEntries(folder)).files:
-            self._wal = wal
+    def read(self, wal: WalEntries | None, base: Path | None) -> None:
+        self._wal = wal
         self._prefer_received()
         if self._path is not None:
             self._read_database(self._path)
@@ -193,9 +193,7 @@ class SalvageWork:
         wal, database = self._wal, self._path if self._remains else None
         last = 0 if wal is None else wal.last if uncommitted else min(wal.last, wal.committed)
         audit = Audit(out, report, wal, self._stack)
-        discrepancies = tuple(
-            islice(audit.discrepancies(database, base, last), NAMED_DISCREPANCIES)
-        )
+        discrepancies = audit.discrepancies(database, base, last, NAMED_DISCREPANCIES)
         if not discrepancies:
             return report
         self._is_damage_hidden = True

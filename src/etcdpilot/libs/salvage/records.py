@@ -4,6 +4,7 @@ from bisect import bisect_right
 from collections.abc import Iterator
 
 from google.protobuf.message import DecodeError
+from google_crc32c import value as crc32c
 
 from etcdpilot.libs.messages import MESSAGES
 from etcdpilot.libs.replay.keys import Doubt
@@ -16,6 +17,7 @@ from etcdpilot.libs.snapshot.records import LIVE_SIZE, REVISION, TOMBSTONE_SIZE,
 SECTOR = 512
 ZEROS = bytes(SECTOR)
 CHANCE = 3  # so many bytes of a value may be zeros before those that damage has left
+LONG_VALUE = 4096
 SURE, UNSURE = int(Doubt.NONE), int(Doubt.ALL)
 parse = MESSAGES["KeyValue"].FromString
 
@@ -139,6 +141,13 @@ class RecordReader:
             self._natural_zeros += 1
         else:
             self._zeroed += [row for row in rows if 0 <= placed.offset + at - row[8] < row[9]]
+
+
+def fingerprint(value: bytes) -> int:
+    """Return a number by which values are compared. For long ones, a CRC is ten times quicker."""
+    if len(value) <= LONG_VALUE:
+        return hash(value)
+    return hash((value[:SECTOR], len(value), crc32c(value)))
 
 
 def first_name(placed: PlacedLeaf) -> bytes:

@@ -275,8 +275,8 @@ class BoltFile:
             raise Corrupt(f"page {number} claims {overflow} more pages than there are")
         whole = (overflow + 1) * size
         if len(data) < whole:
-            data += self._read(number * size + len(data), whole - len(data))
-        self._usual = min(whole, USUAL_AT_MOST)
+            data = self._read(number * size, whole)  # appending would copy it once more
+        self._usual = whole if whole <= USUAL_AT_MOST else 0
         return data if len(data) == whole else data[:whole], flags, count
 
     def _newest_meta(self) -> Meta:

@@ -18,7 +18,7 @@ from collections.abc import Callable
 
 from google_crc32c import extend
 
-from etcdpilot.libs.snapshot.bbolt import BoltFile
+from etcdpilot.libs.snapshot.bbolt import BoltFile, Leaf
 from etcdpilot.libs.snapshot.mvcc import (
     KEYS,
     OutOfRange,
@@ -33,20 +33,22 @@ from etcdpilot.libs.snapshot.tables import read_progress
 from etcdpilot.libs.snapshot.values import KeysHash, Snapshot
 
 Keeps = Callable[[bytes, bytes], bool]
+LeafListener = Callable[[Leaf], None]
 
 
 def read_snapshot(
-    database: BoltFile, *, hash_keys: bool = False
+    database: BoltFile, *, hash_keys: bool = False, on_keys: LeafListener | None = None
 ) -> tuple[Snapshot, KeysHash | None]:
     """Reads every page in use once. Corrupt when one is wrong. With `hash_keys`, that pass also
-    gives the hash of keys at the snapshot's own revision and compaction."""
+    gives the hash of keys at the snapshot's own revision and compaction. `on_keys` gets each
+    leaf of the key bucket, in order."""
     database.require_whole()
     value = count = 0
     keys_value: int | None = None
     scheduled, finished = compactions(database)
     for bucket in database.buckets():
         value = extend(value, bucket.name)
-        if hash_keys and bucket.name == KEYS and finished >= scheduled:
+        if hash_keys and bucket.name == KEYS and finished >= scheduled and not on_keys:
             records = Records(database, bucket, finished)
             value, count = records.hash_of_all(value), count + records.count
             keys_value = records.hash_of_keys()
@@ -54,6 +56,8 @@ def read_snapshot(
         for leaf in database.leaves(bucket):
             require_plain(leaf, bucket.name)
             value, count = extend(value, leaf.packed()), count + leaf.count
+            if on_keys and bucket.name == KEYS:
+                on_keys(leaf)
     snapshot = _snapshot(database, value, count)
     if keys_value is None:
         return snapshot, hash_of_keys(database) if hash_keys else None

@@ -11,7 +11,7 @@ from pathlib import Path
 from etcdpilot.libs.snapshot.arrival import Arrival
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt, TooShort
 from etcdpilot.libs.snapshot.cluster_identity import is_of_cluster
-from etcdpilot.libs.snapshot.hashes import hash_of_keys, read_snapshot
+from etcdpilot.libs.snapshot.hashes import LeafListener, hash_of_keys, read_snapshot
 from etcdpilot.libs.snapshot.mvcc import OutOfRange, key_bucket, read_revisions
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.snapshot.trailer import Trailer, read_trailer
@@ -45,18 +45,19 @@ def verify(
     *,
     hash_keys: bool = False,
     arrival: Arrival | None = None,
+    on_keys: LeafListener | None = None,
 ) -> Verdict:
     """Read the file twice at the same time: for its checksum in a thread, and its pages here.
     Memory: a few MB, whatever its size.
 
     `hash_keys` also computes the server's hash of keys. Of a file in `arrival` each page is read as
     soon as it is there, and the checksum is the one that the download has computed. Content
-    never raises an error.
+    never raises an error. `on_keys` gets each leaf of the key bucket, in order.
     """
     try:
         with BoltFile.open(path, arrival) as database, ThreadPoolExecutor(1) as thread:
             checksum = thread.submit(arrival.trailer if arrival else lambda: read_trailer(path))
-            reading = _read(database, expected, hash_keys)
+            reading = _read(database, expected, hash_keys, on_keys)
             return _verdict(reading, checksum.result(), expected.manifest)
     except Corrupt as wrong:
         return Verdict((Fault(FaultKind.NOT_A_SNAPSHOT, str(wrong)),))
@@ -80,14 +81,18 @@ def _verdict(reading: Reading, trailer: Trailer, manifest: Manifest | None) -> V
     )
 
 
-def _read(database: BoltFile, expected: Expected, hash_keys: bool) -> Reading:
+def _read(
+    database: BoltFile, expected: Expected, hash_keys: bool, on_keys: LeafListener | None
+) -> Reading:
     reading = Reading()
     try:
         key_bucket(database)
         if wanted := expected.hash_of_keys:  # the same pass gives only that of its own revision
             own = read_revisions(database)
             hash_keys = (wanted.revision, wanted.compact_revision) == (own.current, own.compacted)
-        reading.snapshot, reading.hash_of_keys = read_snapshot(database, hash_keys=hash_keys)
+        reading.snapshot, reading.hash_of_keys = read_snapshot(
+            database, hash_keys=hash_keys, on_keys=on_keys
+        )
         reading.faults.extend(_faults_of_revision(reading.snapshot, expected))
         _compare_cluster(database, expected, reading)
         _compare_keys(database, expected, reading)

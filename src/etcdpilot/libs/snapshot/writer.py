@@ -9,11 +9,12 @@ import hashlib
 import os
 import struct
 from collections.abc import Iterable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from itertools import chain, islice
 from pathlib import Path
 from typing import BinaryIO
 
-from etcdpilot.libs.durable_files import rename_durably
+from etcdpilot.libs.durable_files import rename_durably, sync
 from etcdpilot.libs.snapshot import bbolt
 
 Item = tuple[bytes, bytes]  # key, value
@@ -38,10 +39,13 @@ def write_snapshot(path: Path, buckets: Mapping[bytes, Iterable[Item]]) -> None:
     partial.unlink(missing_ok=True)
     handle = os.open(partial, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
     try:
-        with os.fdopen(handle, "r+b", buffering=1 << 20) as file:
+        with os.fdopen(handle, "r+b", buffering=1 << 20) as file, ThreadPoolExecutor(1) as thread:
             PageWriter(file).write_database(buckets)
+            file.flush()
+            syncing = thread.submit(sync, partial)  # the disk works while the file is hashed
             file.seek(0)
             file.write(hashlib.file_digest(file, "sha256").digest())  # type: ignore[arg-type]
+            syncing.result()
         if os.path.lexists(path):
             raise FileExistsError(path)
         rename_durably(partial, path)

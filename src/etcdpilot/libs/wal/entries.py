@@ -1,7 +1,7 @@
 """Reads all files of a WAL, also behind damage, and finds the entries that count.
 
 Raft overwrites entries that were never committed: the file then has an index twice, and the later
-entry counts. The entries stay in their files. Memory: one file, and 32 bytes for each entry.
+entry counts. The entries stay in their files. Memory: 32 bytes for each entry, and a damaged file.
 """
 
 import errno
@@ -31,6 +31,7 @@ from etcdpilot.libs.wal.frames import (
     records,
     records_after,
 )
+from etcdpilot.libs.wal.segment import WalSegment
 
 FILE_NAME = re.compile(r"[0-9a-f]{16}-[0-9a-f]{16}\.wal")
 FULL_FILE = 64_000_000  # etcd reserves so much, and begins the next file after it
@@ -104,14 +105,14 @@ class WalEntries:
     def has_all(self, after: int, upto: int) -> bool:
         return self.count(after, upto) == max(0, upto - after)
 
-    def between(self, after: int, upto: int) -> Iterator[RaftEntry]:
-        """Those that it has with `after` < index ≤ `upto`."""
+    def between(self, after: int, upto: int, cut_at: int = 1 << OFFSET_BITS) -> Iterator[RaftEntry]:
+        """Yield those that it has with `after` < index ≤ `upto`, each up to `cut_at` bytes."""
         places = range(bisect_right(self._indexes, after), bisect_right(self._indexes, upto))
         for file, group in groupby(places, lambda each: self._places[each] >> OFFSET_BITS):
             with self.files[file].open("rb") as opened:
                 for place in group:
                     opened.seek(self._places[place] % (1 << OFFSET_BITS))
-                    fields = numbers_and_texts(opened.read(self._sizes[place]))
+                    fields = numbers_and_texts(opened.read(min(self._sizes[place], cut_at)))
                     data = fields.get(4)
                     yield RaftEntry(
                         self._indexes[place],
@@ -126,41 +127,63 @@ class WalEntries:
         for place, path in enumerate(self.files):
             if sequence[place] in missing:
                 self._damaged(f"{missing[sequence[place]]:016x}-….wal", "is missing")
-            self._read_file(place, readable_content(path))
+            self._read_file(place, path)
 
-    def _read_file(self, place: int, content: bytes) -> None:
-        name, at, checksum = self.files[place].name, 0, 0
-        while True:
-            end = self._read_records(place, content, at, checksum)
-            resumption = next_intact(content, end)
-            if resumption is None:
+    def _read_file(self, place: int, path: Path) -> None:
+        segment = WalSegment(path)
+        last = end = 0  # where the last intact record begins and ends
+        for following, kind, data in segment.records():
+            if not self._add_record(kind, data, place, segment.data_end):
                 break
-            at, checksum = resumption
-            self._damaged(name, f"is damaged from byte {end} to {at}")
-        ending = classify_ending(content, end)
+            last, end = end, following
+        if end and end == segment.size:
+            ending = ending_with_record(end)
+        elif 0 < end < segment.size and segment.is_blank_from(end):
+            ending = WalFileEnding.INTACT
+        else:
+            content = readable_content(path)
+            _, record = next(records(content, last), (0, b""))
+            end = self._read_rest(place, content, end, number(record, 2) if end else 0)
+            ending = classify_ending(content, end)
         is_last = place == len(self.files) - 1
         is_continued = ending is WalFileEnding.CLOSED and not is_last
         if ending is WalFileEnding.TORN and is_last:
             self.is_torn = True
         elif ending is not WalFileEnding.INTACT and not is_continued:
-            self._damaged(name, FAULT_TEXTS[ending].format(end))
+            self._damaged(path.name, FAULT_TEXTS[ending].format(end))
+
+    def _read_rest(self, place: int, content: bytes, at: int, checksum: int) -> int:
+        """Read on from `at`, also behind damage. Return the end of the last intact record."""
+        while True:
+            end = self._read_records(place, content, at, checksum)
+            resumption = next_intact(content, end)
+            if resumption is None:
+                return end
+            at, checksum = resumption
+            self._damaged(self.files[place].name, f"is damaged from byte {end} to {at}")
 
     def _read_records(self, place: int, content: bytes, at: int, checksum: int) -> int:
         """Returns the end of the last intact one."""
         for end, kind, data in intact_records(content, at, checksum):
-            if kind == ENTRY:
-                offset = at + 8 + int.from_bytes(content[at : at + 7], "little") - len(data)
-                self._add_entry(data, place << OFFSET_BITS | offset)
-            elif kind == STATE:
-                self.committed = max(self.committed, number(data, 3))
-            elif kind == SNAPSHOT:
-                self._add_snapshot(number(data, 1), number(data, 2))
-            elif kind == METADATA:
-                self.member_id, self.cluster_id = number(data, 1), number(data, 2)
-            elif kind != CHECKSUM:
+            data_end = at + 8 + int.from_bytes(content[at : at + 7], "little")
+            if not self._add_record(kind, data, place, data_end):
                 break
             at = end
         return at
+
+    def _add_record(self, kind: int, data: bytes, place: int, data_end: int) -> bool:
+        """Return False if etcd has no records of this kind."""
+        if kind == ENTRY:
+            self._add_entry(data, place << OFFSET_BITS | data_end - len(data))
+        elif kind == STATE:
+            self.committed = max(self.committed, number(data, 3))
+        elif kind == SNAPSHOT:
+            self._add_snapshot(number(data, 1), number(data, 2))
+        elif kind == METADATA:
+            self.member_id, self.cluster_id = number(data, 1), number(data, 2)
+        else:
+            return kind == CHECKSUM
+        return True
 
     def _add_entry(self, data: bytes, place: int) -> None:
         head = numbers_and_texts(data[:32])
@@ -195,6 +218,14 @@ class WalEntries:
         if not self._is_after_damage:
             self._committed_before = self.committed
         self._is_after_damage, self.is_end_certain = True, False
+
+
+def entries_in(directory: Path | None) -> WalEntries | None:
+    """Read a WAL. Return None if there is no file of it."""
+    if directory is None or not directory.is_dir():
+        return None
+    wal = WalEntries(directory)
+    return wal if wal.files else None
 
 
 def readable_content(path: Path) -> bytes:
@@ -254,6 +285,13 @@ FAULT_TEXTS = {
 }
 
 
+def ending_with_record(size: int) -> WalFileEnding:
+    """Judge a file whose last bytes are an intact record."""
+    if size >= FULL_FILE:
+        return WalFileEnding.CLOSED
+    return WalFileEnding.CUT if size % SECTOR == 0 else WalFileEnding.INTACT
+
+
 def classify_ending(content: bytes, end: int) -> WalFileEnding:
     """Judge what follows the last intact record, which ends at `end`.
 
@@ -264,9 +302,7 @@ def classify_ending(content: bytes, end: int) -> WalFileEnding:
     if not end:
         return WalFileEnding.EMPTY if is_blank(content) else WalFileEnding.UNREADABLE
     if end == size:
-        if size >= FULL_FILE:
-            return WalFileEnding.CLOSED
-        return WalFileEnding.CUT if size % SECTOR == 0 else WalFileEnding.INTACT
+        return ending_with_record(size)
     if end < size and is_blank(content, end):
         return WalFileEnding.INTACT
     record_end = end + 8 + int.from_bytes(content[end : end + 7], "little")

@@ -8,7 +8,7 @@ unchanged from 3.4 to 3.7.
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import pairwise
 
 from google_crc32c import extend
@@ -39,7 +39,14 @@ def intact_records(
 ) -> Iterator[tuple[int, int, bytes]]:
     """End, type and data of each record from the offset `at` to the first one whose
     checksum is wrong. `checksum` is that of the record before."""
-    for end, record in records(content, at):
+    return while_intact(records(content, at), checksum)
+
+
+def while_intact(
+    framed: Iterable[tuple[int, bytes]], checksum: int = 0
+) -> Iterator[tuple[int, int, bytes]]:
+    """Check and unpack what `records` yields, up to the first wrong checksum."""
+    for end, record in framed:
         fields = numbers_and_texts(record)
         kind, written, data = fields.get(1), fields.get(2, 0), fields.get(3, b"")
         if not (isinstance(kind, int) and isinstance(written, int) and isinstance(data, bytes)):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container
+from collections.abc import Container, Iterable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -64,8 +64,17 @@ def read_log(
     content: bytes, wanted: Container[int] = (), marked: Container[int] = ()
 ) -> WalSummary:
     """Keep the data of the `wanted` entries, and the marks of the last and the `marked` ones."""
+    return summary_of(frames.intact_records(content), wanted, marked)
+
+
+def summary_of(
+    records: Iterable[tuple[int, int, bytes]],
+    wanted: Container[int] = (),
+    marked: Container[int] = (),
+) -> WalSummary:
+    """Do the same as `read_log` with the intact records of a file."""
     log = WalSummary()
-    for end, kind, data in frames.intact_records(content):
+    for end, kind, data in records:
         log.end = end
         if kind == frames.ENTRY:
             add_entry(log, data, wanted)

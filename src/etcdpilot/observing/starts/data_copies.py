@@ -9,7 +9,8 @@ from pathlib import Path
 
 from etcdpilot.drivers.interface import Driver
 from etcdpilot.hosts.member_data import MemberData
-from etcdpilot.hosts.wal_extent import log_end
+from etcdpilot.hosts.wal_extent import has_entry, log_end
+from etcdpilot.libs.wal.entries import WalEntries, entries_in
 from etcdpilot.libs.wal.v2_keys import v2_keys_in
 from etcdpilot.model.reports.raft_logs import RaftLog
 from etcdpilot.model.reports.starts import DataReport, ListedFile, StartQuestion
@@ -20,17 +21,23 @@ from etcdpilot.observing.starts.data_files import read_entries
 
 
 @asynccontextmanager
-async def copy_of_data(driver: Driver | MemberData, folder: Path) -> AsyncIterator[Path]:
+async def copy_of_data(
+    driver: Driver | MemberData, folder: Path, *, only_last_wal: bool = False
+) -> AsyncIterator[Path]:
     """`folder` is deleted afterwards."""
     shutil.rmtree(folder, ignore_errors=True)
     try:
-        await driver.copy_data(folder / "data")
+        await driver.copy_data(folder / "data", only_last_wal=only_last_wal)
         yield folder / "data"
     finally:
         await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)
 
 
 async def end_of_log(driver: Driver | MemberData, folder: Path) -> LogEnd:
+    """Read how far a member's log goes. Its last file tells that, unless it has no entry yet."""
+    async with copy_of_data(driver, folder, only_last_wal=True) as data:
+        if await asyncio.to_thread(has_entry, data / "member" / "wal"):
+            return await asyncio.to_thread(log_end, data / "member" / "wal")
     async with copy_of_data(driver, folder) as data:
         return await asyncio.to_thread(log_end, data / "member" / "wal")
 
@@ -49,9 +56,14 @@ def entries_of_copy(data: Path, member_id: str, indexes: Collection[int]) -> Raf
     return read_entries(files_in(data, "wal/*.wal"), member_id, indexes, read_piece)
 
 
-def v2_keys_of_copy(data: Path) -> int:
+def wal_of_copy(data: Path) -> WalEntries | None:
+    return entries_in(data / "member/wal")
+
+
+def v2_keys_of_copy(data: Path, wal: WalEntries | None = None) -> int:
+    """Count its keys of the v2 API. Pass its `wal` if that was read already."""
     start = raft_snapshot(files_in(data, "snap/*.snap"), read_piece)
-    return len(v2_keys_in(start.v2_store, data / "member/wal", start.index))
+    return len(v2_keys_in(start.v2_store, wal or wal_of_copy(data), start.index))
 
 
 def files_in(data: Path, pattern: str) -> list[ListedFile]:

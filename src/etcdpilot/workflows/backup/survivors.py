@@ -42,6 +42,7 @@ from etcdpilot.libs.snapshot.samples import (
     newest_writes,
 )
 from etcdpilot.libs.snapshot.tables import read_progress, read_tables
+from etcdpilot.libs.wal.entries import WalEntries
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, VolumeIsEmpty
 from etcdpilot.model.etcd.revisions import RevisionFloor
 from etcdpilot.model.losses import LossReport
@@ -60,6 +61,7 @@ from etcdpilot.observing.starts.data_copies import (
     entries_of_copy,
     report_of_copy,
     v2_keys_of_copy,
+    wal_of_copy,
 )
 from etcdpilot.observing.starts.failed_starts import damage_of
 from etcdpilot.planning.repair.source import SourceCandidates, SourceDecision
@@ -121,6 +123,7 @@ class SurvivorCollector:
     logs_left_out: dict[str, LogEnd] = field(default_factory=dict)
     incomplete: dict[str, Path] = field(default_factory=dict)  # the copies that a base may help
     reports: dict[str, tuple[Path, DataReport]] = field(default_factory=dict)  # of the copies
+    wals: dict[Path, WalEntries | None] = field(default_factory=dict)  # by the copies
     v2_keys: dict[str, int] = field(default_factory=dict)
     given_up: dict[Path, Survivor] = field(default_factory=dict)  # by where each will be saved
     loss: LossReport | None = None  # of the decision that is shown
@@ -387,7 +390,8 @@ class SurvivorCollector:
         log = self.logs[name] = await asyncio.to_thread(log_end, data / "member" / "wal")
         self.incomplete[name] = data
         self.reports[name] = data, await asyncio.to_thread(report_of_copy, data)
-        self.v2_keys[name] = await asyncio.to_thread(v2_keys_of_copy, data)
+        wal = self.wals[data] = await asyncio.to_thread(wal_of_copy, data)
+        self.v2_keys[name] = await asyncio.to_thread(v2_keys_of_copy, data, wal)
         try:
             result, survivor = await self.salvaged(name, self.place_of(name), None)
         except ClusterFailed as error:
@@ -419,7 +423,11 @@ class SurvivorCollector:
         try:
             with writing(out):
                 result = await asyncio.to_thread(
-                    lambda: salvage(find_places(data), out, base=base.path if base else None)
+                    salvage,
+                    find_places(data),
+                    out,
+                    base=base.path if base else None,
+                    wal=self.wals.get(data),
                 )
         except Unsalvageable as why:
             raise ClusterFailed("Nothing can be salvaged.", why=within(data, f"{why}.")) from None

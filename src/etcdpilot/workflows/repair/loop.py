@@ -13,7 +13,7 @@ from pathlib import Path
 
 from etcdpilot.diagnosing.health_checks import FAILING_CHECK
 from etcdpilot.libs.countdown import waiting_up_to
-from etcdpilot.libs.memory import return_large_blocks
+from etcdpilot.libs.memory import ABOVE_LEAVES, return_large_blocks
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.consent import Consent, ShownCopy
 from etcdpilot.model.errors import (
@@ -101,7 +101,7 @@ class RepairLoop:
 
     def repair(self) -> None:
         """Return when nothing needs a repair. Otherwise raise what is left to do."""
-        return_large_blocks()
+        return_large_blocks(ABOVE_LEAVES)
         report = self.run.report
         try:
             for _ in range(MOST_ROUNDS):
