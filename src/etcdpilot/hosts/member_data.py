@@ -243,11 +243,11 @@ class MemberData:
             with_stamps(map(parse_data_file, said["file"]), said),
         )
 
-    async def copy_data(self, into: Path) -> None:
+    async def copy_data(self, into: Path, *, only_last_wal: bool = False) -> None:
         for file in (await self.look()).listed:
             folder = "wal" if file.path.endswith(".wal") else "snap"
             name = f"member/{folder}/{posixpath.basename(file.path)}"
-            if not KEPT.fullmatch(name):
+            if not KEPT.fullmatch(name) or (only_last_wal and folder != "wal"):
                 continue
             if self.mirror:
                 await self.mirror.copy(self.run_script, file, into / name)

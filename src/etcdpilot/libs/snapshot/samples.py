@@ -28,8 +28,12 @@ def newest_writes(database: BoltFile) -> tuple[KeyValue, ...]:
 
 def last_puts(database: BoltFile) -> tuple[KeyValue, ...]:
     """Return the newest first. A restore leaves a record without a key."""
-    recent = records(database, newest_record(database) - SEARCHED_REVISIONS)
-    puts = deque((value for name, value in recent if not is_tombstone(name)), SAMPLES)
+    last = newest_record(database)
+    for revisions in (SAMPLES, SEARCHED_REVISIONS):  # each may have megabytes
+        recent = records(database, last - revisions)
+        puts = deque((value for name, value in recent if not is_tombstone(name)), SAMPLES)
+        if len(puts) == SAMPLES:
+            break
     return tuple(each for each in map(key_value, reversed(puts)) if each.key)
 
 

@@ -5,11 +5,13 @@ Only a file with damage has to be loaded whole, to search for the records behind
 
 import errno
 import os
+import sys
 from collections.abc import Iterator
 from contextlib import suppress
+from io import BytesIO
 from pathlib import Path
 
-from etcdpilot.libs.wal.frames import ZEROS, while_intact
+from etcdpilot.libs.wal.frames import SECTOR, ZEROS, records, while_intact
 
 
 class WalSegment:
@@ -47,6 +49,46 @@ class WalSegment:
                 file.read(padding)
                 at = self.data_end + padding
                 yield at, record
+
+
+class SegmentPieces:
+    """Reads one file of a WAL from pieces that can be fetched only once, as from another host."""
+
+    def __init__(self, pieces: Iterator[bytes]) -> None:
+        self._pieces = pieces
+        self.head = self._window = next(pieces, b"")
+        self._start = 0  # of the window in the file, at a sector
+
+    def records(self) -> Iterator[tuple[int, int, bytes]]:
+        """Yield the same as `frames.intact_records`."""
+        return while_intact(self._framed())
+
+    def rest(self) -> tuple[int, bytes]:
+        """Return an offset, and the content from there on. It has all that follows `records`."""
+        self._move_window(0, sys.maxsize)
+        return self._start, self._window
+
+    def _framed(self) -> Iterator[tuple[int, bytes]]:
+        at = 0
+        while True:
+            for end, record in records(self._window, at):
+                yield self._start + end, record
+                at = end
+            needed = 8 + int.from_bytes(self._window[at : at + 7], "little")
+            done = min(at, len(self._window)) // SECTOR * SECTOR
+            at -= done
+            if not self._move_window(done, at + needed):
+                return
+
+    def _move_window(self, done: int, size: int) -> bool:
+        """Drop `done` bytes, and add pieces up to `size`. Return False if none was added."""
+        window = BytesIO()  # unlike a list of pieces, it needs the memory only once
+        kept = window.write(memoryview(self._window)[done:])
+        while window.tell() < size and (piece := next(self._pieces, b"")):
+            window.write(piece)
+        self._start += done
+        self._window = window.getvalue()
+        return len(self._window) > kept
 
 
 def written_size(path: Path) -> int:

@@ -9,7 +9,7 @@ import re
 import stat
 from collections.abc import Container, Iterator, Sequence
 from dataclasses import dataclass, field, replace
-from functools import lru_cache
+from functools import partial
 from io import BytesIO
 from itertools import pairwise
 
@@ -27,7 +27,8 @@ from etcdpilot.libs.snapshot.table_values import AlarmKind, AppliedProgress, Sto
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.wal.frames import is_blank, is_torn, last_entry_after, number, numbers_and_texts
 from etcdpilot.libs.wal.head import HEAD, owner
-from etcdpilot.libs.wal.summary import EntryMark, WalSummary, read_log
+from etcdpilot.libs.wal.segment import SegmentPieces
+from etcdpilot.libs.wal.summary import EntryMark, WalSummary, summary_of
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.reports.raft_logs import RaftLog
 from etcdpilot.model.reports.starts import Damage, DataReport, ListedFile, StartFault, StartQuestion
@@ -50,14 +51,27 @@ V2_KEY = re.compile(rb'\x1a.{1,2}/1/|"Path":"/1/', re.DOTALL)  # in a request, o
 class BoltPieces(BoltFile):
     def __init__(self, file: ListedFile, read: ReadPiece, step: int) -> None:
         self._step = step
-        self._piece = lru_cache(WHOLE_DATABASE // step)(lambda at: read(file.path, at, step))
+        self._fetch = partial(read, file.path)
+        self._pieces: dict[int, bytes] = {}  # by their offsets, the oldest first
         self._usual, self.file_size = 0, file.size
         self.meta = self._newest_meta()
 
     def _bytes(self, offset: int, length: int) -> bytes:
         end, step = offset + length, self._step
         starts = range(offset - offset % step, min(end, self.file_size), step)
-        return b"".join(self._piece(at)[max(0, offset - at) : end - at] for at in starts)
+        for at in starts:
+            if at not in self._pieces:
+                self._load(at, min(starts[-1] + step - at, PIECE // step * step))
+        content = b"".join(self._pieces[at][max(0, offset - at) : end - at] for at in starts)
+        while len(self._pieces) > WHOLE_DATABASE // step:
+            del self._pieces[next(iter(self._pieces))]
+        return content
+
+    def _load(self, start: int, length: int) -> None:
+        """Fetch several steps at once: each read starts a program, and a leaf has megabytes."""
+        content = self._fetch(start, length)
+        for at in range(0, length, self._step):
+            self._pieces[start + at] = content[at : at + self._step]
 
 
 @dataclass(slots=True)
@@ -282,35 +296,41 @@ def read_wal(
         if len(found.files) >= most + (not found.last):
             found.is_read = False
             break
-        content = written_part(file, read)
-        log = read_log(content, wanted)
-        later = last_entry_after(content, log.end)
+        pieces = written_pieces(file, read)
+        if seeks_v2_keys:
+            pieces = iter([written_part(file, read)])
+        segment = SegmentPieces(pieces)
+        log = summary_of(segment.records(), wanted)
+        start, rest = segment.rest()
+        later = last_entry_after(rest, log.end - start)
         found.files.insert(0, log)
-        found.has_v2_keys |= seeks_v2_keys and bool(V2_KEY.search(content))
+        found.has_v2_keys |= seeks_v2_keys and bool(V2_KEY.search(segment.head))
         found.last = found.last or max(log.position[1], later[1])
-        ids = owner(content[:HEAD]) if log.end else ("", "")
+        ids = owner(segment.head[:HEAD]) if log.end else ("", "")
         found.ids = ids if all(ids) else found.ids
         if not all(ids):
-            found.damage = (
-                f"file {name_of(file)} is {'damaged at its beginning' if any(content) else 'empty'}"
-            )
-        elif not is_torn(content, log.end, file.size):
+            found.damage = f"file {name_of(file)} is {'damaged at its beginning' if any(segment.head) else 'empty'}"
+        elif not is_torn(rest, log.end - start, file.size - start):
             found.damage = f"is damaged: the record at byte {log.end} of {name_of(file)} is invalid"
-        del content  # before the next file is read
+        del segment, rest  # before the next file is read
     return found
 
 
 def written_part(file: ListedFile, read: ReadPiece) -> bytes:
-    """etcd fills the rest of a WAL file with zeros."""
     content = BytesIO()  # unlike a list of pieces, it needs the memory only once
+    content.writelines(written_pieces(file, read))
+    return content.getvalue()
+
+
+def written_pieces(file: ListedFile, read: ReadPiece) -> Iterator[bytes]:
+    """Read up to the first blank piece, because etcd fills the rest of a WAL file with zeros."""
     at, length = 0, 4 * BLOCK
     while at < min(file.size, LARGEST_FILE):
         piece = read(file.path, at, length)
-        content.write(piece)
+        yield piece
         if is_blank(piece):
             break
         at, length = at + length, min(4 * length, PIECE)
-    return content.getvalue()
 
 
 def raft_snapshot(files: list[ListedFile], read: ReadPiece) -> RaftSnapshot:

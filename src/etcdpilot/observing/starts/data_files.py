@@ -18,7 +18,8 @@ from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.libs.snapshot.table_values import Tables
 from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.wal.head import HEAD, owner
-from etcdpilot.libs.wal.summary import read_log
+from etcdpilot.libs.wal.segment import SegmentPieces
+from etcdpilot.libs.wal.summary import summary_of
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog
@@ -30,7 +31,7 @@ from etcdpilot.observing.starts.data_damage import (
     data_report,
     index_of,
     named,
-    written_part,
+    written_pieces,
 )
 
 T = TypeVar("T")
@@ -79,7 +80,8 @@ def read_entries(
             continue
         if owner_id not in owner(read(file.path, 0, BLOCK)[:HEAD]):
             return NO_LOG
-        log = read_log(written_part(file, read), marked=wanted)
+        segment = SegmentPieces(written_pieces(file, read))
+        log = summary_of(segment.records(), marked=wanted)
         certain = (at for at in wanted if following is None or at <= log.committed)
         marks = {at: log.marks[at] for at in certain if at in log.marks}
         was_filled = found.was_filled or log.was_filled
