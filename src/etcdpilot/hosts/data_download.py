@@ -9,16 +9,12 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import BinaryIO
 
-from etcdpilot.libs.wal.frames import is_blank
-from etcdpilot.libs.wal.segment import written_size
-
 # The log and the database, also one that the leader has sent and that is not in its place yet.
 # `0.tmp`, which etcd allocates in advance, is empty.
 KEPT = re.compile(
     r"member/(?:wal/[0-9a-f]{16}-[0-9a-f]{16}\.wal|snap/(?:db|[0-9a-f]{16}-[0-9a-f]{16}\.snap"
     r"|[0-9a-f]{16}\.snap\.db))"
 )
-PIECE = 1 << 20
 
 # $1 a mark that no file contains, $2 the data directory, $3 that of the WAL, if it is another one.
 # With $4, only the last WAL file is sent.
@@ -31,6 +27,11 @@ COPY = r"""
 mark=$1 wal=${3:-member/wal} only_last=${4:-}
 cd -- "$2" || exit
 blocks() { dd if="$file" bs=1M iflag=fullblock,nofollow,nonblock status=none "$@"; }
+only_zeros_after() { # cmp is much quicker, but small systems lack it
+    rest=$(($(stat -c %s -- "$file") - ($1 << 20)))
+    [ "$rest" -gt 0 ] && blocks skip="$1" | cmp -s -n "$rest" - /dev/zero && return
+    [ "$({ blocks skip="$1" && echo || echo failed; } | tr -d '\0' | head -c 2 | wc -c)" = 1 ]
+}
 set -- member/snap/db member/snap/*.snap member/snap/*.snap.db "$wal"/*.wal
 [ -z "$only_last" ] || set -- "$(printf '%s\n' "$wal"/*.wal | LC_ALL=C sort | tail -n 1)"
 for file; do
@@ -39,7 +40,7 @@ for file; do
     count=''
     for used in 1 4 16; do
         case $file in *.wal) ;; *) break ;; esac
-        [ "$({ blocks skip=$used && echo || echo failed; } | tr -d '\0' | head -c 2 | wc -c)" = 1 ] || continue
+        only_zeros_after $used || continue
         name="$name $(stat -c %s -- "$file")" count=count=$used
         break
     done 2>/dev/null
@@ -54,47 +55,6 @@ LONGEST_NAME = 4096
 def last_wal(names: Iterable[str]) -> list[str]:
     """Select the WAL file to which etcd appends, if there is one."""
     return sorted(name for name in names if name.endswith(".wal"))[-1:]
-
-
-def copy_here(data: Path, into: Path, *, only_last_wal: bool = False) -> None:
-    """Copy the data of a local member. The result must only be read.
-
-    etcd never writes to the earlier WAL files again, so they get hard links.
-    """
-    paths = sorted(data.glob("member/snap/*")) + sorted(data.glob("member/wal/*"))
-    relative = (path.relative_to(data).as_posix() for path in paths)
-    names = list(filter(KEPT.fullmatch, relative))
-    last = last_wal(names)
-    if only_last_wal:
-        names = last
-    for name in names:
-        is_closed = name.endswith(".wal") and name not in last
-        if not (is_closed and try_link(data / name, into / name)):
-            copy_written_part(data / name, into / name)
-
-
-def try_link(path: Path, place: Path) -> bool:
-    """Give a file a second name. Return False if that fails, as on another file system."""
-    place.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    try:
-        os.link(path.resolve(), place)
-    except OSError:
-        return False
-    return True
-
-
-def copy_written_part(path: Path, place: Path) -> None:
-    """Copy a file, with holes in place of its zeros."""
-    written = written_size(path)
-    with path.open("rb") as source, created(place) as copy:
-        while piece := source.read(PIECE):
-            if not is_blank(piece):
-                copy.write(piece)
-            elif source.tell() < written:
-                copy.seek(source.tell())
-            else:
-                break
-        copy.truncate(os.fstat(source.fileno()).st_size)
 
 
 def created(place: Path) -> BinaryIO:

@@ -181,7 +181,7 @@ class LocalHost:
             raise self._failed(f"{path} could not be read", error) from error
 
     async def copy_data(self, path: str, into: Path, *, only_last_wal: bool = False) -> None:
-        from etcdpilot.hosts.data_download import copy_here
+        from etcdpilot.hosts.local_copy import copy_here
 
         with self._blamed(f"The data of {self.name} could not be copied"), writing(into):
             await asyncio.to_thread(copy_here, Path(path), into, only_last_wal=only_last_wal)

@@ -12,7 +12,8 @@ from typing import Any
 
 import pytest
 
-from etcdpilot.hosts.data_download import COPY, Unpacking, copy_here
+from etcdpilot.hosts.data_download import COPY, Unpacking
+from etcdpilot.hosts.local_copy import copy_here
 from etcdpilot.hosts.login import SshLogin
 from etcdpilot.hosts.preopened_shell import BEGIN
 from etcdpilot.hosts.shell import Shell

@@ -11,7 +11,9 @@ from pathlib import Path
 import pytest
 from google_crc32c import value as crc32c
 
-from etcdpilot.hosts.data_download import COPY, Unpacking, copy_here
+from etcdpilot.hosts import local_copy
+from etcdpilot.hosts.data_download import COPY, Unpacking
+from etcdpilot.hosts.local_copy import copy_here
 from etcdpilot.hosts.wal_extent import log_end
 from etcdpilot.libs.key_value import KeyValue
 from etcdpilot.libs.salvage.pipeline import salvage
@@ -168,7 +170,34 @@ def test_all_readers_find_the_same_records_in_a_damaged_wal(tmp_path):
         assert start <= max((end for end, _, _ in expected), default=0)
 
 
-def test_a_local_copy_links_closed_wal_files_and_keeps_what_follows_a_hole(tmp_path):
+@pytest.fixture
+def all_at_rest(monkeypatch):
+    monkeypatch.setattr(local_copy, "WORTH_A_LINK", 0)
+    monkeypatch.setattr(local_copy, "QUIET_SECONDS", -1)
+
+
+@pytest.mark.parametrize("event", ["nothing", "write", "purge"])
+def test_data_is_read_where_it_lies_and_copied_if_it_changes(event, tmp_path, all_at_rest):
+    database, copy = large_snapshot(tmp_path, 1), tmp_path / "copy"
+    closed, _ = write_wal(tmp_path, file_of(entry(1)), file_of(entry(2)))
+    copy_here(tmp_path, copy)
+    were_links = []
+
+    async def read():
+        were_links.append((copy / "member/snap/db").is_symlink())
+        content = (copy / "member/snap/db").read_bytes()
+        if event == "write":
+            database.write_bytes(b"newer")
+        elif event == "purge":
+            closed.unlink(missing_ok=True)
+        data_copies.wal_of_copy(copy)
+        return content
+
+    assert asyncio.run(data_copies.read_at_rest(copy, read)) == database.read_bytes()
+    assert were_links == ([True] if event == "nothing" else [True, False])
+
+
+def test_a_local_copy_links_closed_wal_files_and_keeps_what_follows_a_hole(tmp_path, all_at_rest):
     closed, last = write_wal(tmp_path, file_of(entry(1)), file_of(entry(2)))
     with last.open("r+b") as file:
         file.seek(3 * MIB)

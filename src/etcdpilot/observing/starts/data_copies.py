@@ -3,11 +3,14 @@
 import asyncio
 import shutil
 import stat
-from collections.abc import AsyncIterator, Collection
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from contextlib import asynccontextmanager
 from pathlib import Path
+from typing import TypeVar
 
 from etcdpilot.drivers.interface import Driver
+from etcdpilot.files.atomic_writes import writing
+from etcdpilot.hosts.local_copy import copy_without_links, is_unchanged
 from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.hosts.wal_extent import has_entry, log_end
 from etcdpilot.libs.wal.entries import WalEntries, entries_in
@@ -18,6 +21,8 @@ from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.observing.starts.data_damage import data_report, raft_snapshot
 from etcdpilot.observing.starts.data_files import read_entries
+
+T = TypeVar("T")
 
 
 @asynccontextmanager
@@ -31,6 +36,20 @@ async def copy_of_data(
         yield folder / "data"
     finally:
         await asyncio.to_thread(shutil.rmtree, folder, ignore_errors=True)
+
+
+async def read_at_rest(data: Path, read: Callable[[], Awaitable[T]]) -> T:
+    """Read a copy. If a file that it only links to changes meanwhile, read a real copy instead."""
+    try:
+        result = await read()
+        if is_unchanged(data):
+            return result
+    except Exception:  # pages that change under a reader can cause any error
+        if is_unchanged(data):
+            raise
+    with writing(data):
+        await asyncio.to_thread(copy_without_links, data)
+    return await read()
 
 
 async def end_of_log(driver: Driver | MemberData, folder: Path) -> LogEnd:
@@ -67,7 +86,7 @@ def v2_keys_of_copy(data: Path, wal: WalEntries | None = None) -> int:
 
 
 def files_in(data: Path, pattern: str) -> list[ListedFile]:
-    paths = sorted((data / "member").glob(pattern))
+    paths = sorted(filter(Path.exists, (data / "member").glob(pattern)))  # etcd purges old files
     return [ListedFile(str(each), each.stat().st_size, 0, "", stat.S_IFREG, 0.0) for each in paths]
 
 

@@ -28,6 +28,7 @@ from etcdpilot.backups.sealed_copies import keep_snapshot
 from etcdpilot.drivers.interface import Driver
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.hosts.concurrency import cancel_all
+from etcdpilot.hosts.local_copy import is_unchanged
 from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.hosts.wal_extent import log_end
 from etcdpilot.libs.durable_files import rename_durably
@@ -59,6 +60,7 @@ from etcdpilot.observing.starts.data_copies import (
     copy_of_data,
     end_of_log,
     entries_of_copy,
+    read_at_rest,
     report_of_copy,
     v2_keys_of_copy,
     wal_of_copy,
@@ -387,6 +389,9 @@ class SurvivorCollector:
 
     async def from_copy(self, name: str) -> Survivor:
         data = await self.fetched(name)
+        return await read_at_rest(data, lambda: self.read_copy(name, data))
+
+    async def read_copy(self, name: str, data: Path) -> Survivor:
         log = self.logs[name] = await asyncio.to_thread(log_end, data / "member" / "wal")
         self.incomplete[name] = data
         self.reports[name] = data, await asyncio.to_thread(report_of_copy, data)
@@ -434,6 +439,8 @@ class SurvivorCollector:
         except OSError as error:
             what = f"The copy of the data of {name} cannot be read."
             raise HostFailed("this machine", what, why=f"{error.strerror}.") from error
+        if not is_unchanged(data):
+            raise HostFailed(name, f"The data of {name} has changed while it was read.")
         if not self.old.may_own(result):
             self.logs[name] = LogEnd()
             del self.incomplete[name]
