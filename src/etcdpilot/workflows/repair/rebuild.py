@@ -140,7 +140,7 @@ class Rebuild:
     async def stop(self) -> None:
         """The best member stops last, so that empty ones found no cluster. Until then they may
         accept writes, so the data is read again unless its stamps prove that it is unchanged."""
-        await gather_all(*map(self.keep_deleted_files, self.members.values()))
+        await self.keep_deleted_files()
         best, *others = self.units(tuple(self.new.peer_urls))
         await gather_all(*map(self.stop_member, reversed(others)))
         await self.stop_member(best)
@@ -163,7 +163,10 @@ class Rebuild:
         states = (await self.look()).items()
         return tuple(name for name, each in states if each.files != self.after_stop[name].files)
 
-    async def keep_deleted_files(self, member: MemberData) -> None:
+    async def keep_deleted_files(self) -> None:
+        await gather_all(*map(self.rescue, self.members.values()))
+
+    async def rescue(self, member: MemberData) -> None:
         """Copy the data that only a process on a host still has. Its stop would free it."""
         if member.place.log == LogSource():
             return
