@@ -29,8 +29,8 @@ from etcdpilot.hosts.lock import HostLock
 from etcdpilot.hosts.processes import (
     environment_of,
     has_lost_its_files,
-    is_running,
     is_suspended,
+    may_hold_files,
     processes_of,
     respelled,
     started_at,
@@ -246,11 +246,12 @@ class LocalHost:
         deadline = time.monotonic() + patience
         process = self._process()
         self.kill(signal.SIGKILL if process and process.is_suspended else number)
-        while (process := self._process()) is not None:
-            while is_running(process.pid):
+        while process is not None:
+            while may_hold_files(process.pid):
                 if time.monotonic() > deadline:
                     return False
                 await asyncio.sleep(0.01)
+            process = self._process()
         return True
 
     def _process(self) -> Process | None:

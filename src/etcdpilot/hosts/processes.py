@@ -112,6 +112,18 @@ def is_running(pid: int) -> bool:
         return False
 
 
+def may_hold_files(pid: int) -> bool:
+    """Tell whether it runs or is still exiting.
+
+    It loses its command line first. Its ports and locks are free only after its last thread.
+    """
+    try:
+        state = (PROC / str(pid) / "stat").read_text().rpartition(") ")[2]
+        return not state.startswith("Z") or len(os.listdir(PROC / str(pid) / "task")) > 1
+    except OSError:
+        return is_running(pid)
+
+
 def environment_of(pid: int) -> tuple[tuple[str, str], ...]:
     """Its ETCD_* variables; empty if they cannot be read."""
     try:
