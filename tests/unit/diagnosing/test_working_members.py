@@ -149,8 +149,7 @@ def test_no_restart_is_advised_that_is_known_to_fail(tmp_path):
 @pytest.mark.parametrize(("named", "is_warned"), [(3, False), (2, True)])
 def test_an_upgrade_waits_until_all_hosts_were_read(tmp_path, named, is_warned):
     evidence = with_second(tmp_path, start=NextStart())
-    read = tuple(replace(each, host=each.name) for each in evidence.installed[:named])
-    evidence = replace(evidence, installed=read)
+    evidence = replace(evidence, installed=evidence.installed[:named])
     bugs = Finding.warning("VER-001", "cluster", "", "", instruct("Upgrade.", Act.UPGRADE))
 
     advice = str(with_judged_steps([bugs], evidence)[0].remedy)

@@ -48,9 +48,9 @@ Line = tuple[Part, ...]
 OWN_ACTS = {"member remove": Act.REMOVE, "member replace": Act.REMOVE, "backup save": Act.COPY}
 LOOK_AGAIN = "Then check again: " + Command("doctor")
 READ_ALL_HOSTS = Remedy(
-    "A member whose host was not read may fail to start again. Name all hosts, and go on only if "
-    "no restart would fail:",
+    "A member whose host was not read may fail to start again. Check all hosts:",
     Command("doctor --host HOST…", selects=False),
+    "If that finds no error, go on with the following.",
 )
 COMPARE = Remedy(
     "Keep its data. This compares the members, and asks which to keep:", Command("repair")
