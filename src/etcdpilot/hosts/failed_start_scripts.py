@@ -37,6 +37,8 @@ say() { printf '%s\0' "$@"; }
 data=$1 wal=$2 user=$3 unit=$4 file=$5 pods=$6 engine=$7 container=$8
 shift 8
 export LC_ALL=C
+newline='
+'
 place=$data
 until [ -e "$place" ] || [ "$place" = / ]; do place=$(dirname -- "$place") && [ -n "$place" ] || exit; done
 mounts=$({ findmnt --fstab -ln -o TARGET; sed -n 's/^Where=//p' /etc/systemd/system/*.mount; } 2>/dev/null |
@@ -77,7 +79,8 @@ lost_files() { # of `pid`: sets `open` to such descriptors, and `elsewhere` to a
     [ -n "$open$elsewhere" ]
 }
 {
-    findmnt -n -o OPTIONS -T "$place" | tail -n 1 | grep -qE '^ro(,|$)' && say mounted ro
+    mounted=$(findmnt -n -o OPTIONS -T "$place")
+    case ${mounted##*"$newline"} in ro | ro,*) say mounted ro ;; esac
     database=$(readlink -m -- "$data/member/snap/db")
     state=${engine:+$("$engine" inspect -f '{{.State.Pid}} {{.RestartCount}}' "$container")}
     # etcd locks its database, also under another name or inside another program.
@@ -103,7 +106,8 @@ lost_files() { # of `pid`: sets `open` to such descriptors, and `elsewhere` to a
     elif [ -n "$engine" ] && [ -z "$unit" ]; then
         count=${state#* }
     elif [ -n "$unit" ]; then
-        count=$(systemctl show -p NRestarts -- "$unit" | cut -d = -f 2)
+        count=$(systemctl show -p NRestarts -- "$unit")
+        count=${count#*=}
     fi
     [ "${count:-0}" -gt 1 ] && say restarts "$count" || true
 } 2>/dev/null
@@ -119,11 +123,12 @@ EXAMINE = (
 [ "$(echo a | grep a | sed s/a/b/ | cut -c 1 | head -n 1 | tail -n 1 | tr b c)" = c ] ||
     { echo 'one of grep, sed, cut, head, tail and tr fails' >&2; exit 1; }
 [ -z "$engine" ] || [ -n "$state$unit" ] || say unanswered "$engine"
-holder='' ports='' listing='%s %u %f %.6Z %U %n'
+holder='' main='' ports='' listing='%s %u %f %.6Z %U %n'
 if [ -n "$engine" ]; then say uid "$user"; else uid=$(id -u -- "${user:-root}" 2>/dev/null) && say uid "$uid"; fi
 
 as_user() { setpriv --reuid "$uid" --regid "$(id -g -- "$user")" --init-groups "$@"; }
 allows() {
+    [ "$1" != -n ] || return 0 # systemd reads it, not the user
     if [ "${uid:-0}" = 0 ] || [ "$(id -u)" != 0 ] || ! command -v setpriv >/dev/null; then
         [ "$1" = -r ] || test "$@"
     else
@@ -185,18 +190,28 @@ if [ -n "$unit" ]; then
     fields=MESSAGE,PRIORITY,PACKAGE,INVOCATION_ID,_SYSTEMD_INVOCATION_ID # selecting needs systemd 236
     say journal "$({ journal --output-fields=$fields || journal; } | tail -c 3145728)"
     shown=$(systemctl show -- "$unit" 2>/dev/null) || { shown='' && say unanswered systemctl; }
-    value() { printf '%s\n' "$shown" | sed -n "s/^$1=${2:-\(.*\)}/\1/p"; }
     say unit "$(printf '%s\n' "$shown" | grep -E \
         '^(Id|Type|MainPID|LoadState|ActiveState|Result|ExecMain.*|NRestarts|NeedDaemonReload|(Condition|Assert)\w+)=')"
-    for part in $(value FragmentPath) $(value DropInPaths); do
+    settings=$(printf '%s\n' "$shown" | sed -n -E -e 's/^(ExecStart=)[{] path=([^;]*) ;.*/\1\2/p' \
+        -e 's/^(EnvironmentFile)s?(=.*) [(]ignore.*/\1\2/p' \
+        -e '/^(Id|MainPID|FragmentPath|DropInPaths|WorkingDirectory|Requires|Requisite|BindsTo)=/p')
+    values() { # of a property, without starting a program
+        rest=$newline$settings
+        while case $rest in *"$newline$1="*) ;; *) false ;; esac; do
+            rest=${rest#*"$newline$1="}
+            printf '%s\n' "${rest%%"$newline"*}"
+        done
+    }
+    main=$(values MainPID) programs=$(values ExecStart)
+    for part in $(values FragmentPath; values DropInPaths); do
         [ -f "$part" ] && say part "$part" text && head -c 1048576 -- "$part" | tr -d '\0' && say ''
         check unit "$part" -n
     done
-    stat -L --printf "used\0$listing\0" -- "/etc/systemd/system/$(value Id).d" 2>/dev/null
-    check ExecStart "$(value ExecStart '{ path=\([^;]*\) ;.*' | head -n 1)" -x
-    check WorkingDirectory "$(value WorkingDirectory)" -x
-    value 'EnvironmentFiles*' '\(.*\) (ignore.*' | while read -r each; do check EnvironmentFile "$each" -n; done
-    [ "$(value MainPID)" != 0 ] || for other in $({ value Requires; value Requisite; value BindsTo; } | xargs); do
+    stat -L --printf "used\0$listing\0" -- "/etc/systemd/system/$(values Id).d" 2>/dev/null
+    check ExecStart "${programs%%"$newline"*}" -x
+    check WorkingDirectory "$(values WorkingDirectory)" -x
+    values EnvironmentFile | while read -r each; do check EnvironmentFile "$each" -n; done
+    [ "$main" != 0 ] || for other in $({ values Requires; values Requisite; values BindsTo; } | xargs); do
         state=$(systemctl show -p LoadState -p ActiveState -- "$other" | grep -m 1 -oE 'not-found|masked|failed|inactive') &&
             say unmet "$other ($state)"
     done
@@ -235,7 +250,7 @@ fi
 [ -n "$engine" ] && [ "$("$engine" inspect -f '{{.State.Paused}}' "$container")" = true ] &&
     say suspended "$engine unpause $container"
 [ -z "$engine" ] && sockets=$(ss -Hltnp 2>/dev/null) && say sockets "$sockets"
-life_of "${holder:-${unit:+$(value MainPID)}}" && (born=$life && life_of self && say age "$((life - born))")
+life_of "${holder:-$main}" && (born=$life && life_of self && say age "$((life - born))")
 say end yes
 """
 )
