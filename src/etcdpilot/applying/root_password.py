@@ -18,7 +18,6 @@ from etcdpilot.model.spec.certificates import AuthoritySpec, CertificateSpec, Pu
 from etcdpilot.model.spec.users import ROOT, operator_user
 from etcdpilot.model.state.observation import Process
 from etcdpilot.model.steps.user_steps import SetRootPassword, StartWithoutLogin
-from etcdpilot.pki.authority import issue, make_authority
 from etcdpilot.rendering.process_options import running_options
 from etcdpilot.rendering.stand_in import stand_in_options
 from etcdpilot.state.users import digest_of, keep_root_password, note_login, provide_password
@@ -104,6 +103,8 @@ def with_own_ca(
     process: Process, release: Version | None, now: datetime
 ) -> tuple[StandIn, TlsCredentials]:
     """The key of the CA is forgotten at once, and that of root stays in this process."""
+    from etcdpilot.pki.authority import issue, make_authority
+
     begin, lifetime = now - CLOCK_ERROR, 2 * CLOCK_ERROR
     ca = make_authority(AuthoritySpec(NAME, "etcdpilot stand-in", lifetime=lifetime), begin)
     server = issue(ca, CertificateSpec(NAME, Purpose.SERVER, NAME, dns_names=(NAME,)), begin)

@@ -14,6 +14,7 @@ from etcdpilot.model.spec.managers import MANIFESTS
 
 # Takes what it is doing, a script and its arguments. Returns the output, or raises HostFailed.
 RunScript = Callable[..., Awaitable[bytes]]
+DOING = "reading the log and the data of etcd"
 BLOCK = 1 << 16
 LISTENING = {
     "listen-client-urls": "http://localhost:2379",

@@ -1,5 +1,7 @@
 """Short commands spend most of their time on imports, so each has a limit of modules."""
 
+import os
+import signal
 import subprocess
 import sys
 
@@ -19,18 +21,33 @@ os._exit(0)
 """
 
 
+def modules_of(command, folder):
+    printed = subprocess.check_output(
+        [sys.executable, "-c", LISTING, *command.split()],
+        cwd=folder.path,
+        env=folder.environment | {"ETCDPILOT_PROBE_SCALE": "10"},
+        text=True,
+        timeout=120,
+    )
+    return set(printed.splitlines()[-1].split())
+
+
 def test_short_commands_load_only_what_they_use(folder):
     folder.run("up", "--members", "1")
     folder.run("kv", "put", "key", "value")
     for command, most, unused in LIMITS:
-        printed = subprocess.check_output(
-            [sys.executable, "-c", LISTING, *command.split()],
-            cwd=folder.path,
-            env=folder.environment | {"ETCDPILOT_PROBE_SCALE": "10"},
-            text=True,
-            timeout=120,
-        )
-        loaded = set(printed.splitlines()[-1].split())
+        loaded = modules_of(command, folder)
         assert "etcdpilot.etcd.kv" in loaded, command
         assert loaded & (FOR_CHANGES | unused) == set(), command
         assert sum(name.startswith("etcdpilot.") for name in loaded) <= most, command
+
+
+def test_a_repair_that_starts_members_loads_no_other_platform_and_no_restore(folder):
+    folder.run("up", "--members", "1")
+    (pid,) = folder.members().values()
+    os.kill(pid, signal.SIGKILL)
+    loaded = modules_of("repair --yes", folder)
+    folder.run("kv", "put", "key", "value")
+    unused = {"etcdpilot.workflows.repair.external", "etcdpilot.workflows.backup.restore"}
+    assert loaded & {"asyncssh", "pydantic", *unused} == set()
+    assert sum(name.startswith("etcdpilot.") for name in loaded) <= 740

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from unittest.mock import Mock
 
 import pytest
 
+from etcdpilot.applying.space import confirm_compaction
 from etcdpilot.etcd.errors import OutOfSpace
 from etcdpilot.etcd.txn import Put
 from etcdpilot.observing.keys import compaction
@@ -122,3 +124,17 @@ async def test_what_a_compaction_leaves_is_known_before(small, monkeypatch):
         await client.kv.compact(revision, physical=True)
         await client.maintenance.defragment()
         assert at_once == in_steps == pytest.approx(await file_size(client), rel=0.13), history
+
+
+async def test_a_member_confirms_a_compaction_only_when_it_is_finished(small, monkeypatch):
+    monkeypatch.setattr("etcdpilot.applying.space.CONFIRMING_SECONDS", 120)
+    client, (_, endpoint) = small
+    for _ in range(100):  # etcd pauses after each thousand
+        answer = await client.kv.txn(then=[Put(f"/app/{n}", "v" * 200) for n in range(100)])
+    await client.kv.compact(answer.header.revision)
+    connection = Mock(client=lambda: client, endpoints={"only": endpoint})
+    context = Mock(connection=connection, compacted=set())
+    await confirm_compaction("only", answer.header.revision, context)
+    await client.maintenance.defragment()
+    assert context.compacted == {"only"}
+    assert await file_size(client) < QUOTA / 32

@@ -21,7 +21,7 @@ from etcdpilot.model.spec.cluster import Archive, Directory
 from etcdpilot.releases import archives, automatic, local_binaries, packages, timeouts
 from etcdpilot.releases.binaries import provide_now
 from etcdpilot.releases.cache import place_of
-from etcdpilot.releases.local_binaries import HERE, LocalBinary
+from etcdpilot.releases.local_binaries import HERE, SMALLEST_ETCD, LocalBinary, version_of
 from etcdpilot.releases.timeouts import Patience, first_answer, patient
 from tests.unit.virtual_time import VirtualTime
 
@@ -225,3 +225,14 @@ def test_the_digest_of_an_earlier_release_is_not_used_for_the_next_one_at_the_sa
         (place / program).touch()
     found = archives.wanted_digest(Archive(address, ()), address, version, HERE, Patience())
     assert found == "a" * 64, "programs in the cache are used, even if the address has others now"
+
+
+@pytest.mark.parametrize(("size", "runs"), [(SMALLEST_ETCD, 2), (0, 4)], ids=["binary", "wrapper"])
+def test_a_binary_is_asked_for_its_version_again_only_after_a_change(tmp_path, size, runs):
+    binary = tmp_path / "etcd"
+    for version in ("3.5.9", "3.5.10"):
+        script = f'#!/bin/sh\necho >>"$0.runs"\necho etcd Version: {version}\nexit\n'
+        binary.write_text(script + "#" * size)
+        binary.chmod(0o700)
+        assert str(version_of(binary)) == str(version_of(binary)) == version
+    assert (tmp_path / "etcd.runs").read_text() == "\n" * runs

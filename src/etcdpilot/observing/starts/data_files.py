@@ -12,7 +12,7 @@ from functools import partial
 from typing import Any, NamedTuple, TypeVar
 
 from etcdpilot.hosts.data_files import LIST, listed_files
-from etcdpilot.hosts.failed_start_scripts import BLOCK, READ_BLOCKS, RunScript
+from etcdpilot.hosts.failed_start_scripts import BLOCK, DOING, READ_BLOCKS, RunScript
 from etcdpilot.libs.snapshot.bbolt import BoltFile, Corrupt
 from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.libs.snapshot.table_values import Tables
@@ -38,7 +38,6 @@ T = TypeVar("T")
 DATA_SECONDS = 30.0
 TURN_SECONDS = 10 * DATA_SECONDS
 BYTES_WITHOUT_TURN = 8 << 20
-DOING = "reading the log and the data of etcd"
 
 
 async def data_at(

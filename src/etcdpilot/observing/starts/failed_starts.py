@@ -1,14 +1,17 @@
 """Reads the log and the data directory of a member that does not work. Changes nothing."""
 
+from __future__ import annotations
+
 import asyncio
 import re
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
+from typing import TYPE_CHECKING
 
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.hosts import failed_start_scripts
-from etcdpilot.hosts.failed_start_scripts import EXAMINE, RunScript
+from etcdpilot.hosts.failed_start_scripts import DOING, EXAMINE, RunScript
 from etcdpilot.hosts.file_stamps import with_stamps
 from etcdpilot.hosts.script_output import complete_answers
 from etcdpilot.model.errors import HostFailed
@@ -24,10 +27,11 @@ from etcdpilot.model.reports.starts import (
 )
 from etcdpilot.observing.probes.sockets import busiest_listener, open_connections
 from etcdpilot.observing.starts.container_endings import container_crash
-from etcdpilot.observing.starts.data_damage import ReadPiece, data_report
-from etcdpilot.observing.starts.data_files import DOING, in_pieces, why_not
 from etcdpilot.observing.starts.log_endings import log_report, plain_lines
 from etcdpilot.observing.starts.units import journal_report, unit_report
+
+if TYPE_CHECKING:
+    from etcdpilot.observing.starts.data_damage import ReadPiece
 
 LOG_SECONDS = 15.0
 IN_USE = Unknown("the member works")
@@ -67,6 +71,8 @@ async def examine_once(
         said = complete_answers(printed)
         found = evidence_in(said, asked)
     except (HostFailed, TimeoutError, ValueError) as error:
+        from etcdpilot.observing.starts.data_files import why_not
+
         return StartEvidence(asked, why_not(error), why_not(error))
     if not with_data:
         return found
@@ -170,6 +176,8 @@ def log_in(said: dict[str, list[str]], asked: StartQuestion) -> Known[LogReport]
 
 
 async def read_data(run: RunScript, found: StartEvidence) -> Known[DataReport] | Unknown:
+    from etcdpilot.observing.starts.data_damage import data_report
+
     log = found.log.value if isinstance(found.log, Known) else LogReport()
     report = partial(
         data_report,
@@ -187,5 +195,7 @@ async def read_data(run: RunScript, found: StartEvidence) -> Known[DataReport] |
         if len(piece) < min(length, sizes[path] - offset):
             raise OSError(f"{path} could be read only in part")
         return piece
+
+    from etcdpilot.observing.starts.data_files import in_pieces
 
     return await in_pieces(run, lambda read: report(partial(whole_piece, read)))

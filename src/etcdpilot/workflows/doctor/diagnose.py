@@ -10,7 +10,7 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import quorum_of, standing
-from etcdpilot.diagnosing.data import different_data, different_revisions
+from etcdpilot.diagnosing.data import different_data, different_revisions, raised
 from etcdpilot.diagnosing.gaps import gaps
 from etcdpilot.diagnosing.hosts import short_of_space
 from etcdpilot.diagnosing.rules import diagnose
@@ -18,7 +18,7 @@ from etcdpilot.diagnosing.speed import election_witness
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.etcd.answers import MemberStatus
+from etcdpilot.model.etcd.answers import AlarmType, MemberStatus
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Absent, Known, Unknown
@@ -112,14 +112,24 @@ async def with_logs(
     context: ClusterContext | None,
     *,
     deep: bool,
+    is_for_repair: bool = False,
 ) -> ClusterEvidence:
-    """Read the last hour of the logs while the members are examined."""
-    if not (context or evidence.installed):
+    """Read the last hour of the logs while the members are examined.
+
+    A repair ends NOSPACE first. Each refused write has its line, and none changes the cure.
+    """
+    if not (context or evidence.installed) or (is_for_repair and is_only_full(evidence)):
         return await examining
     from etcdpilot.workflows.doctor.last_hour import read_recent_logs
 
     examined, logs = await asyncio.gather(examining, read_recent_logs(evidence, context, deep=deep))
     return replace(examined, logs=logs)
+
+
+def is_only_full(evidence: ClusterEvidence) -> bool:
+    """Tell whether all members work, and NOSPACE is the only alarm."""
+    alarms = {each.type for each in raised(evidence)}
+    return alarms == {AlarmType.NOSPACE} and quorum_of(evidence).is_complete
 
 
 async def ask_members(
@@ -172,6 +182,7 @@ async def diagnose_cluster(
     effort: Effort | None = None,
     deep: bool = False,
     reads_volumes: bool = False,
+    is_for_repair: bool = False,
 ) -> Diagnosis:
     """Of the cluster of a cluster file, including its hosts and the state directory.
 
@@ -267,7 +278,8 @@ async def diagnose_cluster(
     evidence = await with_names_and_elections(evidence, known, context.connection, context)
     examining = with_managed_starts(evidence, context, earlier)
     evidence, past = await asyncio.gather(
-        with_logs(evidence, examining, context, deep=deep), past_of_cluster(evidence, context)
+        with_logs(evidence, examining, context, deep=deep, is_for_repair=is_for_repair),
+        past_of_cluster(evidence, context),
     )
     evidence = replace(evidence, past=past)
     note_detached(evidence, context.state)
@@ -507,6 +519,8 @@ async def certificate_findings(
     if known is not None:
         findings = tuple(each for each in known.findings if each.rule != RETURNED)
         return findings, known.unseen_places
+    if not (context.wanted.encrypted or context.wanted.adopted) and context.wanted.has_hosts:
+        return (), ()
     from etcdpilot.workflows.pki import certificates
 
     report = await certificates.report(context, hosts)

@@ -41,7 +41,8 @@ def parse_elections(logs: Sequence[str]) -> Elections:
     times: dict[int, str] = {}
     for log in logs:
         _, start, run = log.rpartition("newRaft ")
-        seen = ELECTED.findall(run)
+        lines = (line for line in run.split("\n") if "raft.node: " in line)  # the pattern is slow
+        seen = ELECTED.findall("\n".join(lines))
         for day, clock, zone, term in seen:
             if not start or term != seen[0][-1]:
                 time = f"{day.replace('/', '-')} {clock} {ZONES.get(zone, zone)}"

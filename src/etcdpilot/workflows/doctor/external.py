@@ -65,6 +65,7 @@ async def diagnose_external_cluster(
     effort: Effort | None = None,
     deep: bool = False,
     probes_ports: bool = False,
+    is_for_repair: bool = False,
 ) -> Diagnosis:
     """Of a cluster that is known by its endpoints."""
     from etcdpilot.observing.certificates.external_certificates import look_at_external_certificates
@@ -125,7 +126,8 @@ async def diagnose_external_cluster(
     past = asyncio.ensure_future(past_of_external(evidence, config))
     kills = asyncio.ensure_future(look_for_kills(evidence))
     evidence = await with_names_and_elections(evidence, known_before, connection)
-    evidence = await with_logs(evidence, with_installed_starts(evidence, earlier), None, deep=deep)
+    examining = with_installed_starts(evidence, earlier)
+    evidence = await with_logs(evidence, examining, None, deep=deep, is_for_repair=is_for_repair)
     evidence = replace(
         evidence, sightings=await sightings, memory_kills=await kills, past=await past
     )

@@ -22,17 +22,15 @@ from etcdpilot.model.next_step import (
     first_repair,
     is_by_hand,
 )
-from etcdpilot.workflows.change.status import status_of_cluster
-from etcdpilot.workflows.context.cluster_context import ClusterContext, open_cluster
-from etcdpilot.workflows.context.cluster_file import read_file
-from etcdpilot.workflows.doctor.status_verdict import Meanwhile, judged_cluster
 
 if TYPE_CHECKING:
     from etcdpilot.etcd.cluster_connection import ClientConfig
     from etcdpilot.model.findings import Finding
     from etcdpilot.model.reports.diagnosis import Diagnosis
     from etcdpilot.model.reports.status import Status
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
     from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+    from etcdpilot.workflows.doctor.status_verdict import Meanwhile
 
 GLANCE_SECONDS = 0.5  # in which a healthy cluster gives its status
 
@@ -111,6 +109,8 @@ async def advised_step(
 
 
 def has_mistake(cluster: SelectedCluster) -> bool:
+    from etcdpilot.workflows.context.cluster_file import read_file
+
     try:
         read_file(cluster.file)
     except SpecError as error:
@@ -150,6 +150,8 @@ def in_line_with(step: NextStep, finding: Finding, first: Finding) -> Finding:
 async def advised_status(
     cluster: SelectedCluster, context: ClusterContext, meanwhile: Meanwhile = lambda status: None
 ) -> Status:
+    from etcdpilot.workflows.doctor.status_verdict import judged_cluster
+
     status = await judged_cluster(context, meanwhile)
     if status.diagnosis is not None:
         diagnosis = await with_next_step(cluster, context, status.diagnosis)
@@ -187,6 +189,9 @@ def repeats(chosen: Command | None, failed: Command) -> bool:
 
 async def step_after(error: EtcdpilotError, cluster: SelectedCluster) -> NextStep | None:
     from etcdpilot.model.etcd.comparison import Effort
+    from etcdpilot.workflows.change.status import status_of_cluster
+    from etcdpilot.workflows.context.cluster_context import open_cluster
+    from etcdpilot.workflows.context.cluster_file import read_file
 
     wanted, _ = read_file(cluster.file)  # the command may have edited it
     async with open_cluster(wanted, cluster.state) as context:

@@ -8,7 +8,6 @@ from etcdpilot.model.plans.events import Done, Event, Failed
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.way_back import WayBack
 from etcdpilot.model.steps.steps import SaveSnapshot
-from etcdpilot.workflows.backup.backups import save
 from etcdpilot.workflows.change.interface import Dialog
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.repair.report import RepairReport
@@ -32,6 +31,8 @@ class RepairDialog:
         self.report.kept_at = context.kept_at
         has_own = any(isinstance(each.step, SaveSnapshot) for each in plan.steps)
         if self.saves and self.report.backup is None and not has_own:
+            from etcdpilot.workflows.backup.backups import save
+
             file = context.state.root / f"before-repair-{context.clock.now():%Y%m%dT%H%M%SZ}.db"
             try:
                 self.report.backup = (await save(context, file)).where

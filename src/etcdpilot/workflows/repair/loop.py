@@ -204,7 +204,7 @@ class RepairLoop:
 
             cluster = replace(cluster, ca_key=run.adoption.ca_key)
             diagnosis = await diagnose_external_cluster(
-                cluster.config, cluster.name, effort=effort, probes_ports=True
+                cluster.config, cluster.name, effort=effort, probes_ports=True, is_for_repair=True
             )
             if can_be_measured(diagnosis):
                 from etcdpilot.workflows.context.external import open_endpoints
@@ -218,7 +218,7 @@ class RepairLoop:
                 run.user.log_in(context.connection)
                 await context.hosts.watch_lost(run.lost)
                 diagnosis = await diagnose_cluster(
-                    context, effort=effort, reads_volumes=bool(effort)
+                    context, effort=effort, reads_volumes=bool(effort), is_for_repair=True
                 )
                 note_losses(diagnosis.evidence, context.state)
                 async with own_platform(cluster, context, diagnosis, run, effort) as platform:

@@ -80,7 +80,9 @@ async def own_platform(
             if run is not None:
                 run.user.log_in(context.connection)
                 await context.hosts.watch_lost(run.lost)
-            diagnosis = await diagnose_cluster(context, effort=effort, reads_volumes=bool(effort))
+            diagnosis = await diagnose_cluster(
+                context, effort=effort, reads_volumes=bool(effort), is_for_repair=run is not None
+            )
             inputs = await input_for_plans(context, diagnosis)
         if run is not None:
             diagnosis = await with_space_forecast(diagnosis, context.connection, run)

@@ -19,6 +19,7 @@ from etcdpilot.model.repair_picture import (
 )
 from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.steps.member_steps import RemoveMember
+from etcdpilot.observing.keys import compaction
 from etcdpilot.planning.checks.proof import planned_steps
 from etcdpilot.workflows.change import room
 from etcdpilot.workflows.change.peer_reach import (
@@ -110,3 +111,10 @@ async def test_an_empty_member_must_reach_the_url_in_the_options_of_the_leader(a
     member, leader = end("a", "own", b"", listens=False), end("b", "peer", b"", listens=True)
     leader.installed.urls.return_value = (f"http://{announced}:2380",)
     assert bool(await reply_refusal(member, leader)) == (announced == "localhost")
+
+
+async def test_etcd_need_not_load_all_of_a_large_history(monkeypatch):
+    watch = AsyncMock(return_value=compaction.STEP * 2**20)
+    monkeypatch.setattr(compaction, "watched_bytes", watch)
+    assert await compaction.written_after(None, 4000, 5000, 2**31) == 1000 * 2**20
+    watch.assert_awaited_once_with(None, 5001 - compaction.STEP, 5000)

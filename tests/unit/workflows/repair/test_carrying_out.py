@@ -15,8 +15,9 @@ from etcdpilot.model.next_step import Repair
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.volume_steps import JOINING, ChangeVolumes
+from etcdpilot.workflows.backup import backups
 from etcdpilot.workflows.change.interface import Change
-from etcdpilot.workflows.repair import dialog, foreign_members, own_members, rejoin, volume_change
+from etcdpilot.workflows.repair import foreign_members, own_members, rejoin, volume_change
 from etcdpilot.workflows.repair.dialog import RepairDialog
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.interface import Attempts
@@ -94,7 +95,7 @@ async def test_a_dry_run_changes_no_volume(monkeypatch, dry_run):
 
 async def test_a_repair_saves_one_snapshot_and_deletes_no_earlier_one(monkeypatch, tmp_path):
     days = [50, 40, 30, 20, 1]
-    monkeypatch.setattr(dialog, "save", AsyncMock())
+    monkeypatch.setattr(backups, "save", AsyncMock())
     files = {age: tmp_path / f"before-repair-{number}.db" for number, age in enumerate(days)}
     files[99] = tmp_path / "a-backup-of-the-user.db"
     for age, file in files.items():
@@ -104,5 +105,5 @@ async def test_a_repair_saves_one_snapshot_and_deletes_no_earlier_one(monkeypatc
     asking = RepairDialog(AsyncMock(), Mock(), RepairReport(), saves=True)
     await asking.ask(context, NOTHING_TO_DO)
     await asking.ask(context, NOTHING_TO_DO)
-    assert (asking.user.ask.call_count, dialog.save.call_count) == (2, 1)
+    assert (asking.user.ask.call_count, backups.save.call_count) == (2, 1)
     assert [age for age, file in files.items() if file.exists()] == [*days, 99]
