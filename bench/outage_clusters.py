@@ -45,6 +45,9 @@ FAULTS = {  # by their names in options
 RETRY = (
     'retry() { for _ in $(seq 3000); do "$@" >/dev/null 2>&1 && return; sleep 0.1; done; false; }'
 )
+WRITE_BESIDE_KEY = r"""
+printf 'value("precious") = "kept"\n\nput probe 1\n\n\n' | etcdctl --user "$1" txn
+"""
 
 
 def encoded(data: bytes) -> str:
@@ -330,7 +333,11 @@ class ChartMembers(OutageCluster):
         self.how = {"cwd": self.namespace.laptop.folder, "env": self.lab.environment()}
 
     def writes(self, member: int) -> bool:
-        has_written = "OK" in self.chart.etcdctl(member, "put", "probe", "1")
+        """Write only beside the old key. The emptied pods may found a cluster while they stop,
+        and what that one acknowledges is lost."""
+        command = ("sh", "-c", WRITE_BESIDE_KEY, "sh", f"root:{charts.PASSWORD}")
+        printed = self.namespace.kubectl("exec", f"etcd-{member}", "--", *command, check=False)
+        has_written = "SUCCESS" in printed
         time.sleep(0 if has_written else 1)  # kubectl is costly
         return has_written
 
