@@ -16,7 +16,7 @@ from etcdpilot.drivers.helper_pods import (
     helper_failure,
     started,
 )
-from etcdpilot.drivers.pod_facts import is_ending, is_ready, status_of
+from etcdpilot.drivers.pod_facts import is_ending, is_ready
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.kube.client import KubeApi
 from etcdpilot.kube.interface import CLAIM, POD, STATEFUL_SET, KubeObject
@@ -121,34 +121,30 @@ class ChartPods:
         seconds: float = 0,
     ) -> bytes:
         """Run it beside the volume of `pod`. The first call starts a helper with `spec`."""
-        if not await self.has_helper(pod):
+        if self.helpers.get(pod) not in self.checked:
             await self.start_helper(pod, spec)
         target = (self.helpers[pod], CONTAINER, pod, doing, script)
         return await self.run_in(*target, *arguments, stdin=stdin, seconds=seconds)
 
-    async def has_helper(self, pod: str) -> bool:
-        """Tell whether one runs. That of an earlier look may have ended, or been evicted."""
-        name = self.helpers.get(pod)
-        if name and name not in self.checked:
-            helper = await self.api.get(POD, self.kubectl.namespace, name)
-            if helper and not is_ending(helper) and "running" in status_of(helper).get("state", {}):
-                await self.require_tools(pod)
-            else:
-                await self.release(pod)
-        return pod in self.helpers
-
-    async def start_helper(self, pod: str, spec: KubeObject) -> None:
-        namespace, failed = self.kubectl.namespace, partial(helper_failure, pod)
+    async def order_helper(self, pod: str, spec: KubeObject) -> str:
+        """Create one, unless that of an earlier look has neither ended nor been evicted."""
+        namespace = self.kubectl.namespace
+        if name := self.helpers.get(pod):
+            helper = await self.api.get(POD, namespace, name)
+            is_alive = part(helper, "status").get("phase") in ("Pending", "Running")
+            if helper and is_alive and not is_ending(helper):
+                return name
+            await self.release(pod)
         name = self.helpers[pod] = f"{pod}-repair-{secrets.token_hex(2)}"
         labels = {UNDER_REPAIR: name_of(self.stateful_set)}
         about = {"name": name, "namespace": namespace, "labels": labels}
         await self.api.create({"apiVersion": "v1", "kind": "Pod", "metadata": about, "spec": spec})
-        events = self.kubectl.command.plus("events --for pod/{}", name)
-        await started(self.api, namespace, name, failed, events, OTHER_IMAGE)
-        await self.require_tools(pod)
+        return name
 
-    async def require_tools(self, pod: str) -> None:
-        name = self.helpers[pod]
+    async def start_helper(self, pod: str, spec: KubeObject) -> None:
+        name, failed = await self.order_helper(pod, spec), partial(helper_failure, pod)
+        events = self.kubectl.command.plus("events --for pod/{}", name)
+        await started(self.api, self.kubectl.namespace, name, failed, events, OTHER_IMAGE)
         await self.run_in(name, CONTAINER, pod, "checking its tools", HAS_TOOLS, OTHER_IMAGE)
         self.checked.add(name)
 

@@ -7,7 +7,7 @@ import asyncio
 import io
 import json
 
-from etcdpilot.hosts.inventory import KILL_SUSPENDED
+from etcdpilot.hosts.inventory import IS_ETCD, KILL_SUSPENDED, OWN_KILL
 from etcdpilot.hosts.member_data import VACATE, MemberData
 from etcdpilot.hosts.static_pods import FUNCTIONS, START_ETCD, STOP_ETCD, STOP_SECONDS
 from etcdpilot.libs.values import dataclass
@@ -61,12 +61,12 @@ UNIT_FUNCTIONS = (
     KILL_SUSPENDED
     + r"""
 bound=/run/etcdpilot-bound-to-$1
-stop_unit() {
+stop_unit() { # takes options of systemctl after the unit
     for each in $(systemctl show -p BoundBy -- "$1" | cut -d = -f 2-); do
         ! systemctl -q is-active -- "$each" || printf '%s\n' "$each" >>"$bound"
     done
     kill_suspended "$1"
-    systemctl -q stop --job-mode=ignore-dependencies -- "$1"
+    systemctl -q stop --job-mode=ignore-dependencies ${2:-} -- "$1"
 }
 start_unit() {
     systemctl -q reset-failed -- "$1" 2>/dev/null
@@ -76,6 +76,19 @@ start_unit() {
 """
 )
 STOP_UNIT = UNIT_FUNCTIONS + 'stop_unit "$1"'
+# The stop job comes first, so that systemd does not restart it. A kill counts as a failure, so a
+# unit that acts on one is spared. So is a wrapper, because its etcd would outlive it.
+KILL_UNIT = rf"""{UNIT_FUNCTIONS}{IS_ETCD}
+stop_unit "$1" --no-block || exit
+main=$(systemctl show -p MainPID -- "$1" | cut -d = -f 2)
+actions=$(systemctl show -p OnFailure -p FailureAction -- "$1" | cut -d = -f 2 | tr -d '\n')
+if [ "$actions" = none ] && is_etcd "$main"; then
+    printf '%s\n' 'MESSAGE=etcd has no leader, {OWN_KILL}' "OBJECT_SYSTEMD_UNIT=${{1%.service}}.service" | logger --journald
+    kill -s KILL "$main"
+fi 2>/dev/null
+stop_unit "$1" || exit
+systemctl -q reset-failed -- "$1" 2>/dev/null || :
+"""
 START_UNIT = UNIT_FUNCTIONS + 'systemctl daemon-reload && start_unit "$1"'
 START_CONTAINER_UNIT = UNIT_FUNCTIONS + 'start_unit "$1" && systemctl start -- "$1"'
 SUPERVISOR_STOP = '"$@" >&2'  # it prints its errors on stdout
@@ -237,14 +250,17 @@ class ForeignMember:
         await self.stop()
         await self.data_of(correction).run("emptying", VACATE, correction.stamp)
 
-    async def stop(self) -> None:
+    async def stop(self, *, kills: bool = False) -> None:
+        """With `kills`, a plain unit or container gets no time for a clean shutdown."""
         manager = self.installed.manager
         if self.installed.engine:
-            await self.tell_engine("stop")
+            grace = ("-t", "0") if kills else ()
+            await self.tell_engine("stop", *grace)
         elif isinstance(manager, Supervisord):
             await self.run_command("stopping etcd", SUPERVISOR_STOP, manager.stop)
         else:
-            await self.run("stopping etcd", self.script(STOP_UNIT, STOP_ETCD), self.unit)
+            script = self.script(KILL_UNIT if kills else STOP_UNIT, STOP_ETCD)
+            await self.run("stopping etcd", script, self.unit)
 
     async def start(self) -> None:
         """Leave a running member alone. Whether it stays up is for the next look to say."""

@@ -13,7 +13,7 @@ from etcdpilot.workflows.repair.pods import ChartRepair
 from tests.unit.pod_evidence import KUBECTL
 from tests.unit.workflows.repair.runs import unattended
 
-RUNNING = {"containerStatuses": [{"name": CONTAINER, "state": {"running": {}}}]}
+RUNNING = {"phase": "Running", "containerStatuses": [{"name": CONTAINER, "state": {"running": {}}}]}
 STATEFUL_SET = {"metadata": {"name": "etcd"}}
 
 

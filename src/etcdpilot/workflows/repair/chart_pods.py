@@ -124,7 +124,8 @@ class ChartMembers(VolumeMembers):
                     for x in advisers
                     if x.needs_reading or x.pod.member == requested
                 }
-                self.reports = await volumes.read([*suspects])
+                may_rebuild = bool(suspects) and not self.picture.has_quorum
+                self.reports = await volumes.read([*suspects], may_rebuild=may_rebuild)
                 self.examined = volumes.examined
                 self.unusable = {
                     name: data

@@ -33,8 +33,7 @@ class EngineSupervisor:
 
     async def stop(self, name: str) -> bool:
         member = self.members[name]
-        grace = ("-t", "0") if self.kills else ()
-        await ForeignMember(member).tell_engine("stop", *grace)
+        await ForeignMember(member).stop(kills=self.kills)
         return bool(member.engine and member.engine.is_up)
 
     async def start(self, name: str) -> None:

@@ -299,6 +299,15 @@ class ForeignMembers:
         return tuple(each.name for each in answering_copies(self.diagnosis.evidence))
 
     @property
+    def serves_nobody(self) -> bool:
+        """Tell whether a clean stop would only wait for requests that cannot succeed.
+
+        That takes seconds, or minutes if peers are unplugged. A kill loses no acknowledged write.
+        """
+        has_leader = any(each.leader for each in answering_copies(self.diagnosis.evidence))
+        return not (self.diagnosis.quorum.holds or has_leader)
+
+    @property
     def peer_urls_of_strangers(self) -> frozenset[str]:
         """What listens there is known not to be a member."""
         return frozenset(

@@ -41,7 +41,7 @@ ON_DELETE = '{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}
 class ChartRepair:
     def __init__(self, found: FoundPods, tools_image: str) -> None:
         assert found.group.stateful_set is not None
-        self.found = found
+        self.found, self.tools_image = found, tools_image
         self.chart = ChartPods(found.api, found.kubectl, found.group.stateful_set, len(found.pods))
         self.members: dict[str, MemberData] = {}
         self.examined: list[StartEvidence] = []
@@ -68,7 +68,12 @@ class ChartRepair:
             self.chart.api.blocking(self.chart.remove_helpers())
         self.chart.helpers.clear()
 
-    async def read(self, names: list[str]) -> dict[str, DataReport]:
+    async def read(self, names: list[str], *, may_rebuild: bool = False) -> dict[str, DataReport]:
+        """Read these volumes. The pods that a rebuild needs for the others start meanwhile."""
+        if may_rebuild and self.has_claims:
+            for pod in (each for each in self.found.pods if "nodeName" in each.pod["spec"]):
+                with suppress(KubeFailed):  # whoever needs that pod reports it
+                    await self.chart.order_helper(pod.name, helper_spec(pod, self.tools_image))
         reports = await gather_all(*map(self.read_volume, names))
         return dict(zip(names, reports, strict=True))
 

@@ -2,7 +2,7 @@
 
 All members get their new files before the first is blocked. Until the last is blocked, an
 interrupted rebuild begins again: the others may have accepted writes since. From then on it is
-finished, and needs nothing but these files. Each step works on all members in parallel.
+finished, and needs nothing but these files. The other steps work on all members in parallel.
 """
 
 import secrets
@@ -216,7 +216,8 @@ class Rebuild:
             case VolumeAction.BLOCK:
                 self.written = {name: x.written for name, x in states.items() if x.written}
                 await gather_all(*map(self.supervisor.stop, self.units(waiting)))
-                await self.run_on(waiting, "blocking", BLOCK_STARTS)
+                for name in waiting:  # in turn: after a failure, the rest can still start
+                    await self.members[name].run("blocking", BLOCK_STARTS)
             case VolumeAction.SWAP:
                 await self.run_on(waiting, "replacing the data in", SWAP)
             case VolumeAction.START:

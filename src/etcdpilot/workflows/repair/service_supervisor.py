@@ -30,13 +30,14 @@ IS_OTHER = '[ ! -e "$1" ] || [ "$1" -ef "$2" ] || echo other'
 @dataclass(frozen=True)
 class ServiceSupervisor:
     members: Mapping[str, InstalledMember]
+    kills: bool = False  # a stop gives no unit its grace period
     starting: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     async def stop(self, name: str) -> bool:
         """Raise Refused if its data is still in use afterwards."""
         service = ForeignMember(self.members[name])
         has_run = (await service.process()).isdigit()
-        await service.stop()
+        await service.stop(kills=self.kills and has_run)
         for _ in range(EXIT_SECONDS):
             if not await self.is_in_use(name):
                 return has_run

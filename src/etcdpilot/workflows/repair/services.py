@@ -52,7 +52,8 @@ class ServiceMembers(ForeignMembers):
     async def complete_symptoms(self, run: RepairRun | None) -> None:
         installed = self.cluster.config.installed
         self.founders = tuple(filter(self.belongs, installed)) or installed
-        self.supervisor = ServiceSupervisor({each.name: each for each in self.founders})
+        by_name = {each.name: each for each in self.founders}
+        self.supervisor = ServiceSupervisor(by_name, kills=self.serves_nobody)
         data = {x.name: MemberData(x.machine.run, question_about(x)) for x in self.founders}
         self.rebuild = Rebuild(data, self.supervisor)
         options = run.options if run else ()

@@ -9,6 +9,7 @@ from functools import partial
 from etcdpilot.diagnosing.histories import answering_copies
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.model.errors import StalePlanError
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import Means, NextStep, Repair
 from etcdpilot.model.repair_picture import Cure, Data, MemberPicture, Move, Picture
 from etcdpilot.model.reports.copies import DataCopy
@@ -63,15 +64,6 @@ class VolumeMembers(ForeignMembers, ABC):
         """Given-up members that serve are stopped only by a rebuild, which reads them again."""
         return bool(picture.names(lambda x: x.data is Data.GIVEN_UP and x.name in self.answering))
 
-    @property
-    def serves_nobody(self) -> bool:
-        """Tell whether a clean stop would only wait for requests that cannot succeed.
-
-        That takes etcd up to 7 s. Its WAL has every acknowledged write, also after a kill.
-        """
-        has_leader = any(each.leader for each in answering_copies(self.diagnosis.evidence))
-        return not (self.diagnosis.quorum.holds or has_leader)
-
     def can_rebuild(self) -> bool:
         """A rebuild keeps the peer URLs that are in the data."""
         return not self.symptoms.has_moved
@@ -95,7 +87,10 @@ class VolumeMembers(ForeignMembers, ABC):
         if repair.move.cure in (Cure.REJOIN, Cure.REMOVE):
             return await self.rejoin(repair, run)
         is_needed = partial(self.needs_rebuild, run)
-        change = RebuildChange(run, repair, self.rebuild, is_needed, answering=self.answering)
+        # Without a leader nobody can log in, so a member that runs may show only its metrics.
+        awake = (x.name for x in self.diagnosis.evidence.members if isinstance(x.metrics, Known))
+        running = (*self.answering, *awake)
+        change = RebuildChange(run, repair, self.rebuild, is_needed, answering=running)
         change.examined = self.examined
         await change.carry_out(state)
 
