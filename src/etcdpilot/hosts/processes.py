@@ -119,7 +119,8 @@ def may_hold_files(pid: int) -> bool:
     """
     try:
         state = (PROC / str(pid) / "stat").read_text().rpartition(") ")[2]
-        return not state.startswith("Z") or len(os.listdir(PROC / str(pid) / "task")) > 1
+        threads = list((PROC / str(pid) / "task").iterdir())
+        return not state.startswith("Z") or len(threads) > 1
     except OSError:
         return is_running(pid)
 

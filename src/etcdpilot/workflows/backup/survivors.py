@@ -129,6 +129,7 @@ class SurvivorCollector:
     v2_keys: dict[str, int] = field(default_factory=dict)
     given_up: dict[Path, Survivor] = field(default_factory=dict)  # by where each will be saved
     loss: LossReport | None = None  # of the decision that is shown
+    examinations: dict[str, asyncio.Task[tuple[str, ...]]] = field(default_factory=dict)
     fetches: dict[str, asyncio.Task[Path]] = field(default_factory=dict)
     copies: AsyncExitStack = field(default_factory=AsyncExitStack)
 
@@ -376,20 +377,30 @@ class SurvivorCollector:
         if not self.fetches:
             folders = await self.copies.enter_async_context(AsyncExitStack())
             for member in (*self.running, *self.stopped):
+                self.examinations[member] = asyncio.create_task(self.damage_in_place(member))
                 self.fetches[member] = asyncio.create_task(self.fetch(member, folders))
             self.copies.callback(self.fetches.clear)
-            self.copies.push_async_callback(cancel_all, *self.fetches.values())
+            self.copies.push_async_callback(
+                cancel_all, *self.fetches.values(), *self.examinations.values()
+            )
         return await self.fetches[name]
 
     async def fetch(self, name: str, folders: AsyncExitStack) -> Path:
-        if damage := await self.damage_in_place(name):
-            self.damage[name] = damage
         folder = recovery_folder(self.state) / name
         return await folders.enter_async_context(copy_of_data(self.driver(name), folder))
 
     async def from_copy(self, name: str) -> Survivor:
-        data = await self.fetched(name)
-        return await read_at_rest(data, lambda: self.read_copy(name, data))
+        try:
+            data = await self.fetched(name)
+            return await read_at_rest(data, lambda: self.read_copy(name, data))
+        except EtcdpilotError:
+            await self.finish_examination(name)
+            raise
+
+    async def finish_examination(self, name: str) -> None:
+        """Note the damage that shows on the member's host, which is examined during the salvage."""
+        if damage := await self.examinations[name]:
+            self.damage[name] = damage
 
     async def read_copy(self, name: str, data: Path) -> Survivor:
         log = self.logs[name] = await asyncio.to_thread(log_end, data / "member" / "wal")
@@ -465,6 +476,7 @@ class SurvivorCollector:
             are_values_checked=result.are_values_checked,
             is_committed=not result.uncommitted,
         )
+        await self.finish_examination(name)
         # Only committed writes count: those of a deposed leader were replaced by others.
         writes = self.reports[name][1].writes if name not in self.damage else ()
         if survivor.is_exact and survivor.is_committed:

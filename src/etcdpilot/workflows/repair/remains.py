@@ -2,6 +2,7 @@
 
 import posixpath
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import AsyncExitStack
 from dataclasses import replace
 from pathlib import Path
 
@@ -56,6 +57,11 @@ class Remains(SurvivorCollector):
         if earlier.evidence:
             return start_damage(earlier.evidence)
         return await super().damage_in_place(name)
+
+    async def fetch(self, name: str, folders: AsyncExitStack) -> Path:
+        """Examine the member first, because that decides whether an earlier reading holds."""
+        await self.finish_examination(name)
+        return await super().fetch(name, folders)
 
     async def snapshot_of(self, name: str) -> Path:
         assert self.take_snapshot is not None
