@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import typing
 from dataclasses import replace
+from datetime import timedelta
 
 import pytest
 
@@ -12,7 +13,8 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.steps.adoption_steps import MoveIntoService
-from etcdpilot.model.steps.consumer_steps import PauseFailover, ResumeFailover
+from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
+from etcdpilot.model.steps.consumer_steps import PauseFailover, RenewClients, ResumeFailover
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.step_facts import HasReason
 from etcdpilot.model.steps.steps import FreeHosts, RestartMember, Step
@@ -179,3 +181,27 @@ def test_title_and_reason_do_not_depend_on_the_words_in_a_step():
     assert (step.title, step.reason) == ("restart a, because b", "c")
     for kind in typing.get_args(Step):
         assert issubclass(kind, HasReason) == hasattr(kind, "because"), kind
+
+
+@pytest.mark.parametrize(
+    "step", [RenewClients((("web", "/web"),)), IssueOperatorCertificate("due")]
+)
+@pytest.mark.parametrize(("behind", "codes"), [(1, []), (2, ["REF-018"])])
+def test_no_client_gets_a_certificate_that_most_members_would_reject(step, behind, codes):
+    inputs = running().inputs()
+    late = with_machines(inputs, clock=inputs.now.timestamp() - 3600).observed.hosts
+    right = with_machines(inputs, clock=inputs.now.timestamp()).observed.hosts
+    mixed = with_observed(inputs, hosts=(*late[:behind], *right[behind:]))
+    assert [each.code for each in plan_of(mixed, [step]).refusals] == codes
+
+
+@pytest.mark.parametrize("is_confirmed", [True, False])
+def test_a_postdated_certificate_is_replaced_only_if_the_hosts_confirm_the_time(is_confirmed):
+    inputs, day = running().inputs(), timedelta(days=1)
+    own = replace(inputs.recorded.operator, not_before=inputs.now + day)
+    inputs = replace(inputs, recorded=replace(inputs.recorded, operator=own))
+    shown = inputs.now if is_confirmed else inputs.now + 2 * day
+    inputs = with_machines(inputs, clock=shown.timestamp())
+    for planned in (due_renewals_plan(inputs), rescue_plan(inputs, new_authority=False)):
+        kinds = [type(each.step) for each in planned.steps]
+        assert (kinds == [IssueOperatorCertificate]) == is_confirmed

@@ -93,6 +93,11 @@ def newest_findings(seen: SeenClient, inputs: CertificateInput) -> Iterator[Find
         what = "was signed by a CA that members no longer trust"
         yield Finding.warning("TLS-010", where, what, "Members reject it.", remedy)
         return
+    if inputs.now < copy.not_before:
+        what = f"is not valid before {time_text(copy.not_before)}"
+        why = f"The clock shows {time_text(inputs.now)}. If that is right, members reject it."
+        yield Finding.error(LIFETIME, where, what, why, remedy)
+        return
     if is_of_old_authority(copy, inputs):
         why = "Members will reject it after the next phase of the rotation."
         yield Finding.warning("TLS-010", where, "was signed by the old CA", why, remedy)

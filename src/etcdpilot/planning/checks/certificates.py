@@ -10,6 +10,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.certificate_steps import CreateAuthorities, IssueOperatorCertificate
 from etcdpilot.model.units import time_text
+from etcdpilot.planning.checks.clocks import is_postdated
 from etcdpilot.planning.checks.signers import signers_to_take
 from etcdpilot.rendering.certificate_files import client_authority, leaf_name, peer_authority
 from etcdpilot.rendering.process_options import options_in_force
@@ -110,6 +111,8 @@ def operator_due(inputs: PlanningInput) -> str:
         return ""
     if own.authority_key_id != signer.facts.subject_key_id:
         return f"it was not signed by this cluster's {name}"
+    if is_postdated(own.not_before, inputs):
+        return f"it is not valid before {time_text(own.not_before)}"
     if is_running_out(own, inputs.now):
         return ends(own, inputs.now)
     if recorded.operator_trust != bundle_hash((name,), recorded):

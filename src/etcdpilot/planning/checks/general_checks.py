@@ -17,14 +17,11 @@ from etcdpilot.model.state.upgrade_first import workable
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import StartMembers, Step
 from etcdpilot.planning.checks.adopted import program_warnings, static_pod_refusals
+from etcdpilot.planning.checks.clocks import late_clock_refusals
 from etcdpilot.planning.checks.data import empty_restart_refusals
 from etcdpilot.planning.checks.failover import with_failover_paused
 from etcdpilot.planning.checks.learners import learner_support_refusals, upgrade_first
-from etcdpilot.planning.checks.lifetimes import (
-    expiry_refusals,
-    late_clock_refusals,
-    reload_warnings,
-)
+from etcdpilot.planning.checks.lifetimes import expiry_refusals, reload_warnings
 from etcdpilot.planning.checks.new_services import with_services_tried
 from etcdpilot.planning.checks.nodes import node_refusals, with_control_plane
 from etcdpilot.planning.checks.ownership import (
@@ -115,7 +112,7 @@ CHECKS = (
     GeneralCheck("stopped majority", Trait.MAY_COST_QUORUM, stopped_majority_refusals),
     GeneralCheck("alarms", Trait.BLOCKED_BY_ALARM, alarm_refusals),
     GeneralCheck("expiry", Trait.MEETS_PEERS_AGAIN, expiry_refusals),
-    GeneralCheck("clocks", Trait.INSTALLS, late_clock_refusals),
+    GeneralCheck("clocks", EVERY_PLAN, late_clock_refusals),
     GeneralCheck("disk space", Trait.RESTARTS, full_disk_refusals),
     GeneralCheck("empty restart", Trait.RESTARTS, empty_restart_refusals),
     GeneralCheck("deleted data", EVERY_PLAN, deleted_data_refusals),

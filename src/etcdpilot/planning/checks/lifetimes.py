@@ -7,7 +7,7 @@ until a member restarts.
 
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.etcd.capabilities import Capability
@@ -22,15 +22,16 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step, WriteFiles
-from etcdpilot.model.units import roughly, time_text
 from etcdpilot.planning.checks.adopted import expired_peer_refusals, is_untouched
 from etcdpilot.planning.checks.certificates import authority_names, ends, is_running_out
+from etcdpilot.planning.checks.clocks import TOLERANCE, clocks
 from etcdpilot.planning.checks.files import with_files, without
 from etcdpilot.planning.checks.last_runs import running_releases
 from etcdpilot.rendering.process_options import options_in_force
 
 ABOUT_TO_EXPIRE = "their certificates are about to expire"
 SOON = timedelta(days=1)
+EARLY = 365  # days
 
 
 def renewals_first(changes: Files, inputs: PlanningInput) -> tuple[Files, Files]:
@@ -238,41 +239,6 @@ def about_to_end(
     )
 
 
-# Clocks of hosts that are too far behind, and authorities that are about to expire.
-
-
-# A certificate is valid from five minutes before it is issued (`pki.authority`). A clock may be so
-# much behind.
-TOLERANCE = timedelta(minutes=5)
-EARLY = 365  # days
-
-
-def late_clock_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Refusal]:
-    """Hosts that would get a certificate which is not valid yet by their clock."""
-    getting = {name for step in steps if isinstance(step, WriteFiles) for name in step.certified}
-    for name, clock in clocks(inputs.observed):
-        if name in getting and clock < inputs.now - TOLERANCE:
-            yield Refusal(
-                f"The clock of {name}'s host is {roughly(inputs.now - clock)} behind this machine's.",
-                f"It shows {time_text(clock)}. A certificate that is issued now would not be valid there yet, so every "
-                "connection would be rejected. Nothing was changed.",
-                f"Correct the wrong clock (timedatectl on {inputs.wanted.machine(name).host}), and run this again.",
-                "REF-018",
-                members=(name,),
-            )
-
-
-def late_clock_warnings(observed: Observation) -> Iterator[str]:
-    """Hosts whose own certificates are not valid by their clock."""
-    for name, clock in clocks(observed):
-        for path, facts in observed.reachable[name].certificates:
-            if not facts.is_ca and not facts.not_before <= clock < facts.not_after:
-                yield (
-                    f"The clock of {name}'s host shows {time_text(clock)}. At this time its certificate {path} "
-                    "is not valid."
-                )
-
-
 def authority_warnings(recorded: RecordedState, now: datetime) -> Iterator[Advice]:
     """A year before an authority expires, because a rotation takes time, also for clients."""
     for kept in recorded.authorities:
@@ -282,10 +248,3 @@ def authority_warnings(recorded: RecordedState, now: datetime) -> Iterator[Advic
                 f"The CA {kept.name} and its certificates expire in {days} days. Replace it: "
                 + Command("pki rotate-ca")
             )
-
-
-def clocks(observed: Observation) -> Iterator[tuple[str, datetime]]:
-    """Of all hosts that were reached."""
-    for name, host in observed.reachable.items():
-        if host.machine.clock:
-            yield name, datetime.fromtimestamp(host.machine.clock, UTC)

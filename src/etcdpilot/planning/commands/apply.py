@@ -13,6 +13,7 @@ from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks import lifetimes
 from etcdpilot.planning.checks.certificates import open_peer_refusals, unaccepted_peer_refusals
+from etcdpilot.planning.checks.clocks import late_clock_warnings
 from etcdpilot.planning.checks.data import data_refusals, lost_warnings, place_warnings
 from etcdpilot.planning.checks.deleted_data import deleted_data_warnings
 from etcdpilot.planning.checks.files import option_refusals
@@ -221,7 +222,7 @@ def warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Advice]
     yield from leaked_key_warnings(inputs)
     yield from kept_key_warnings(wanted, steps)
     yield from source_warnings(inputs, formed=formed)
-    yield from lifetimes.late_clock_warnings(observed)
+    yield from late_clock_warnings(observed)
     yield from lifetimes.authority_warnings(inputs.recorded, inputs.now)
     yield from lifetimes.rotation_warnings(inputs.recorded)
     yield from removal_warnings(inputs, steps)

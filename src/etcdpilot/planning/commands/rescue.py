@@ -105,11 +105,11 @@ def is_last_phase(step: Step) -> bool:
 
 
 def needs_operator_first(inputs: PlanningInput) -> bool:
-    """If our own client certificate has expired or is missing, the members may be healthy. So it is
+    """If our own client certificate is invalid or missing, the members may be healthy. So it is
     issued first, and nothing else is done."""
     own, usable = inputs.recorded.operator, inputs.recorded.has_operator
-    expired = own is not None and own.not_after <= inputs.now
-    return (expired or not usable) and bool(operator_due(inputs))
+    is_invalid = own is not None and not own.not_before <= inputs.now < own.not_after
+    return (is_invalid or not usable) and bool(operator_due(inputs))
 
 
 def rescue_steps(inputs: PlanningInput, *, new_authority: bool) -> Iterator[Step]:

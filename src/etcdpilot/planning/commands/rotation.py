@@ -29,6 +29,7 @@ from etcdpilot.model.steps.steps import SaveSnapshot, StartMembers, Step, WriteF
 from etcdpilot.model.units import time_text
 from etcdpilot.planning.checks.adopted import is_as_found, not_taken_over
 from etcdpilot.planning.checks.certificates import authority_names, operator_due
+from etcdpilot.planning.checks.clocks import is_postdated
 from etcdpilot.planning.checks.files import differing
 from etcdpilot.planning.checks.general_checks import NOTHING_TO_DO, plan_of
 from etcdpilot.planning.checks.lifetimes import (
@@ -151,6 +152,8 @@ def due_renewals_plan(inputs: PlanningInput, clients: Clients = ()) -> Plan:
     if reasons := tuple(untrusted_refusals(inputs)):
         return plan_of(inputs, refusals=reasons)
     observed = inputs.observed
+    if not observed.reachable and not observed.membership.quorum.holds:
+        clients = ()  # nothing confirms our clock, and without a network it may be wrong
     voters = [name for name in inputs.files if is_voting(name, observed)]
     others = [name for name in inputs.files if name not in voters and awaits_renewal(name, inputs)]
     steps: list[Step] = []
@@ -179,10 +182,12 @@ def member_renewals(names: list[str], inputs: PlanningInput) -> Iterator[WriteFi
 
 
 def is_client_due(client: IssuedClient, inputs: PlanningInput) -> bool:
-    """Tell whether its certificate nears its end, and a new one would last longer. If it ends with
-    its CA, a renewal would only ask a person for a useless copy."""
+    """Tell whether its certificate is postdated, or nears its end and a new one would last longer.
+    If it ends with its CA, a renewal would only ask a person for a useless copy."""
     newest = client.newest
     signer = inputs.recorded.authority(client_authority(inputs.wanted))
+    if signer is not None and is_postdated(newest.not_before, inputs):
+        return True
     if signer is None or signer.facts.not_after <= newest.not_after:
         return False
     return newest.not_after - inputs.now < notice_period(newest.not_after - newest.not_before)

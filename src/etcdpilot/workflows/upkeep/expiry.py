@@ -22,7 +22,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange
 from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
 from etcdpilot.planning.checks.certificates import is_running_out
-from etcdpilot.planning.checks.lifetimes import TOLERANCE
+from etcdpilot.planning.checks.clocks import TOLERANCE
 from etcdpilot.state.records import SEEN_CERTIFICATES, SeenCertificate
 from etcdpilot.workflows.pki import certificates
 from etcdpilot.workflows.upkeep.unattended import (

@@ -36,6 +36,7 @@ from etcdpilot.model.steps.certificate_steps import CreateAuthorities
 from etcdpilot.model.steps.member_steps import RemoveMember
 from etcdpilot.model.steps.steps import WriteFiles
 from etcdpilot.planning.checks import certificates, files, given, lifetimes, nodes, signers, sources
+from etcdpilot.planning.checks.clocks import late_clock_refusals, late_clock_warnings
 from tests.unit.clusters import cluster, member
 from tests.unit.planning.checks.inputs import (
     ADOPTED,
@@ -198,7 +199,7 @@ def test_only_the_certificates_that_voters_show_can_block_a_restart():
 @pytest.mark.parametrize(("behind", "refused"), [(-900, []), (300, []), (301, [A])])
 def test_a_host_with_a_late_clock_gets_no_certificate(behind, refused):
     late = on_machine(clock=NOW.timestamp() - behind)
-    assert refused_members(lifetimes.late_clock_refusals(inputs(late, late), [WRITE])) == refused
+    assert refused_members(late_clock_refusals(inputs(late, late), [WRITE])) == refused
 
 
 @pytest.mark.parametrize(("left", "is_valid"), VALIDITY)
@@ -214,7 +215,7 @@ def test_a_certificate_must_be_valid_by_the_clock_of_its_host(left, is_valid):
     state = inputs(
         showing(facts), showing(replace(facts, is_ca=True)), given=GivenObservation(pairs=pairs)
     )
-    assert len(list(lifetimes.late_clock_warnings(state.observed))) == (not is_valid)
+    assert len(list(late_clock_warnings(state.observed))) == (not is_valid)
     assert refused_members(given.clock_refusals(state)) == ([] if is_valid else [A])
 
 

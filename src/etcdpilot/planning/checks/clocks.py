@@ -1,0 +1,64 @@
+"""Compares this machine's clock with those of the hosts, because it dates all certificates."""
+
+from collections.abc import Iterable, Iterator
+from datetime import UTC, datetime, timedelta
+
+from etcdpilot.model.plans.plans import PlanningInput, Refusal
+from etcdpilot.model.state.observation import Observation
+from etcdpilot.model.steps.steps import Step, WriteFiles
+from etcdpilot.model.units import roughly, time_text
+
+# A certificate is valid from five minutes before it is issued (`pki.authority`). A clock may be so
+# much behind.
+TOLERANCE = timedelta(minutes=5)
+
+
+def late_clock_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Refusal]:
+    """Refuse a certificate that would not be valid yet on the host that gets it.
+
+    All members judge those of clients. There, a minority of wrong clocks stops no renewal.
+    """
+    steps, shown = tuple(steps), dict(clocks(inputs.observed))
+    late = [name for name, clock in shown.items() if clock < inputs.now - TOLERANCE]
+    getting = {name for step in steps if isinstance(step, WriteFiles) for name in step.certified}
+    rejecting = [name for name in late if name in getting]
+    if 2 * len(late) > len(shown) and any(step.signs for step in steps):
+        rejecting = rejecting or late[:1]
+    for name in rejecting:
+        yield Refusal(
+            f"The clock of {name}'s host is {roughly(inputs.now - shown[name])} behind this machine's.",
+            f"It shows {time_text(shown[name])}. A certificate that is issued now would not be valid there yet, so every "
+            "connection would be rejected. Nothing was changed.",
+            f"Correct the wrong clock (timedatectl on {inputs.wanted.machine(name).host}, or on this machine), and run "
+            "this again.",
+            "REF-018",
+            members=(name,),
+        )
+
+
+def is_postdated(not_before: datetime, inputs: PlanningInput) -> bool:
+    """Tell whether a certificate was issued by a clock that was ahead.
+
+    Most hosts must confirm the time: to a clock that is behind, every certificate looks like this.
+    """
+    shown = [clock for _, clock in clocks(inputs.observed)]
+    agreeing = [clock for clock in shown if abs(clock - inputs.now) <= TOLERANCE]
+    return inputs.now < not_before and 2 * len(agreeing) > len(shown)
+
+
+def late_clock_warnings(observed: Observation) -> Iterator[str]:
+    """Hosts whose own certificates are not valid by their clock."""
+    for name, clock in clocks(observed):
+        for path, facts in observed.reachable[name].certificates:
+            if not facts.is_ca and not facts.not_before <= clock < facts.not_after:
+                yield (
+                    f"The clock of {name}'s host shows {time_text(clock)}. At this time its certificate {path} "
+                    "is not valid."
+                )
+
+
+def clocks(observed: Observation) -> Iterator[tuple[str, datetime]]:
+    """Of all hosts that were reached."""
+    for name, host in observed.reachable.items():
+        if host.machine.clock:
+            yield name, datetime.fromtimestamp(host.machine.clock, UTC)
