@@ -247,8 +247,10 @@ LAST_BACKUP = Note[LastBackup | None]("last-backup.json", LastBackup, None, if_d
 BACKUP_MARKS = Note[tuple[BackupMark, ...]](
     "backup-marks.json", tuple[BackupMark, ...], (), if_damaged=None
 )
-# Retention spares it until a person restores the cluster, or accepts the deletion.
-FULLER_BACKUP = Note[FullerBackup | None]("fuller-backup.json", FullerBackup, None, if_damaged=None)
+# Retention spares each until a person restores its keys, or accepts their deletion.
+FULLER_BACKUPS = Note[tuple[FullerBackup, ...]](
+    "fuller-backups.json", tuple[FullerBackup, ...], (), if_damaged=None
+)
 # The copies beside which the cluster has started empty: see `DataStart.key_of`.
 OLDER_DATA = Note[tuple[str, ...]]("older-data.json", tuple[str, ...], (), if_damaged=None)
 # By member: a mount that a reboot would not bring back, and when the data on it began, or 0.

@@ -11,10 +11,11 @@ from etcdpilot.libs.snapshot.origins import TimelineEnd
 from etcdpilot.model.reports.problems import AcceptedWarning
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.last_backup import MOST_DAMAGED, note_damage
-from etcdpilot.state.records import DAMAGED_COPIES
+from etcdpilot.state.records import DAMAGED_COPIES, FORMER, Former
 from etcdpilot.state.upkeep import ACCEPTED
 from etcdpilot.workflows.backup.prune import awaiting_decision
-from etcdpilot.workflows.upkeep.backup_warnings import deleted_keys, other_sites
+from etcdpilot.workflows.upkeep.backup_warnings import MOST_SPARED, deleted_keys, other_sites
+from tests.support.states import writing
 from tests.unit.backups.sample_manifest import MANIFEST
 
 START, DAY = datetime(2026, 1, 1, tzinfo=UTC), timedelta(days=1)
@@ -58,8 +59,29 @@ def test_the_backup_with_deleted_keys_stays_until_a_person_decides(tmp_path, is_
     assert deletions(state, backup(3, keys=9)) and full.name in awaiting_decision(state)
     if not is_restored:
         state.note(ACCEPTED, (AcceptedWarning.of(warning, START),))
-    assert not deletions(state, full, backup(4, keys=0, cluster_id=0xA + is_restored))
+    assert not deletions(state, full, backup(4, keys=5 * is_restored, cluster_id=0xA + is_restored))
     assert not awaiting_decision(state)
+
+
+@pytest.mark.parametrize("was_reported", [True, False])
+def test_a_recovery_from_the_emptied_members_decides_nothing(tmp_path, was_reported):
+    state, full = writing(tmp_path), backup(1, keys=5)
+    if was_reported:
+        deletions(state, full, backup(2, keys=0))
+    state.write(FORMER, (Former("a", "", START.isoformat(), restored=2),))
+    assert deletions(state, full, backup(3, keys=0, cluster_id=0xB))
+    assert deletions(state, backup(4, keys=9, cluster_id=0xB))
+    assert set(awaiting_decision(state)) == {full.name}
+
+
+def test_each_deletion_has_its_own_decision_up_to_a_limit(tmp_path):
+    state = StateFolder(tmp_path)
+    fulls = [backup(2 * keys, keys=keys) for keys in range(1, MOST_SPARED + 2)]
+    for full in fulls:
+        warnings = deletions(state, full, backup(full.revision + 1, keys=0))
+    state.note(ACCEPTED, (AcceptedWarning.of(warnings[0], START),))
+    deletions(state, backup(99, keys=0))
+    assert set(awaiting_decision(state)) == {each.name for each in fulls[1:-1]}
 
 
 def test_the_note_of_a_store_that_stays_away_has_a_limit(tmp_path):

@@ -168,7 +168,8 @@ class FullerBackup:
 
     name: str
     keys: int
-    timeline: str
+    timeline: str  # of the first backup without them
+    emptied_at: int  # the revision of that one
 
 
 @dataclass(frozen=True, slots=True)

@@ -32,7 +32,7 @@ from etcdpilot.planning.commands.retention import Kept, displacing, is_worth_rea
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.last_backup import forget_backup, marks_of, note_damage
 from etcdpilot.state.lock import locked
-from etcdpilot.state.records import FORMER, FULLER_BACKUP
+from etcdpilot.state.records import FORMER, FULLER_BACKUPS
 from etcdpilot.state.restores import unfinished
 from etcdpilot.workflows.backup.backups import is_first_store, outdated_settings
 from etcdpilot.workflows.change.state_in_backups import keep_state_copy
@@ -148,7 +148,7 @@ def awaiting_decision(state: StateFolder) -> dict[str, str]:
     """Name the backups with data that only a person may give up, each with the reason."""
     missed = (each.backup.name for each in marks_of(state) if each.is_missed)
     reasons = dict.fromkeys(missed, "has writes that the cluster lost")
-    if fuller := state.read(FULLER_BACKUP):
+    for fuller in state.read(FULLER_BACKUPS):
         reasons.setdefault(fuller.name, "has the keys that were deleted")
     return reasons
 

@@ -1,10 +1,11 @@
 """What the task `backup` learns from a new backup and its store, and `doctor` cannot see."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import dropwhile
 
 from etcdpilot.backups.catalogue import StoredBackups, backups
 from etcdpilot.backups.interface import SnapshotStore
-from etcdpilot.backups.lineage import Attribution, timeline_of
+from etcdpilot.backups.lineage import Attribution, Lineage, timeline_of
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Severity
@@ -14,11 +15,12 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.units import plural
 from etcdpilot.planning.commands.maintenance import DAILY, intervals
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.records import FULLER_BACKUP
+from etcdpilot.state.records import FULLER_BACKUPS
 from etcdpilot.state.upkeep import ACCEPTED
 
 TWO_SITES, EMPTIED = "BAK-030", "BAK-031"
 MANY_KEYS = 100  # from here on, a loss of nine tenths counts like that of all
+MOST_SPARED = 10  # of more open deletions, the smallest is dropped
 
 
 async def store_warnings(
@@ -57,16 +59,41 @@ def deleted_keys(new: Manifest, stored: StoredBackups, state: StateFolder) -> It
 
     Only a person ends this: keys that are written later need not be the deleted ones.
     """
-    noted, accepted = state.read(FULLER_BACKUP), {each.key for each in state.read(ACCEPTED)}
-    recent = fullest_since_last_run(new, stored)
-    candidates = [noted, recent] if recent and is_emptied(new, recent) else [noted]
-    # After a restore, a person has chosen the data.
-    present = (x for x in candidates if x and x.timeline == timeline_of(new))
-    fuller = next((x for x in present if f"{EMPTIED} {x.name}" not in accepted), None)
-    if fuller != noted:
-        state.note(FULLER_BACKUP, fuller)
-    if fuller is None:
-        return
+    noted, accepted = state.read(FULLER_BACKUPS), {each.key for each in state.read(ACCEPTED)}
+    continued = continued_revisions(state)
+    candidates = {each.name: each for each in noted}
+    recent = fullest_since_last_run(new, stored, continued)
+    if recent and is_emptied(new, recent):
+        candidates.setdefault(recent.name, recent)
+    undecided = [
+        each
+        for each in candidates.values()
+        if f"{EMPTIED} {each.name}" not in accepted and not is_restored(new, each, continued)
+    ]
+    undecided.sort(key=lambda each: -each.keys)
+    spared = tuple(undecided[:MOST_SPARED])
+    if spared != noted:
+        state.note(FULLER_BACKUPS, spared)
+    for fuller in spared:
+        yield deletion_warning(new, fuller)
+
+
+def continued_revisions(state: StateFolder) -> dict[str, int]:
+    """Map each former timeline, the oldest first, to the revision with which the next one began."""
+    suffix = Lineage.of(state).suffix
+    return {each.cluster_id + suffix: each.restored for each in state.former()}
+
+
+def is_restored(new: Manifest, fuller: FullerBackup, continued: Mapping[str, int]) -> bool:
+    """Tell whether the cluster went back to before the deletion. A new timeline does not prove
+    that: the recovery of a quorum begins one too."""
+    if fuller.timeline == timeline_of(new) or is_emptied(new, fuller):
+        return False
+    since = dropwhile(lambda timeline: timeline != fuller.timeline, continued)
+    return min((continued[timeline] for timeline in since), default=0) < fuller.emptied_at
+
+
+def deletion_warning(new: Manifest, fuller: FullerBackup) -> Trouble:
     what = f"Nearly all keys were deleted. The newest backup has {plural(new.keys, 'key')}, an earlier one {fuller.keys}."
     why = f"That may be a mistake, so {fuller.name} is kept until you decide."
     remedy = Remedy(
@@ -75,19 +102,20 @@ def deleted_keys(new: Manifest, stored: StoredBackups, state: StateFolder) -> It
         "To get them back, and give up what was written since:",
         Command("restore {}", fuller.name),
         "If they were deleted on purpose, or you have put them back:",
-        Command("upkeep accept {}", EMPTIED),
+        Command("upkeep accept {} {}", EMPTIED, fuller.name),
     )
-    yield lasting_warning(EMPTIED, fuller.name, what, why, remedy)
+    return lasting_warning(EMPTIED, fuller.name, what, why, remedy)
 
 
-def fullest_since_last_run(new: Manifest, stored: StoredBackups) -> FullerBackup | None:
-    """Look back to the last scheduled backup: one that was taken by hand must hide nothing."""
-    recent = []
+def fullest_since_last_run(
+    new: Manifest, stored: StoredBackups, continued: Mapping[str, int]
+) -> FullerBackup | None:
+    """Look back to the last scheduled backup: neither one that was taken by hand nor a recovery
+    must hide anything."""
+    recent, history = [], {**continued, timeline_of(new): new.revision}
     for each in reversed(stored.sound):
-        if timeline_of(each) == timeline_of(new) and each.revision <= new.revision:
-            if each.name == new.name:
-                continue
-            recent.append(FullerBackup(each.name, each.keys, timeline_of(each)))
+        if each.name != new.name and each.revision <= history.get(timeline_of(each), -1):
+            recent.append(FullerBackup(each.name, each.keys, timeline_of(new), new.revision))
             if each.scheduled:
                 break
     return max(recent, key=lambda each: each.keys, default=None)
