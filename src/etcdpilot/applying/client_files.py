@@ -6,9 +6,11 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from etcdpilot.files.atomic_writes import Owner, write_private
-from etcdpilot.files.permissions import find_weakness, make_directory, opened_directory
+from etcdpilot.files.atomic_writes import Owner, acl_of, write_private
+from etcdpilot.files.permissions import Weakness, find_weakness, make_directory, opened_directory
 from etcdpilot.libs.durable_files import sync
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.errors import SpecError
 from etcdpilot.model.state.recorded_state import IssuedClient
 from etcdpilot.observing.certificates.client_files import look_at_client, read_regular
 from etcdpilot.rendering.consumer_trust import certificates_of_others, known_of
@@ -30,31 +32,74 @@ class NewFile:
 def write_files(
     directory: Path, files: Sequence[NewFile], owner: Owner | None, recorded: Owner | None
 ) -> None:
-    """Write files for a client. Existing files keep their mode, and their owner unless another is
-    given. If other users could have created them, the `recorded` owner counts.
+    """Write files for a client. Existing files keep their mode and ACL, and their owner unless
+    another is given. If other users could have created them, the `recorded` owner counts.
 
     OSError if the path contains a link of another user.
     """
     with opened_directory(directory) as place:
         for file in files:
-            kept, mode = owner_and_mode(directory / file.name, file.mode, recorded)
-            write_private(directory / file.name, file.data, mode, owner or kept, directory=place)
+            path = directory / file.name
+            kept, mode, acl = permissions_for(path, file.mode, recorded)
+            write_private(path, file.data, mode, owner or kept, place, acl)
 
 
-def owner_and_mode(path: Path, mode: int, recorded: Owner | None) -> tuple[Owner | None, int]:
-    """A private file (mode 0600) never becomes readable by every user."""
-    users = frozenset((recorded.user,)) if recorded else frozenset[int]()
+def permissions_for(
+    path: Path, mode: int, recorded: Owner | None
+) -> tuple[Owner | None, int, bytes]:
+    """Choose owner, mode and ACL. A private file (0600) never becomes readable by every user."""
     try:
         before = path.lstat()
-        weakness = find_weakness(path.parent, also=users)
+        weakness = weakness_of(path.parent, recorded)
     except FileNotFoundError:
-        return recorded, mode
+        return recorded, mode, b""
     if weakness is not None or not stat.S_ISREG(before.st_mode):
-        return recorded, mode
+        return recorded, mode, b""
     kept = stat.S_IMODE(before.st_mode)
     if not mode & stat.S_IROTH:
         kept &= ~stat.S_IRWXO
-    return Owner(before.st_uid, before.st_gid), kept
+    return Owner(before.st_uid, before.st_gid), kept, acl_of(path)
+
+
+def weakness_of(directory: Path, recorded: Owner | None) -> Weakness | None:
+    users = frozenset((recorded.user,)) if recorded else frozenset[int]()
+    return find_weakness(directory, also=users)
+
+
+def key_mode(client: IssuedClient) -> int:
+    return 0o640 if client.shares_key else 0o600
+
+
+def require_same_readers(client: IssuedClient) -> None:
+    """Raise SpecError if a user who can read the present key could not read a renewed one."""
+    key, recorded = Path(client.paths[1]), owner_of(client)
+    try:
+        before = key.stat()
+    except OSError:
+        return
+    owner, mode, _ = permissions_for(key, key_mode(client), recorded)
+    lost = before.st_mode & ~mode & (stat.S_IRGRP | stat.S_IROTH)
+    if not lost and before.st_uid in (0, owner.user if owner else os.geteuid()):
+        return
+    why, narrowing = "The key is a link, which a renewal replaces.", Remedy()
+    if lost & stat.S_IROTH:
+        why = "Every user can read the present key, and a new one never gets that mode."
+        narrowing = Remedy(
+            "Or give the key to the client's group, and run:", Command.shell("chmod o= {}", key)
+        )
+    elif weakness := weakness_of(key.parent, recorded):
+        why = f"{weakness.why} So the owner and the mode of the present key are not kept."
+        if before.st_uid == os.geteuid():
+            narrowing = Remedy("Or let renewals keep them.", weakness.remedy)
+    raise SpecError(
+        f"The certificate of {client.name} is not renewed, because the client might be unable to read the new key.",
+        why=why,
+        remedy=Remedy(
+            "Name the client's user. Only root can do that, and renew such files:",
+            client.renewal.plus("--owner USER"),
+            narrowing,
+        ),
+    )
 
 
 def make_directory_for(path: Path, owner: Owner | None) -> None:

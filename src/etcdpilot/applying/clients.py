@@ -13,9 +13,11 @@ from typing import TYPE_CHECKING
 from etcdpilot.applying.certificates import issuer_of
 from etcdpilot.applying.client_files import (
     NewFile,
+    key_mode,
     make_directory_for,
     other_authorities,
     owner_of,
+    require_same_readers,
     write_files,
 )
 from etcdpilot.model.advice import Command, Remedy
@@ -54,10 +56,12 @@ def issue_client(
     others = kept_authorities(options, state, renews=before is not None)
     issued = signer(wanted, state)(specification(wanted, options), now)
     client = record_of(read_certificate(issued.certificate_pem), options, before)
+    if before and before.record.in_place and client.in_place and not options.owner:
+        require_same_readers(client)
     if record is None or not record.is_written:
         reserve_place(state, client)
     files = (
-        NewFile(options.key.name, issued.key_pem, 0o640 if client.shares_key else 0o600),
+        NewFile(options.key.name, issued.key_pem, key_mode(client)),
         NewFile(options.trusted.name, state.pem(CLIENT_CA).encode() + others, 0o644),
         NewFile(options.certificate.name, issued.certificate_pem, 0o644),
     )

@@ -11,6 +11,7 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import HostFailed, SpecError
 
 NO_ROOM = (errno.ENOSPC, errno.EDQUOT)
+ACL = "system.posix_acl_access"
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +53,7 @@ def write_private(
     mode: int = 0o600,
     owner: Owner | None = None,
     directory: int | None = None,
+    acl: bytes = b"",
 ) -> None:
     """Write a temporary file next to `path`, flush it to the disk, and rename it. Mode and owner
     are set before the data is written.
@@ -69,6 +71,8 @@ def write_private(
     try:
         if owner is not None:
             os.fchown(handle, owner.user, owner.group)
+        if acl:
+            os.setxattr(handle, ACL, acl)
         os.fchmod(handle, mode)
         with os.fdopen(handle, "wb") as file:
             file.write(data)
@@ -78,6 +82,14 @@ def write_private(
         if isinstance(error, OSError) and error.filename is None:
             error.filename = str(path)  # errors of writing, such as a full disk, have no file name
         raise
+
+
+def acl_of(path: Path) -> bytes:
+    """Return what `setfacl` has set for a file, or nothing. Only Linux is supported."""
+    if hasattr(os, "getxattr"):
+        with suppress(OSError):
+            return os.getxattr(path, ACL, follow_symlinks=False)
+    return b""
 
 
 @contextmanager

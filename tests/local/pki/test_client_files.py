@@ -7,6 +7,7 @@ import errno
 import os
 import shutil
 import stat
+import struct
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -20,7 +21,7 @@ from etcdpilot.applying.client_files import clients_to_follow
 from etcdpilot.applying.clients import issue_client, renew_clients
 from etcdpilot.applying.rotation import noted
 from etcdpilot.cli.pki.rotate_ca import trust_line
-from etcdpilot.files.atomic_writes import Owner, find_owner
+from etcdpilot.files.atomic_writes import ACL, Owner, acl_of, find_owner
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.recorded_state import MOST_FORMER
@@ -303,3 +304,31 @@ def test_a_key_for_a_group_stays_readable_where_others_could_replace_it(state, t
     team.chmod(0o777)
     issue(state, team)
     assert access(team / "patroni.key")[2] == 0o640
+
+
+def test_a_renewed_key_keeps_its_acl(state, tmp_path):
+    issue(state, tmp_path)
+    entries = ((1, 6, -1), (2, 4, NOBODY), (4, 0, -1), (16, 4, -1), (32, 0, -1))  # u:nobody:r
+    acl = struct.pack("<I", 2) + b"".join(struct.pack("<HHi", *each) for each in entries)
+    try:
+        os.setxattr(tmp_path / "patroni.key", ACL, acl)
+    except (AttributeError, OSError):
+        pytest.skip("this file system has no POSIX ACLs")
+    issue(state, tmp_path)
+    assert acl_of(tmp_path / "patroni.key") == acl
+
+
+@pytest.mark.parametrize(("of_folder", "of_key"), [(0o777, 0o640), (0o755, 0o644)])
+def test_a_key_in_use_stays_if_its_reader_would_lose_access(state, tmp_path, of_folder, of_key):
+    key = tmp_path / "patroni/patroni.key"
+    issue(state, key.parent, in_place=True)
+    before = key.read_bytes()
+    key.parent.chmod(of_folder)
+    key.chmod(of_key)
+    with pytest.raises(SpecError, match="unable to read"):
+        issue(state, key.parent)
+    assert key.read_bytes() == before
+    key.parent.chmod(0o755)
+    key.chmod(0o640)
+    issue(state, key.parent)
+    assert key.read_bytes() != before and access(key)[2] == 0o640

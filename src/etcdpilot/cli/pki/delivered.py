@@ -16,7 +16,7 @@ from etcdpilot.model.advice import Remedy
 @shared(FILE, OUTPUT, DRY_RUN)
 @click.option(
     "--out",
-    type=click.Path(path_type=Path),
+    type=click.Path(path_type=Path, readable=False),
     metavar="DIR",
     help="Where `pki client` wrote the files. Needed if NAME has several directories.",
 )

@@ -1,6 +1,7 @@
 """Collects the certificates of `pki client`: the newest one of each client, and former ones that it
 may still use. etcd does not tell which certificate a client shows, so only a person can."""
 
+import os
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -152,6 +153,8 @@ def issuing_again(seen: SeenClient, inputs: CertificateInput) -> Advice:
     client = seen.record
     if not inputs.wanted.tls.issuer.issues_here:
         return "Get a new certificate for the client from the CA that signs them now."
+    if is_closed(client):
+        return Remedy("Issue it again, as root:", client.renewal.plus("--owner USER"))
     if client.in_place and seen.facts:
         return Remedy("Issue it again:", client.renewal)
     return Remedy(
@@ -168,6 +171,12 @@ def retiring(client: IssuedClient) -> tuple[str, Command]:
     return "If no client needs this certificate any more:", client.retirement
 
 
+def is_closed(client: IssuedClient) -> bool:
+    return os.path.lexists(client.directory) and not os.access(client.directory, os.X_OK)
+
+
 def absence(client: IssuedClient) -> str:
+    if is_closed(client):
+        return f"This user may not enter {client.directory}."
     machine = f" on {client.machine}" if client.machine else ""
     return f"Its files were written to {client.directory}{machine}, and are not found here."
