@@ -1,7 +1,9 @@
 """The notes of `upkeep run`, and the lock that keeps two of its runs apart."""
 
+import os
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager, suppress
+from datetime import UTC, datetime
 from typing import Any
 
 from etcdpilot.files.file_locks import open_handle, try_lock
@@ -48,6 +50,7 @@ HISTORY = Note(
     if_damaged=damaged_history,
     tagged=True,
 )
+RUN_LOCK = "upkeep.lock"
 PROPOSALS = "proposals"  # a folder of saved plans
 
 
@@ -93,5 +96,24 @@ def only_run(state: StateFolder) -> Iterator[bool]:
     """Whether no other run is at work on this machine. The kernel ends this when the process
     dies."""
     RecordDirectory(state.root).make()
-    with open_handle(state.root / "upkeep.lock") as handle:
-        yield try_lock(handle)
+    with open_handle(state.root / RUN_LOCK) as handle:
+        if not try_lock(handle):
+            yield False
+            return
+        with suppress(OSError):  # the disk may be full
+            os.ftruncate(handle, 0)
+            os.write(handle, f"{os.getpid()} {datetime.now(UTC).isoformat()}".encode())
+        try:
+            yield True
+        finally:
+            with suppress(OSError):
+                os.ftruncate(handle, 0)
+
+
+def other_run(state: StateFolder) -> tuple[int, datetime] | None:
+    """Return the process ID and the start of the run that has the lock, if it has noted them."""
+    try:
+        pid, began = (state.root / RUN_LOCK).read_text().split()
+        return int(pid), datetime.fromisoformat(began)
+    except (OSError, ValueError):
+        return None

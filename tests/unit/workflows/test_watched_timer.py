@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import shutil
 import socket
 import subprocess
@@ -13,6 +14,7 @@ from pathlib import Path
 from threading import Thread
 
 import pytest
+import time_machine
 from click.testing import CliRunner
 
 from etcdpilot.cli.main import main
@@ -23,11 +25,12 @@ from etcdpilot.rendering.schedule import MESSENGER_SOCKET, Job, cron_line
 from etcdpilot.state import schedules
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import TIMER_RUNS
+from etcdpilot.state.upkeep import only_run
 from etcdpilot.workflows.context.cluster_file import read_file
 from etcdpilot.workflows.doctor.timers import timer_findings
 from etcdpilot.workflows.members.destroy import timers_of
 from etcdpilot.workflows.timers import jobs, systemd_timer, timer_changes
-from etcdpilot.workflows.upkeep import heartbeat, maintenance
+from etcdpilot.workflows.upkeep import heartbeat, maintenance, watchdog
 from tests.released.copies import PLACE
 from tests.released.inspection import INSTALLED
 from tests.released.program import HERE, releases_with
@@ -434,3 +437,27 @@ def test_a_public_or_wrong_heartbeat_file_is_refused(tmp_path, text, mode):
     with pytest.raises(SpecError) as caught:
         heartbeat.read_url(str(tmp_path / "beat"))
     assert "s3cret" not in str(caught.value)
+
+
+def test_a_run_that_hangs_is_named_and_hides_no_outage(prod):
+    prod.write(prod.notify)
+    with only_run(StateFolder(prod.root)):
+        assert prod.timer() == []
+        with time_machine.travel(datetime.now(UTC) + 2 * watchdog.LONGEST_RUN):
+            assert prod.run("upkeep run --scheduled").exit_code
+    message = json.loads(prod.pages.read_text())
+    assert f"kill -9 {os.getpid()}" in message["remedy"]
+    assert message["severity"] == "critical" and "cluster: No" in message["why"]
+    assert prod.timer() == ["problem", "recovery"]
+
+
+def test_a_deleted_state_is_reported_and_not_created_again(prod):
+    members = "etcd: {version: 3.5.30}\nmembers: [{name: a, host: 127.0.0.1}]"
+    prod.file.write_text(f"name: prod\n{members}\nupkeep: {{{prod.notify}}}\n")
+    assert prod.timer() == ["problem"] and not prod.root.exists()
+
+
+def test_the_error_of_a_pager_does_not_repeat_its_token(prod):
+    prod.write("notify: {command: cat s3cret-token}")
+    error = prod.run("upkeep run --test-message").exception
+    assert "***" in error.why and "s3cret" not in error.why

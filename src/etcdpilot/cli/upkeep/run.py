@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
 
@@ -74,20 +75,23 @@ def run(
         check(call, call.select_cluster(needs_hosts=False), scheduled=scheduled)
     if testing:
         return try_message(call)
+    chosen = None
     try:
-        maintain(call, frozenset(map(Task, names)), scheduled=scheduled)
+        chosen = call.select_cluster(needs_hosts=False)
+        maintain(call, chosen, frozenset(map(Task, names)), scheduled=scheduled)
     except Exception as error:
         if scheduled and not call.dry_run:
-            report_failure(call, error)
+            report_failure(call, chosen, error)
         raise
 
 
-def maintain(call: Invocation, only: frozenset[Task], *, scheduled: bool) -> NoReturn:
+def maintain(
+    call: Invocation, chosen: SelectedCluster, only: frozenset[Task], *, scheduled: bool
+) -> NoReturn:
     from etcdpilot.workflows.upkeep.maintenance import run_alone
     from etcdpilot.workflows.upkeep.overview import overview_of
-    from etcdpilot.workflows.upkeep.watchdog import after_run, before_run
+    from etcdpilot.workflows.upkeep.watchdog import after_run, before_run, require_no_hung_run
 
-    chosen = call.select_cluster(needs_hosts=False)
     # Without records, a run would create the state directory again after `destroy`.
     require_records(chosen, "This cluster cannot be maintained from here.")
 
@@ -100,6 +104,8 @@ def maintain(call: Invocation, only: frozenset[Task], *, scheduled: bool) -> NoR
         before_run(chosen)
     cluster = maintained(chosen, by_timer=scheduled)
     has_run = asyncio.run(run_alone(cluster, only, show, scheduled=scheduled))
+    if not has_run:
+        require_no_hung_run(chosen.state)
     overview = overview_of(chosen.state)
     if call.wants_json:
         facts = (overview.record, overview.proposals)
@@ -117,13 +123,16 @@ def maintain(call: Invocation, only: frozenset[Task], *, scheduled: bool) -> NoR
     sys.exit(1 if has_run and overview.needs_person else 0)
 
 
-def report_failure(call: Invocation, error: Exception) -> None:
+def report_failure(call: Invocation, chosen: SelectedCluster | None, error: Exception) -> None:
     from etcdpilot.console.errors import unforeseen
     from etcdpilot.workflows.upkeep.watchdog import report_failed_run
 
     file = Path(call.file) if call.file else find_default()
+    cluster = None
+    with suppress(Exception):  # the run may have failed just there
+        cluster = maintained(chosen, by_timer=True) if chosen else None
     try:
-        asyncio.run(report_failed_run(unforeseen(error), file, call.state))
+        asyncio.run(report_failed_run(unforeseen(error), file, call.state, cluster))
     except (EtcdpilotError, OSError) as failure:
         warn(f"Nobody was told of this error. {unforeseen(failure).summary}")
 

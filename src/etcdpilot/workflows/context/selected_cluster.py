@@ -45,12 +45,16 @@ def require_records(chosen: SelectedCluster, impossible: str) -> None:
         if operation := StateFolder(chosen.state).read(IMPORTING):
             why = f"The {operation.kind.value} is not finished."
             raise SpecError(impossible, why=why, remedy=Remedy("Finish it:", operation.command))
+        from_backups = Remedy()
+        if chosen.wanted.backup and chosen.wanted.backup.recovery_key:
+            from_backups = Remedy("Or take it from the backups:", Command("state take-over"))
         raise SpecError(
             impossible,
             why=f"There are no records of {chosen.wanted.name} in {chosen.places.whole}.",
             remedy=Remedy(
                 "If the cluster exists, import its state:",
                 Command("state import FILE"),
+                from_backups,
                 "If it does not exist yet, build it:",
                 Command("apply"),
             ),

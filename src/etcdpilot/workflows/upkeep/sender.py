@@ -24,6 +24,7 @@ from etcdpilot.rendering.schedule import MESSENGER_CHECKSUM, MESSENGER_SOCKET, c
 from etcdpilot.state.notify_memory import amend_memory
 
 LONGEST = 10_000  # characters in a variable; Linux refuses too long ones
+SHORTEST_SECRET = 8
 AGAIN = Remedy("After correcting it, send the messages again:", Command("upkeep run --only notify"))
 
 
@@ -38,6 +39,7 @@ class Sender:
     cluster: str
     root: Path
     selection: Selection
+    remembers: bool = True  # False: a state directory that is gone must not come back
 
     async def send(self, notice: Notice, way: NotifySpec) -> EtcdpilotError | None:
         """Send it in every configured way. Returns the error if only one of them failed."""
@@ -56,7 +58,8 @@ class Sender:
         if len(failures) == len(ways):
             raise failures[0]
         with suppress(OSError):  # the message may be about a full disk
-            amend_memory(self.root, lambda memory: replace(memory, working=way))
+            if self.remembers:
+                amend_memory(self.root, lambda memory: replace(memory, working=way))
         return failures[0] if failures else None
 
     def document_of(self, notice: Notice) -> dict[str, Any]:
@@ -101,8 +104,17 @@ async def run_command(command: str, document: Mapping[str, Any]) -> None:
     except OSError as error:
         raise failed(program, f"{error.strerror}.") from error
     if code:
-        said = output.decode(errors="replace").strip()[-500:]
+        said = without_arguments(output.decode(errors="replace"), arguments).strip()[-500:]
         raise failed(program, f"It exited with code {code}. {said}")
+
+
+def without_arguments(output: str, arguments: list[str]) -> str:
+    """Hide the values that a command repeats in its error. They may be tokens or webhook URLs."""
+    values = {*arguments, *(each.rpartition("=")[2] for each in arguments)}
+    for value in sorted(values, key=len, reverse=True):
+        if len(value) >= SHORTEST_SECRET and not value.startswith(("-", "/")):
+            output = output.replace(value, "***")
+    return output
 
 
 async def run_here(words: list[str], variables: dict[str, str], body: bytes) -> tuple[int, bytes]:

@@ -6,6 +6,7 @@ its heartbeat is missing: that is sent last, and only if people know all that th
 
 from __future__ import annotations
 
+import asyncio
 import os
 from contextlib import suppress
 from dataclasses import replace
@@ -13,16 +14,18 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from etcdpilot.diagnosing.upkeep_result import doctor_result
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import EtcdpilotError, NotInCharge, SpecError
+from etcdpilot.model.errors import Busy, EtcdpilotError, NotInCharge, SpecError
 from etcdpilot.model.findings import Severity
-from etcdpilot.model.reports.maintenance import Outcome, Task
+from etcdpilot.model.reports.maintenance import Outcome, Task, Trouble
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.spec.notices import Event, Notice
-from etcdpilot.state.directory import state_root
+from etcdpilot.model.units import time_text
+from etcdpilot.state.directory import StateFolder, state_root
 from etcdpilot.state.notify_memory import SentAlarm, amend_memory, read_memory, remember_notify
 from etcdpilot.state.records import REHEARSAL, TIMER_RUNS
-from etcdpilot.state.upkeep import TASKS, end_problems
+from etcdpilot.state.upkeep import TASKS, end_problems, other_run
 from etcdpilot.workflows.upkeep.heartbeat import send_heartbeat
 from etcdpilot.workflows.upkeep.notifications import send
 from etcdpilot.workflows.upkeep.sender import Sender
@@ -32,11 +35,28 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.upkeep.unattended import MaintainedCluster
 
 KEY = "timer"
-REPEAT_AFTER = timedelta(weeks=1)  # meanwhile, nothing watches the deadlines
+REPEAT_AFTER = timedelta(weeks=1)
+LONGEST_RUN = timedelta(hours=6)  # then systemd would end it
+DIAGNOSIS_SECONDS = 300
 
 
 def before_run(chosen: SelectedCluster) -> None:
     remember_notify(chosen.state, chosen.file, chosen.wanted)
+
+
+def require_no_hung_run(root: Path) -> None:
+    """Raise Busy if the run that keeps this one from starting should have ended long ago."""
+    if (other := other_run(StateFolder(root))) is None:
+        return
+    pid, began = other
+    if datetime.now(UTC) - began > LONGEST_RUN:
+        raise Busy(
+            f"The run that began on {time_text(began)} has not ended, and blocks all others.",
+            why=f"It is process {pid} on {os.uname().nodename}. It may be suspended, or wait for a store that hangs.",
+            remedy=Remedy(
+                "End it there. The next run continues its work:", Command.shell("kill -9 {}", pid)
+            ),
+        )
 
 
 async def send_test_message(cluster: MaintainedCluster) -> EtcdpilotError | None:
@@ -54,9 +74,21 @@ async def send_test_message(cluster: MaintainedCluster) -> EtcdpilotError | None
     return failure
 
 
-async def report_failed_run(error: EtcdpilotError, file: Path | None, state: str | None) -> None:
-    """Tell people that the timer could not do its work, as with a mistake in the cluster file."""
-    root = Path(state).absolute() if state else remembered_state(file)
+async def report_failed_run(
+    error: EtcdpilotError,
+    file: Path | None,
+    state: str | None,
+    cluster: MaintainedCluster | None = None,
+) -> None:
+    """Tell people that the timer could not do its work, as with a mistake in the cluster file.
+
+    `cluster`: if its file is valid. It is still diagnosed, so that this failure hides no outage.
+    """
+    root: Path | None
+    if cluster is not None:
+        root = cluster.root
+    else:
+        root = Path(state).absolute() if state else remembered_state(file)
     if root is None:
         return
     problems = error.problems if isinstance(error, SpecError) else ()
@@ -73,14 +105,39 @@ async def report_failed_run(error: EtcdpilotError, file: Path | None, state: str
         Remedy(error.advice, again),
         severity=Severity.ERROR,
     )
+    causes = [error.what, *(each.path for each in problems)]
     if isinstance(error, NotInCharge):
         what = f"The timer on {os.uname().nodename} no longer maintains this cluster."
         notice = replace(notice, what=what, remedy=error.advice)
     elif is_missing:
         moved = Command("upkeep install -f FILE --state {}", root)
         notice = replace(notice, remedy=Remedy("Put it back. If you have moved it, run:", moved))
-    cause = " ".join((error.what, *(each.path for each in problems)))
-    await raise_alarm(root, notice, cause[:1000])
+    elif cluster is not None and not root.is_dir():
+        removal = Remedy("If the cluster was destroyed:", Command("upkeep install --remove"))
+        notice = replace(notice, remedy=Remedy(notice.remedy, removal))
+    elif cluster is not None:
+        troubles = await errors_of(cluster)
+        causes += sorted(each.key for each in troubles)
+        notice = with_errors(notice, troubles)
+    await raise_alarm(root, notice, " ".join(causes)[:1000], cluster)
+
+
+async def errors_of(cluster: MaintainedCluster) -> list[Trouble]:
+    """Diagnose the cluster without recording the result."""
+    try:
+        diagnosis = await asyncio.wait_for(cluster.diagnose(), DIAGNOSIS_SECONDS)
+    except Exception:  # the alarm must be sent in any case
+        return [Trouble(Task.DOCTOR.value, "The cluster could not be checked.")]
+    return [each for each in doctor_result(diagnosis).troubles if each.severity.is_bad]
+
+
+def with_errors(notice: Notice, troubles: list[Trouble]) -> Notice:
+    if not troubles:
+        return notice
+    worst = min(troubles, key=lambda each: each.severity.rank)
+    why = Remedy(notice.why, "Meanwhile:", *(f"    {each.what}" for each in troubles))
+    remedy = Remedy(notice.remedy, "To see what the cluster needs:", Command("doctor"))
+    return replace(notice, why=why, remedy=remedy, severity=worst.severity)
 
 
 def remembered_state(file: Path | None) -> Path | None:
@@ -94,13 +151,18 @@ def remembered_state(file: Path | None) -> Path | None:
     return None
 
 
-async def raise_alarm(root: Path, notice: Notice, cause: str) -> None:
+async def raise_alarm(
+    root: Path, notice: Notice, cause: str, cluster: MaintainedCluster | None = None
+) -> None:
     """Send it with the last valid `notify`, or else with the last one that has worked."""
     memory, now = read_memory(root), datetime.now(UTC)
     earlier = memory.alarm
     if earlier and earlier.cause == cause and abs(now - earlier.sent_at) < REPEAT_AFTER:
         return
     sender = Sender(memory.cluster, root, Selection(memory.file, str(root.absolute())))
+    if cluster is not None:  # the memory may be lost with the state
+        sender = Sender(cluster.wanted.name, root, cluster.selection, remembers=root.is_dir())
+        memory = replace(memory, configured=cluster.policy.notify)
     failures = []
     for way in dict.fromkeys(filter(None, (memory.configured, memory.working))):
         try:
@@ -109,7 +171,8 @@ async def raise_alarm(root: Path, notice: Notice, cause: str) -> None:
             failures.append(error)
             continue
         with suppress(OSError):
-            amend_memory(root, lambda x: replace(x, alarm=SentAlarm(notice.what, cause, now)))
+            if sender.remembers:
+                amend_memory(root, lambda x: replace(x, alarm=SentAlarm(notice.what, cause, now)))
         return
     if failures:
         raise failures[0]
