@@ -208,6 +208,10 @@ class Platform(ABC):
 
     # What a person would type where the member runs.
 
+    def local_logs(self) -> tuple[str, ...]:
+        """List the members' log files on this machine that no other program rotates."""
+        return ()
+
     @abstractmethod
     def log_command(self, member: MemberSpec) -> Command: ...
 

@@ -41,9 +41,16 @@ class LocalProcesses(HostPlatform):
             "REF-012",
         )
 
+    def local_logs(self) -> tuple[str, ...]:
+        return tuple(map(log_path, self.wanted.members))
+
     def log_command(self, member: MemberSpec) -> Command:
-        return Command.shell("tail {}", f"{member.paths.config}/etcd.log")
+        return Command.shell("tail {}", log_path(member))
 
     def stop_command(self, member: MemberSpec, host: HostObservation) -> Command:
         assert host.process is not None
         return Command.shell("kill {}", host.process.pid).doing(Act.STOP)
+
+
+def log_path(member: MemberSpec) -> str:
+    return f"{member.paths.config}/etcd.log"

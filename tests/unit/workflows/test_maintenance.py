@@ -15,6 +15,8 @@ from click.testing import CliRunner
 from etcdpilot.cli.main import main
 from etcdpilot.clusterfile.load import load
 from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.files import growing_logs
+from etcdpilot.model.advice import UNSELECTED, rendered
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import Busy, Refused, SpecError, StalePlanError
 from etcdpilot.model.member_refs import retired
@@ -22,6 +24,7 @@ from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.reports.health import Proof, ProofOf
 from etcdpilot.model.reports.maintenance import Outcome, Task, TaskResult, Trouble, UpkeepRecord
 from etcdpilot.model.spec.backups import BackupSpec
+from etcdpilot.model.spec.cluster import HostKind
 from etcdpilot.model.spec.notices import NotifySpec
 from etcdpilot.model.spec.upkeep_policy import (
     Action,
@@ -66,7 +69,7 @@ from etcdpilot.workflows.timers import systemd_timer
 from etcdpilot.workflows.timers.jobs import upkeep_job
 from etcdpilot.workflows.timers.systemd_timer import Installed
 from etcdpilot.workflows.timers.timer_changes import install_timer
-from etcdpilot.workflows.upkeep import repairs
+from etcdpilot.workflows.upkeep import maintenance, repairs
 from etcdpilot.workflows.upkeep.unattended import Postponed, Proposed, SpareUnusable, change_for
 from tests.support.states import writing
 from tests.unit.clusters import cluster
@@ -491,3 +494,41 @@ def test_an_automatic_replacement_does_not_apply_other_changes_of_the_file(step:
     changed = Plan("prod", start, tuple(planned_steps([step], start)))
     (refusal,) = other_changes(changed, "etcd-1")
     assert "etcdpilot apply" in str(refusal.remedy)
+
+
+@pytest.mark.parametrize(("days", "is_reported"), [(6, False), (8, True)])
+async def test_free_space_is_reported_if_no_run_meets_a_window(
+    tmp_path, monkeypatch, days, is_reported
+):
+    state, now = StateFolder(tmp_path), datetime.now(UTC)
+    record = after(Outcome.WAITING, now - days * DAY, Task.DEFRAGMENT)
+    state.note(TASKS, record.with_result(record.tasks[0].result, now))
+    result = TaskResult(Task.DOCTOR, Outcome.DONE, "", (Trouble("free", "", code="DATA-007"),))
+    monkeypatch.setattr(maintenance, "doctor_result", lambda _: result)
+    monkeypatch.setattr(maintenance, "note_losses", lambda *_: None)
+    diagnosis = SimpleNamespace(evidence=None)
+    maintained = SimpleNamespace(state=state, diagnose=lambda: asyncio.sleep(0, diagnosis))
+    assert bool((await maintenance.diagnose(maintained)).troubles) == is_reported
+
+
+def test_the_log_of_a_local_member_keeps_its_last_lines_and_its_writer(tmp_path):
+    wanted = cluster(kind=HostKind.LOCAL)
+    member = wanted.members[0]
+    member = replace(member, paths=replace(member.paths, config=str(tmp_path)))
+    log, line = tmp_path / "etcd.log", b"x" * 999
+    with log.open("ab", buffering=0) as output:
+        output.write((line + b"\n") * (growing_logs.LARGEST // len(line)) + b"last\n")
+        maintenance.trim_logs(SimpleNamespace(wanted=replace(wanted, members=(member,))))
+        output.write(b"next\n")
+    *earlier, last, following = log.read_bytes().splitlines()
+    assert (set(earlier), last, following) == ({line}, b"last", b"next")
+    assert log.stat().st_size <= growing_logs.KEPT
+
+
+@pytest.mark.parametrize(("code", "start"), [("REF-018", "The clocks"), ("REF-008", "Renew it.")])
+def test_a_wrong_clock_is_corrected_before_an_expiry_is_believed(code, start):
+    expiry = Trouble("web", "It expires.", remedy="Renew it.", deadline=MIDNIGHT)
+    troubles = (expiry, Trouble("certificates", "Refused.", code=code))
+    result = TaskResult(Task.CERTIFICATES, Outcome.FAILED, "", troubles)
+    shown, _ = UpkeepRecord().with_result(result, MIDNIGHT).troubles
+    assert rendered(shown.remedy, UNSELECTED).startswith(start)

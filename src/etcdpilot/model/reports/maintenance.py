@@ -14,6 +14,10 @@ from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.findings import Finding, Severity
 
 UNCHECKED = "unchecked"  # begins the key of a skipped check
+WRONG_CLOCK = "REF-018"
+CLOCK_FIRST = (
+    "The clocks of this machine and the hosts differ. Correct that first. Only if this remains:"
+)
 
 
 class Task(Enum):
@@ -160,6 +164,15 @@ class OpenProblem:
         return self.trouble.key
 
 
+def with_clock_first(problem: OpenProblem) -> OpenProblem:
+    """Put a condition before the advice for an expiry: a wrong clock may have invented that, and
+    would issue an invalid certificate."""
+    trouble = problem.trouble
+    if trouble.deadline is None:
+        return problem
+    return replace(problem, trouble=replace(trouble, remedy=Remedy(CLOCK_FIRST, trouble.remedy)))
+
+
 def problems_after(
     before: Sequence[OpenProblem], result: TaskResult, now: datetime
 ) -> tuple[OpenProblem, ...]:
@@ -232,6 +245,7 @@ class TaskRecord:
     result: TaskResult
     ended: datetime
     completed: datetime | None
+    waits_since: datetime | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -253,7 +267,10 @@ class UpkeepRecord:
         completed = now if result.outcome is Outcome.DONE else self.completed(result.task)
         others = [each for each in self.tasks if each.result.task is not result.task]
         problems = problems_after(self.open_problems, result, now)
-        tasks = (*others, TaskRecord(result, now, completed))
+        last, waits_since = self.of(result.task), None
+        if result.outcome is Outcome.WAITING:
+            waits_since = last.waits_since if last and last.waits_since else now
+        tasks = (*others, TaskRecord(result, now, completed, waits_since))
         return replace(self, tasks=tasks, problems=problems)
 
     def without_problems(self, keys: Collection[str]) -> UpkeepRecord:
@@ -295,6 +312,8 @@ class UpkeepRecord:
                 x.key == problem.key or x.trouble.repeats(problem.trouble) for x in distinct
             ):
                 distinct.append(problem)
+        if any(each.trouble.code == WRONG_CLOCK for each in distinct):
+            return tuple(map(with_clock_first, distinct))
         return tuple(distinct)
 
     @property

@@ -9,8 +9,10 @@ from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
+from pathlib import Path
 
 from etcdpilot.diagnosing.upkeep_result import doctor_result
+from etcdpilot.files.growing_logs import trim_log
 from etcdpilot.libs.snapshot.values import Expected
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.errors import Busy, EtcdpilotError, NotInCharge
@@ -27,7 +29,8 @@ from etcdpilot.model.reports.maintenance import (
     UpkeepRecord,
 )
 from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange
-from etcdpilot.planning.commands.maintenance import due_tasks, intervals
+from etcdpilot.planning.commands.maintenance import WEEKLY, due_tasks, intervals
+from etcdpilot.platforms.registry import platform_of
 from etcdpilot.state.last_backup import predates_restore
 from etcdpilot.state.schedules import note_scheduled_run
 from etcdpilot.state.upkeep import TASKS, only_run
@@ -268,7 +271,8 @@ async def diagnose(cluster: MaintainedCluster) -> TaskResult:
     diagnosis = await cluster.diagnose()
     note_losses(diagnosis.evidence, cluster.state)
     result, defragmented = doctor_result(diagnosis), cluster.state.read(TASKS).of(Task.DEFRAGMENT)
-    if defragmented and defragmented.result.outcome is Outcome.WAITING:
+    waits_since = defragmented.waits_since if defragmented else None
+    if waits_since and now() - waits_since <= WEEKLY:  # by then, each window was open
         troubles = tuple(each for each in result.troubles if each.code != FRAGMENTED)
         return replace(result, troubles=troubles)
     return result
@@ -290,6 +294,14 @@ WORK: dict[Task, Callable[[MaintainedCluster], Awaitable[TaskResult]]] = {
 }
 
 
+def trim_logs(cluster: MaintainedCluster) -> None:
+    """Bound the logs that nothing else rotates. This comes first: they may fill the disk."""
+    if cluster.wanted.has_hosts:
+        for log in platform_of(cluster.wanted).local_logs():
+            with suppress(OSError):  # the member has never started
+                trim_log(Path(log))
+
+
 async def run_alone(
     cluster: MaintainedCluster,
     only: frozenset[Task],
@@ -304,6 +316,7 @@ async def run_alone(
         raise DryRunEnded(f"Would run: {', '.join(names)}.")
     with only_run(state) as alone:
         if alone:
+            trim_logs(cluster)
             await run(cluster, only, show)
             if scheduled:
                 note_scheduled_run(state)
