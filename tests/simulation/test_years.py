@@ -31,6 +31,12 @@ def test_a_typo_and_the_expiry_of_a_client_are_announced_and_cured(station):
     assert [name for name, _ in (*life.judge.delays, *life.judge.notices)] == ["typo", "billing"]
 
 
+def test_a_jump_of_the_clock_locks_nobody_out(station):
+    fate = Fate(1, replace(SINGLE, client="in place"), DAY, (DrawnEvent(DAY, "clock-jump", 0),))
+    life = Life(station, fate).live()
+    assert life.objection is None, "\n".join(life.team.transcript)
+
+
 @pytest.mark.parametrize(
     ("fate", "distort", "rule"),
     [

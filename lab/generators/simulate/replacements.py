@@ -84,13 +84,14 @@ class Stage:
 
     def __init__(self, traveller):
         self.traveller, self.kube = traveller, MemoryKube(self)
+        self.clock_error = 0  # the seconds by which the controller is ahead of the hosts
 
     def enter(self, world, seed):
         self.world, self.network, self.chance = world, Network(world), random.Random(seed)
         self.set_wall_clock()
 
     def set_wall_clock(self):
-        self.traveller.move_to(self.world.now)
+        self.traveller.move_to(self.world.now + self.clock_error)
 
     def run(self, coroutine):
         with asyncio.Runner(loop_factory=lambda: VirtualLoop(self.world)) as runner:

@@ -2,9 +2,11 @@
 
 import os
 import re
-from contextlib import chdir
+from contextlib import ExitStack, chdir
 from dataclasses import replace
 
+from etcdpilot.state.directory import StateFolder
+from etcdpilot.state.upkeep import only_run
 from lab.generators.simulate.variants import PATRONI_HOST
 from lab.generators.years.messages import DAY, SILENCE
 
@@ -230,6 +232,19 @@ class DeletedKeys(Fault):
         return not self.world.leader or self.KEYS[0] not in self.world.leader.store.keys
 
 
+class DeletedTwice(DeletedKeys):
+    """The client writes twice as many keys again, and deletes those too."""
+
+    name = "deleted-twice"
+
+    def begin(self):
+        super().begin()
+        self.team.run_backup_task()
+        self.KEYS = tuple(b"/orders/%d" % number for number in range(200))
+        super().begin()
+        self.patterns = (*self.patterns, max(self.team.backups))
+
+
 class SecondSite(Fault):
     """Somebody takes the site for lost, and restores it on other hosts. Now both serve."""
 
@@ -346,6 +361,21 @@ class Typo(Fault):
 
     def mend(self):
         self.site.file.write_text(self.text)
+        self.lasts = False
+
+
+class HungRun(Fault):
+    """A run by hand was suspended, and keeps the lock."""
+
+    name, patterns, hides_others = "hung-run", ("not ended", r"process \d+"), True
+    uses = breaks = frozenset({"timer", "state"})
+
+    def begin(self):
+        self.process = ExitStack()
+        self.process.enter_context(only_run(StateFolder(self.site.state)))
+
+    def mend(self):
+        self.process.close()
         self.lasts = False
 
 

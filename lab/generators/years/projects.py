@@ -2,6 +2,7 @@
 
 from lab.generators.years.faults import Happening
 from lab.generators.years.judge import ADVICE, Objection
+from lab.generators.years.messages import DAY
 from lab.generators.years.person import commands_of
 
 
@@ -76,6 +77,18 @@ class Reboots(Project):
             self.world.settle()
             self.world.boot(process.machine)
             self.world.settle()
+
+
+class ClockJump(Project):
+    """The timer's machine is months or years ahead, just while it checks the certificates."""
+
+    name = "clock-jump"
+
+    def begin(self):
+        lifetime = self.team.setup.leaf_days * DAY
+        for error in (lifetime * (1.5, 0.7, 0.4)[self.pick % 3], 0):
+            self.site.stage.clock_error = error
+            self.team.type("upkeep", "run", "--only", "certificates")
 
 
 class Fragmentation(Project):
