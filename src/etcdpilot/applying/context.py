@@ -12,6 +12,7 @@ from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.corrections import MemberCorrection
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.plans.plans import PlannedStep
 from etcdpilot.model.spec.backups import StoreSpec
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.files import FileToWrite
@@ -64,6 +65,7 @@ class StepContext:
     uncorrected: dict[str, MemberCorrection] = field(default_factory=dict)  # of these, by name
     problems: list[str] = field(default_factory=list)  # that do not stop the present step
     change_volumes: Callable[[ChangeVolumes], Awaitable[None]] | None = None  # set by `repair`
+    planned: tuple[PlannedStep, ...] = ()
     compacted: set[str] = field(default_factory=set)  # members that have finished a compaction
     is_proven: bool = False  # this run has checked the restored members
     _last_observation: tuple[float, EtcdObservation] | None = None
