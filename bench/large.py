@@ -1,7 +1,7 @@
 """Measures commands on large databases: their time, their memory, and how long writes pause.
 
     python -m bench.large [--mebibytes 400 4096] [--value-size 7400] [--cold] [--etcd 3.6.16]
-                          [--only backup repair restore] [--members 3] [--timelines]
+                          [--only backup repair restore] [--members 3] [--restored] [--timelines]
 
 Three members on this machine, with etcd's default timers. Each member has a writer of its own, so
 the pause of one member counts even if the others go on. `--cold` takes the databases out of the
@@ -11,6 +11,9 @@ page cache before each command (Linux 5.10, as root), as on hosts with little me
 (`health`) have budgets in times of `etcdctl snapshot save`. Writes may pause for two seconds.
 `restore` stops the cluster, so its pause has no limit. `repair` replaces a follower that has lost
 its data, while the others get writes. Backups go to the members' disk.
+
+`--restored` fills the members by restoring a generated snapshot, which is much quicker than writing
+the keys. They then have no raft entries in their memory.
 
 8192 MiB need about 40 GB for `--only backup repair`, and as much for `--only restore --members 1`.
 """
@@ -46,8 +49,12 @@ from bench.harness import (
     scratch,
     spread,
 )
+from bench.local_cluster import etcdpilot_command
 from bench.outage_timeline import SECONDS_TO_NOTICE, follow_successful
 from etcdpilot.etcd.sync_client import SyncClient
+from etcdpilot.libs.key_value import KeyValue
+from etcdpilot.libs.snapshot.continuation import write_extended
+from etcdpilot.libs.snapshot.events import record_name, record_value
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.testing.local_cluster import LocalCluster
 from lab.support.local.commands import Folder
@@ -123,6 +130,26 @@ def fill(cluster: LocalCluster, mebibytes: int, value_size: int) -> None:
                 keys += batch
 
     asyncio.run(put())
+
+
+def generated_records(count: int, value_size: int) -> Iterator[tuple[bytes, bytes]]:
+    """Yield records as `fill` leaves them: random values, a hundred in each revision."""
+    for number in range(count):
+        revision = 2 + number // 100
+        pair = KeyValue(b"/bulk/%016d" % number, os.urandom(value_size), revision, revision, 1, 0)
+        yield record_name(revision, number % 100), record_value(pair)
+
+
+def fill_by_restore(cluster: LocalCluster, mebibytes: int, value_size: int) -> None:
+    empty, sample, full = (cluster.directory / f"{x}.db" for x in ("empty", "sample", "full"))
+    only_one = cluster.environment | {"ETCDCTL_ENDPOINTS": cluster.endpoints[0]}
+    run([cluster.etcdctl, "snapshot", "save", empty], env=only_one)
+    sampled = 1 + 2**23 // (value_size + 100)
+    write_extended(empty, sample, generated_records(sampled, value_size), {})
+    count = sampled * mebibytes * 2**20 // (sample.stat().st_size - empty.stat().st_size)
+    write_extended(empty, full, generated_records(count, value_size), {})
+    run(etcdpilot_command(cluster, "restore", full, "--keep-revisions", "--yes"))
+    full.unlink()
 
 
 def leave_page_cache(cluster: LocalCluster) -> None:
@@ -232,6 +259,7 @@ def main() -> int:
     parser.add_argument("--only", nargs="+", choices=names, default=names)
     parser.add_argument("--members", type=int, choices=(1, 3), default=3)
     parser.add_argument("--timelines", action="store_true", help="draw each run")
+    parser.add_argument("--restored", action="store_true", help="fill by a restore")
     parser.add_argument("--cold", action="store_true")
     parser.add_argument("--etcd", default=RELEASE, help=f"default: {RELEASE}")
     options, report = parser.parse_args(), Report()
@@ -250,7 +278,8 @@ def main() -> int:
                 options=settings,
             ) as cluster,
         ):
-            fill(cluster, mebibytes, options.value_size)
+            filling = fill_by_restore if options.restored else fill
+            filling(cluster, mebibytes, options.value_size)
             report.detail("database", f"{mebibytes} MiB, etcd {etcd}")
             measure(cluster, report, mebibytes, options)
     return report.exit_code
