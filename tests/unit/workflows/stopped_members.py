@@ -4,8 +4,9 @@ import os
 
 from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.hosts.this_machine import LocalMachine
-from etcdpilot.libs.salvage.new_member import TRAILER_BYTES, framed, member_json, message
+from etcdpilot.libs.salvage.new_member import framed, member_json, message
 from etcdpilot.libs.snapshot.table_values import StoredMember
+from etcdpilot.libs.snapshot.trailer import DIGEST
 from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.libs.varint import varint
 from etcdpilot.libs.wal.frames import CHECKSUM, ENTRY, METADATA, SNAPSHOT, STATE
@@ -37,7 +38,7 @@ def stopped_member(folder, name, term, requests):
     }
     empty = b"alarm auth authRoles authUsers key lease members_removed".split()
     write_snapshot(database, buckets | dict.fromkeys(empty, ()))
-    os.truncate(database, database.stat().st_size - TRAILER_BYTES)
+    os.truncate(database, database.stat().st_size - DIGEST)
     entries = [message(1, 1, x.id, message(0, 0, x.id, member_json(x))) for x in MEMBERS.values()]
     entries += [message(0, term, index, each) for index, each in enumerate([b"", *requests], 3)]
     wal = framed(

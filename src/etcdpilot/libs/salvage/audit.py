@@ -9,7 +9,7 @@ from __future__ import annotations
 import heapq
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
-from itertools import chain, groupby, islice
+from itertools import chain, groupby, islice, zip_longest
 from operator import itemgetter
 from pathlib import Path
 
@@ -89,7 +89,7 @@ class Audit:
             if not has_noise and report.database_index > indexes.get(BASE, -1):
                 indexes[DATABASE] = report.database_index
         continued = {source for source, index in indexes.items() if self._is_continued(index)}
-        for name, contents in side_by_side(sources):
+        for name, contents in side_by_side(after_common_records(sources)):
             source = BASE if BASE in contents else DATABASE
             if source not in contents:
                 continue
@@ -111,6 +111,20 @@ class Audit:
     def _is_continued(self, index: int) -> bool:
         end, wal = self._report.consistent_index, self._wal
         return index == end or (index < end and wal is not None and wal.has_all(index, end))
+
+
+def after_common_records(
+    sources: dict[str, Iterator[NamedRecord]],
+) -> dict[str, Iterator[NamedRecord]]:
+    """Pass the first records that are equal in all sources. Of sound data, that is most.
+
+    Their deletions do not matter, because no key is expected yet.
+    """
+    for heads in zip_longest(*sources.values()):
+        if heads.count(heads[0]) < len(heads):
+            pairs = zip(sources, heads, strict=True)
+            return {name: chain([head], sources[name]) for name, head in pairs if head}
+    return {}
 
 
 def side_by_side(

@@ -27,6 +27,8 @@ SCHEMA = """
     CREATE TABLE required (key PRIMARY KEY, source, revision) WITHOUT ROWID;
     CREATE TABLE puts (key PRIMARY KEY, value, entry, target, operand) WITHOUT ROWID;
     CREATE TABLE leased (lease, key, PRIMARY KEY (lease, key)) WITHOUT ROWID"""
+NOTE_WRITTEN = "REPLACE INTO written VALUES (?, ?, ?, ?, ?, ?)"
+ROWS_AT_ONCE = 256
 
 
 class ExpectedKeys:
@@ -41,13 +43,17 @@ class ExpectedKeys:
 
     def read_result(self) -> Iterator[tuple[bytes, bytes]]:
         """Note and yield the records of the result. `follow` and `missing` need all of them."""
+        rows = []
         for name, content in records(self._file):
             pair = parse_record(content)
             numbers = (pair.version, pair.create_revision, pair.mod_revision, pair.lease)
-            row = (pair.key, fingerprint(pair.value), *numbers)
-            self._db.execute("REPLACE INTO written VALUES (?, ?, ?, ?, ?, ?)", row)
+            rows.append((pair.key, fingerprint(pair.value), *numbers))
+            if len(rows) == ROWS_AT_ONCE:
+                self._db.executemany(NOTE_WRITTEN, rows)
+                rows.clear()
             self._note_lease(pair)
             yield name, content
+        self._db.executemany(NOTE_WRITTEN, rows)
         self._db.execute("DELETE FROM written WHERE version = 0")
         self.written = self._db.execute("SELECT count(*) FROM written").fetchone()[0]
 

@@ -5,7 +5,6 @@ k3s, k0s and many images have no etcdutl. The formats are the same from etcd 3.4
 
 from __future__ import annotations
 
-import os
 from collections.abc import Sequence
 from itertools import chain
 from pathlib import Path
@@ -27,18 +26,21 @@ from etcdpilot.libs.wal.frames import CHECKSUM, ENTRY, METADATA, SNAPSHOT, STATE
 
 TERM = 1
 CONF_CHANGE = 1
-TRAILER_BYTES = 32
 
 
 def write_database(
     snapshot: Path, out: Path, members: Sequence[StoredMember], revision: int
 ) -> None:
-    write_raised_snapshot(snapshot, out, members, revision)
-    os.truncate(out, out.stat().st_size - TRAILER_BYTES)
+    write_raised_snapshot(snapshot, out, members, revision, with_checksum=False)
 
 
 def write_raised_snapshot(
-    snapshot: Path, out: Path, members: Sequence[StoredMember], revision: int
+    snapshot: Path,
+    out: Path,
+    members: Sequence[StoredMember],
+    revision: int,
+    *,
+    with_checksum: bool = True,
 ) -> None:
     """Write a snapshot that begins at `revision`, without earlier revisions and without alarms."""
     with BoltFile.open(snapshot) as old:
@@ -52,7 +54,8 @@ def write_raised_snapshot(
         live = set(live_names(old).values())
         kept = ((name, value) for name, value in records(old) if name in live)
         buckets = {name: sorted(table.items()) for name, table in tables.items()}
-        write_snapshot(out, {**buckets, KEYS: chain(kept, [(record_name(revision, 0), b"")])})
+        keys = chain(kept, [(record_name(revision, 0), b"")])
+        write_snapshot(out, {**buckets, KEYS: keys}, with_checksum=with_checksum)
 
 
 def raft_files(own: StoredMember, members: Sequence[StoredMember]) -> dict[str, bytes]:

@@ -32,7 +32,9 @@ def unfinished_path(path: Path) -> Path:
     return path.with_name(f"{path.name}.etcdpilot-partial")
 
 
-def write_snapshot(path: Path, buckets: Mapping[bytes, Iterable[Item]]) -> None:
+def write_snapshot(
+    path: Path, buckets: Mapping[bytes, Iterable[Item]], *, with_checksum: bool = True
+) -> None:
     """Create `path`, completely or not at all. FileExistsError if it exists; ValueError if the keys
     of a bucket do not ascend."""
     partial = unfinished_path(path)
@@ -43,8 +45,9 @@ def write_snapshot(path: Path, buckets: Mapping[bytes, Iterable[Item]]) -> None:
             PageWriter(file).write_database(buckets)
             file.flush()
             syncing = thread.submit(sync, partial)  # the disk works while the file is hashed
-            file.seek(0)
-            file.write(hashlib.file_digest(file, "sha256").digest())  # type: ignore[arg-type]
+            if with_checksum:
+                file.seek(0)
+                file.write(hashlib.file_digest(file, "sha256").digest())  # type: ignore[arg-type]
             syncing.result()
         if os.path.lexists(path):
             raise FileExistsError(path)
