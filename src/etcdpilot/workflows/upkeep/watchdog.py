@@ -54,7 +54,8 @@ def require_no_hung_run(root: Path) -> None:
             f"The run that began on {time_text(began)} has not ended, and blocks all others.",
             why=f"It is process {pid} on {os.uname().nodename}. It may be suspended, or wait for a store that hangs.",
             remedy=Remedy(
-                "End it there. The next run continues its work:", Command.shell("kill -9 {}", pid)
+                "End it there. The next run continues its work:",
+                Command.shell("kill -9 {}", pid).doing(),  # to no member: it ends etcdpilot
             ),
         )
 
