@@ -11,6 +11,7 @@ from dataclasses import replace
 from etcdpilot.model.reports.starts import ListedFile
 
 QUIET_SECONDS = 2
+DATA_FILES = ("/db", ".snap", ".snap.db", ".wal")
 
 # stamps FILE...: prints pairs for `with_stamps`. If its tools fail, there are no stamps.
 STAMPS = r"""
@@ -34,3 +35,13 @@ def with_stamps(
     except ValueError:
         return tuple(files)
     return tuple(replace(each, stamp=stamps.get((each.path, each.size), "")) for each in files)
+
+
+def are_same(before: Iterable[ListedFile], now: Iterable[ListedFile]) -> bool:
+    """Tell whether the stamps prove that no file of etcd has changed, come or gone."""
+    stamps = stamps_of(before)
+    return all(stamps.values()) and stamps == stamps_of(now)
+
+
+def stamps_of(files: Iterable[ListedFile]) -> dict[str, str]:
+    return {each.path: each.stamp for each in files if each.path.endswith(DATA_FILES)}

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.hosts import failed_start_scripts
 from etcdpilot.hosts.failed_start_scripts import DOING, EXAMINE, RunScript
-from etcdpilot.hosts.file_stamps import with_stamps
+from etcdpilot.hosts.file_stamps import are_same, with_stamps
 from etcdpilot.hosts.script_output import complete_answers
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
@@ -52,10 +52,25 @@ async def examine(
     first = await examine_once(run, asked, earlier, with_data=with_data)
     if not faults_in(first) or (earlier and first.data is earlier.data):
         return first
+    if await has_same_stamps(run, first):
+        return first
     second = await examine_once(run, asked, first, with_data=True)
     if faults_in(second) and faults_in(first).isdisjoint(faults_in(second)):
         return replace(second, data=Unknown("its files changed while they were read"))
     return second if second.is_examined else replace(first, data=second.data)
+
+
+async def has_same_stamps(run: RunScript, seen: StartEvidence) -> bool:
+    """List its files again, which is much quicker than a whole look."""
+    from etcdpilot.observing.starts.data_files import files_at
+
+    if not any(each.stamp for each in seen.files):
+        return False
+    try:
+        async with asyncio.timeout(scaled(LOG_SECONDS)):
+            return are_same(seen.files, await files_at(run, seen.asked))
+    except (HostFailed, TimeoutError):
+        return False
 
 
 def faults_in(seen: StartEvidence) -> set[StartFault]:

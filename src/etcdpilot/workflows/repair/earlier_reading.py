@@ -1,15 +1,13 @@
 """Keeps what a repair has read from one member, for as long as its files keep their stamps."""
 
-from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
+from etcdpilot.hosts.file_stamps import are_same
 from etcdpilot.libs.salvage.results import Salvage
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.starts import ListedFile, StartEvidence
 from etcdpilot.model.reports.survivors import Survivor
-
-DATA_FILES = ("/db", ".snap", ".snap.db", ".wal")
 
 
 @dataclass
@@ -32,12 +30,3 @@ class EarlierReading:
         """Drop the look at a member that ran. Once it has stopped, more counts as damage."""
         if self.evidence and self.evidence.runs is not False:
             self.evidence = None
-
-
-def are_same(before: Iterable[ListedFile], now: Iterable[ListedFile]) -> bool:
-    stamps = stamps_of(before)
-    return all(stamps.values()) and stamps == stamps_of(now)
-
-
-def stamps_of(files: Iterable[ListedFile]) -> dict[str, str]:
-    return {each.path: each.stamp for each in files if each.path.endswith(DATA_FILES)}

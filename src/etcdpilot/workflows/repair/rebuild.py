@@ -13,6 +13,7 @@ from typing import Protocol
 
 from etcdpilot.files.atomic_writes import writing
 from etcdpilot.hosts.concurrency import gather_all
+from etcdpilot.hosts.file_stamps import are_same
 from etcdpilot.hosts.member_data import BLOCK_STARTS, CLEAR, SWAP, MemberData, SwapState, new_stamp
 from etcdpilot.libs.identifiers import as_hex, cluster_id, member_id
 from etcdpilot.libs.salvage.new_member import raft_files, write_database
@@ -28,7 +29,6 @@ from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.workflows.change.room import RoomRequest, room_refusals
-from etcdpilot.workflows.repair.earlier_reading import are_same
 
 
 class MemberSupervisor(Protocol):

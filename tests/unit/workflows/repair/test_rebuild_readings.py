@@ -1,5 +1,6 @@
 """A rebuild reads a member again only if its files may have changed."""
 
+import os
 import shutil
 from collections import Counter
 from dataclasses import replace
@@ -56,6 +57,18 @@ async def test_only_a_member_with_a_late_write_is_read_again(tmp_path, monkeypat
     assert (calls["old", EXAMINE] + calls["old", READ_BLOCKS] == 0) is has_stamps
     assert salvage.call_count == (3 if has_stamps else 4)
     assert not list(change.work.glob("mirror-*"))
+
+
+@pytest.mark.parametrize(("quiet_seconds", "looks"), [(-1, 1), (3600, 2)])
+async def test_stamps_confirm_damage_without_a_second_look(
+    tmp_path, monkeypatch, quiet_seconds, looks
+):
+    monkeypatch.setattr(file_stamps, "QUIET_SECONDS", quiet_seconds)
+    calls = Counter()
+    member = counting(stopped_member(tmp_path, "old", 2, WRITES), calls)
+    os.truncate(member.place.database, 8192)
+    seen = await examine(member.run_script, member.place)
+    assert seen.data.value.damage and calls["old", EXAMINE] == looks
 
 
 def metrics(*, has_leader=False, connected=()):
