@@ -66,6 +66,21 @@ class LaterClient(Project):
         self.follow_timer_advice(self.team.add_client(f"shop{len(self.team.clients)}", habit))
 
 
+class LinkedClient(Project):
+    """It is declared to read in place, but reads hard links, which no renewal changes."""
+
+    name = "linked-client"
+    fits = staticmethod(LaterClient.fits)
+
+    def begin(self):
+        team = self.team
+        self.follow_timer_advice(team.add_client(f"shop{len(team.clients)}", "in place"))
+        client = team.clients[-1]
+        client.habit = "copied"
+        for path in client.paths[1:]:
+            (team.home / path.name).hardlink_to(path)
+
+
 class Reboots(Project):
     """One host after the other, between two runs."""
 

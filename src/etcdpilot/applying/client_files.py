@@ -2,17 +2,19 @@
 
 import os
 import stat
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
-from etcdpilot.files.atomic_writes import Owner, acl_of, write_private
+from etcdpilot.files.atomic_writes import Owner, acl_of, staged, write_private
 from etcdpilot.files.permissions import Weakness, find_weakness, make_directory, opened_directory
 from etcdpilot.libs.durable_files import sync
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.state.recorded_state import IssuedClient
-from etcdpilot.observing.certificates.client_files import look_at_client, read_regular
+from etcdpilot.observing.certificates.client_files import LARGEST, look_at_client, read_regular
 from etcdpilot.rendering.consumer_trust import certificates_of_others, known_of
 from etcdpilot.state.clients import issued_clients
 from etcdpilot.state.directory import StateFolder
@@ -35,13 +37,44 @@ def write_files(
     """Write files for a client. Existing files keep their mode and ACL, and their owner unless
     another is given. If other users could have created them, the `recorded` owner counts.
 
-    OSError if the path contains a link of another user.
+    OSError if the path contains a link of another user. After any error the former files are in
+    place: a new key beside the old certificate would lock the client out.
     """
-    with opened_directory(directory) as place:
+    with opened_directory(directory) as place, ExitStack() as undoing, ExitStack() as drafts:
+        renames = {}
         for file in files:
             path = directory / file.name
             kept, mode, acl = permissions_for(path, file.mode, recorded)
-            write_private(path, file.data, mode, owner or kept, place, acl)
+            draft = staged(path, file.data, mode, owner or kept, place, acl)
+            renames[path] = drafts.enter_context(draft)
+        for path, rename in renames.items():
+            undo = way_back(path, place)
+            rename()
+            undoing.callback(undo)
+        undoing.pop_all()
+
+
+def way_back(path: Path, place: int) -> Callable[[], None]:
+    """Return a function that writes a regular file again as it is now. No link is followed."""
+    flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
+    with suppress(OSError), os.fdopen(os.open(path.name, flags, dir_fd=place), "rb") as file:
+        status = os.fstat(file.fileno())
+        if stat.S_ISREG(status.st_mode):
+            mode, owner = status.st_mode & 0o777, Owner(status.st_uid, status.st_gid)
+            return partial(
+                write_private, path, file.read(LARGEST), mode, owner, place, acl_of(path)
+            )
+    return lambda: None
+
+
+def has_links(client: IssuedClient) -> bool:
+    """Tell whether its certificate or key has another name, which would keep the former content."""
+    for path in client.paths[:2]:
+        with suppress(OSError):
+            status = os.lstat(path)
+            if stat.S_ISLNK(status.st_mode) or status.st_nlink > 1:
+                return True
+    return False
 
 
 def permissions_for(

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.applying.certificates import issuer_of
 from etcdpilot.applying.client_files import (
     NewFile,
+    has_links,
     key_mode,
     make_directory_for,
     other_authorities,
@@ -20,6 +21,7 @@ from etcdpilot.applying.client_files import (
     require_same_readers,
     write_files,
 )
+from etcdpilot.files.atomic_writes import NO_ROOM
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.spec.certificates import CertificateFacts, CertificateSpec, KeyKind
@@ -58,6 +60,8 @@ def issue_client(
     client = record_of(read_certificate(issued.certificate_pem), options, before)
     if before and before.record.in_place and client.in_place and not options.owner:
         require_same_readers(client)
+    if before and before.facts and client.in_place and has_links(client):
+        client = replace(client, in_place=False).after(before.record.copies)
     if record is None or not record.is_written:
         reserve_place(state, client)
     files = (
@@ -108,6 +112,10 @@ def not_written(client: IssuedClient, error: OSError) -> SpecError:
             "Only root can write files for another user. Run this as root, or choose your own user with --owner:",
             client.renewal,
         )
+    elif error.errno in NO_ROOM:
+        remedy = Remedy("Free some space on its disk, and issue the certificate:", client.renewal)
+    elif error.errno == errno.EBUSY:
+        remedy = Remedy("One of the files is a mount point. Unmount it, and run:", client.renewal)
     elif error.errno == errno.EROFS:
         remedy = Remedy(
             "A timer can write only to directories that it knew when it was installed. Install it again:",

@@ -2,7 +2,7 @@
 
 import errno
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
@@ -61,6 +61,15 @@ def write_private(
     With the descriptor of its `directory`, other users cannot redirect the file to another place
     meanwhile.
     """
+    with staged(path, data, mode, owner, directory, acl) as put_in_place:
+        put_in_place()
+
+
+@contextmanager
+def staged(
+    path: Path, data: bytes, mode: int, owner: Owner | None, directory: int | None, acl: bytes
+) -> Iterator[Callable[[], None]]:
+    """Write the temporary file of `write_private`, and yield the function that renames it."""
     place = Path(path.name) if directory is not None else path
     temporary = place.with_name(f".{path.name}.{os.getpid()}.new")
     # Always create a new file. An existing one could be a link to one of our files, made by another
@@ -76,7 +85,7 @@ def write_private(
         os.fchmod(handle, mode)
         with os.fdopen(handle, "wb") as file:
             file.write(data)
-        rename_durably(temporary, place, directory)
+        yield lambda: rename_durably(temporary, place, directory)
     except BaseException as error:
         delete(temporary, directory)
         if isinstance(error, OSError) and error.filename is None:

@@ -10,6 +10,7 @@ import stat
 import struct
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from itertools import count
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -332,3 +333,35 @@ def test_a_key_in_use_stays_if_its_reader_would_lose_access(state, tmp_path, of_
     key.chmod(0o640)
     issue(state, key.parent)
     assert key.read_bytes() != before and access(key)[2] == 0o640
+
+
+@pytest.mark.parametrize("call", ["fchmod", "replace"])
+@pytest.mark.parametrize("before_failure", [1, 2])
+def test_a_renewal_that_fails_leaves_all_files(state, tmp_path, monkeypatch, call, before_failure):
+    def failing(*arguments, **more):
+        if next(calls) == before_failure:
+            raise OSError(errno.ENOSPC, "No space left on device")
+        return real(*arguments, **more)
+
+    def files():
+        return {path: (path.read_bytes(), access(path)) for path in folder.iterdir()}
+
+    folder, calls, real = tmp_path / "patroni", count(), getattr(os, call)
+    issue(state, folder, in_place=True)
+    (folder / "patroni.key").chmod(0o640)
+    before = files()
+    monkeypatch.setattr(os, call, failing)
+    with pytest.raises(SpecError, match="cannot be written"):
+        issue(state, folder)
+    assert files() == before
+
+
+@pytest.mark.parametrize("link", [os.link, os.symlink])
+def test_a_certificate_that_lives_on_behind_a_link_is_watched(state, tmp_path, link):
+    issue(state, tmp_path, in_place=True)
+    used = (tmp_path / "patroni.crt").rename(tmp_path / "used.crt")
+    link(used, tmp_path / "patroni.crt")
+    issue(state, tmp_path)
+    (client,) = issued_clients(state)
+    assert not client.in_place
+    assert client.former[0].fingerprint == read_certificate(used.read_bytes()).fingerprint

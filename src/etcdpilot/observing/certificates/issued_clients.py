@@ -144,6 +144,7 @@ def delivering(seen: SeenClient, former: ClientCopy, inputs: CertificateInput) -
     return Remedy(
         f"Before {time_text(former.not_after)}, copy {COPY}" if has_time else f"Copy {COPY}",
         *(f"    {path}" for path in client.paths),
+        "A hard link, the target of a symlink, and a mount of a single file keep the former content.",
         "Then say so. If the client reads these very files and reloads them, add --in-place:",
         client.confirmation,
     )

@@ -167,5 +167,5 @@ def delivery_steps(clients: Sequence[IssuedClient]) -> Remedy:
             "Copy these files to the client:"
         )
         lines += (f"    {path}" for path in client.paths)
-        lines += ("Once it uses them, say so:", client.confirmation)
+        lines += (f"Once {client.name} uses them on all of its hosts, say so:", client.confirmation)
     return Remedy(*lines)
