@@ -6,7 +6,7 @@ import shutil
 
 from etcdpilot.applying import clients
 from lab.generators.simulate.actions import fault
-from lab.generators.simulate.variants import HOSTS
+from lab.generators.simulate.variants import HOSTS, PATRONI_HOST
 from tests.simulation.story_steps import must, wait
 
 UPKEEP = "upkeep run --only certificates"
@@ -149,3 +149,16 @@ def test_a_machine_that_takes_over_during_a_rotation_knows_the_renewed_clients(b
     shutil.rmtree(folder)
     must(user, f"state take-over --key {user.site.home}/recovery.key")
     must(user, "pki rotate-ca --yes")
+
+
+def test_hosts_that_take_no_files_stop_no_other_renewal(begin):
+    user = begin(consumers=True)
+    issue(user, "web", "--in-place")
+    wait(user, 340)
+    for host in (HOSTS[0], PATRONI_HOST):
+        user.site.world.machines[host].is_read_only = True
+    said = must(user, UPKEEP, 1)
+    assert f"({HOSTS[0]}) failed" in said and f"({PATRONI_HOST}) failed" in said
+    report = json.loads(user.site.run(("pki", "status", "-o", "json")).text)
+    ending = {each["place"] for each in report["certificates"] if each["days_left"] < 30}
+    assert ending == {"etcd-0", f"patroni on {PATRONI_HOST}"}

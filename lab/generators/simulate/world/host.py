@@ -79,6 +79,8 @@ class MemoryHost:
             owner = machine.locks.get(self.lock.cluster, ("nobody",))[0]
             if owner != self.lock.owner:
                 raise lock_lost_on(self.name, owner)
+        if machine.is_read_only and what == "writing files":
+            raise self.failed("Read-only file system")
         with self.world.change(f"{what} on {machine.address}", stops=stops):
             yield machine
 

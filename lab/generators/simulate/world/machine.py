@@ -144,6 +144,7 @@ class Machine:
     is_on: bool = True
     is_hidden: bool = False  # the controller cannot reach it, but the other machines can
     refuses_logins: bool = False  # only SSH fails
+    is_read_only: bool = False  # no configuration can be written; the data has its own disk
     boots: int = 0
     files: dict[str, File] = field(default_factory=dict)
     releases: dict[str, str] = field(default_factory=dict)  # by the directory of the binaries

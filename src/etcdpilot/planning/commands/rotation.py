@@ -137,9 +137,11 @@ def renewals(clients: Clients) -> Iterator[RenewClients]:
         yield RenewClients(tuple((client.name, client.directory) for client in clients))
 
 
-def due_renewals_plan(inputs: PlanningInput, clients: Clients = ()) -> Plan:
+def due_renewals_plan(
+    inputs: PlanningInput, clients: Clients = (), without: frozenset[str] = frozenset()
+) -> Plan:
     """Renew only certificates that are about to expire, without restarts. `clients`: those whose
-    files are on this machine.
+    files are on this machine. `without`: members and consumers that are left out.
 
     Other differences from the cluster file stay for `apply`. They do not prevent a renewal, and
     neither does a member that is down. Its files come last, because its host may be too broken to
@@ -154,14 +156,16 @@ def due_renewals_plan(inputs: PlanningInput, clients: Clients = ()) -> Plan:
     observed = inputs.observed
     if not observed.reachable and not observed.membership.quorum.holds:
         clients = ()  # nothing confirms our clock, and without a network it may be wrong
-    voters = [name for name in inputs.files if is_voting(name, observed)]
-    others = [name for name in inputs.files if name not in voters and awaits_renewal(name, inputs)]
+    names = [name for name in inputs.files if name not in without]
+    voters = [name for name in names if is_voting(name, observed)]
+    others = [name for name in names if name not in voters and awaits_renewal(name, inputs)]
     steps: list[Step] = []
     if why := operator_due(inputs):
         steps.append(IssueOperatorCertificate(why))
     steps += member_renewals(voters, inputs)
     due = tuple(client for client in clients if is_client_due(client, inputs))
-    of_clients: tuple[Step, ...] = (*program_renewals(inputs), *renewals(due))
+    updates = [each for each in program_renewals(inputs) if each.consumer not in without]
+    of_clients: tuple[Step, ...] = (*updates, *renewals(due))
     if observed.membership.quorum.holds:
         return plan_of(inputs, (*steps, *of_clients, *member_renewals(others, inputs)))
     return plan_of(inputs, (*steps, *member_renewals(others, inputs), *of_clients))

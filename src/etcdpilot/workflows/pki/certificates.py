@@ -61,9 +61,11 @@ async def report(
     )
 
 
-async def renew(context: ClusterContext, *, everything: bool = False) -> Plan:
+async def renew(
+    context: ClusterContext, *, everything: bool = False, without: frozenset[str] = frozenset()
+) -> Plan:
     """Plan to issue the leaves again that are about to expire, or `everything`. Nothing else
-    changes, and no member restarts."""
+    changes, and no member restarts. `without`: members and consumers whose due renewal waits."""
     from etcdpilot.applying.clients import clients_here
     from etcdpilot.planning.commands.rotation import due_renewals_plan, renewal_plan
 
@@ -73,8 +75,10 @@ async def renew(context: ClusterContext, *, everything: bool = False) -> Plan:
         inputs = await planning_input.look_at_whole_cluster(context)
         return renewal_on_nodes_plan(inputs, everything=everything)
     clients = tuple(client for client, _ in clients_here(context.state))
-    planner = renewal_plan if everything else due_renewals_plan
-    return planner(await planning_input.look_at_whole_cluster(context), clients)
+    inputs = await planning_input.look_at_whole_cluster(context)
+    if everything:
+        return renewal_plan(inputs, clients)
+    return due_renewals_plan(inputs, clients, without)
 
 
 def rescue(*, new_authority: bool) -> Change:

@@ -4,9 +4,10 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
+from functools import partial
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.errors import Busy, EtcdpilotError, NotInCharge, Outdated
+from etcdpilot.model.errors import Busy, EtcdpilotError, HostFailed, NotInCharge, Outdated
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.certificate_rows import (
     ISSUED,
@@ -36,20 +37,51 @@ from etcdpilot.workflows.upkeep.unattended import (
 async def renew_certificates(cluster: MaintainedCluster) -> TaskResult:
     """Renew what is due, and then check all certificates, also if the renewal has failed."""
     cluster, began = cluster.without_edits(), cluster.clock.now()
-    try:
-        renewed = await renew_own_certificates(cluster)
-    except (Busy, NotInCharge, Outdated, Postponed, Proposed):
-        raise  # the task `doctor` watches the dates meanwhile
-    except EtcdpilotError as error:
-        with suppress(EtcdpilotError):
-            result = certificates_result(cluster.wanted, await look(cluster), [], began)
-            troubles = (Trouble.of_error(Task.CERTIFICATES.value, error), *result.troubles)
-            return replace(result, outcome=Outcome.FAILED, text=error.what, troubles=troubles)
-        raise
-    return certificates_result(cluster.wanted, await look(cluster), renewed, began)
+    renewed, errors = await renew_where_possible(cluster)
+    if not errors:
+        return certificates_result(cluster.wanted, await look(cluster), renewed, began)
+    with suppress(EtcdpilotError):
+        result = certificates_result(cluster.wanted, await look(cluster), renewed, began)
+        failures = [Trouble.of_error(Task.CERTIFICATES.value, each) for each in errors]
+        troubles = (*failures, *result.troubles)
+        return replace(result, outcome=Outcome.FAILED, text=errors[0].what, troubles=troubles)
+    raise errors[0]
 
 
-async def renew_own_certificates(cluster: MaintainedCluster) -> list[str]:
+async def renew_where_possible(
+    cluster: MaintainedCluster,
+) -> tuple[list[str], list[EtcdpilotError]]:
+    """Go on without each host that fails, so that it lets no other certificate expire. Return what
+    the last try has done, and all errors."""
+    errors: list[EtcdpilotError] = []
+    without = frozenset[str]()
+    while True:
+        try:
+            return await renew_own_certificates(cluster, without), errors
+        except (Busy, NotInCharge, Outdated, Postponed, Proposed):
+            if errors:
+                return [], errors
+            raise  # the task `doctor` watches the dates meanwhile
+        except EtcdpilotError as error:
+            errors.append(error)
+            failed = held_back_by(error, cluster.wanted)
+        if failed <= without:
+            return [], errors
+        without |= failed
+
+
+def held_back_by(error: EtcdpilotError, wanted: ClusterSpec) -> set[str]:
+    """Name the member that has failed, or all hosts of the consumer: the restart that broke one of
+    those may break the others too."""
+    if not isinstance(error, HostFailed):
+        return set()
+    if error.host in wanted.names:
+        return {error.host}
+    programs = {each.name for each in wanted.consumers if each.title == error.host}
+    return {each.title for each in wanted.consumers if each.name in programs}
+
+
+async def renew_own_certificates(cluster: MaintainedCluster, without: frozenset[str]) -> list[str]:
     """Those of members, of etcdpilot, of consumers, and of clients whose files are on this machine.
     Returns what was done."""
     wanted, renewed = cluster.wanted, []
@@ -58,8 +90,11 @@ async def renew_own_certificates(cluster: MaintainedCluster) -> list[str]:
     can_renew = wanted.tls.issuer.issues_here or wanted.tls.issuer.renews_on_hosts
     if not (wanted.has_hosts and can_renew and may_have_some):
         return []
+    plan = partial(certificates.renew, without=without)
     for _ in range(2):
-        outcome, steps = await change_unattended(cluster, AutomaticChange(Action.CERTIFICATES))
+        outcome, steps = await change_unattended(
+            cluster, AutomaticChange(Action.CERTIFICATES), plan
+        )
         renewed += steps
         # With an expired certificate, etcdpilot could not see the members the first time.
         if not any(isinstance(each.step, IssueOperatorCertificate) for each in outcome.last.steps):

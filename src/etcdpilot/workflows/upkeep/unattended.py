@@ -164,15 +164,19 @@ def settled(change: AutomaticChange, plan: Plan) -> AutomaticChange:
 
 
 async def change_unattended(
-    cluster: MaintainedCluster, change: AutomaticChange
+    cluster: MaintainedCluster,
+    change: AutomaticChange,
+    plan: Callable[[ClusterContext], Awaitable[Plan]] | None = None,
 ) -> tuple[ChangeOutcome, list[str]]:
     """Make this change if it is due; returns what was done, for the record.
 
     Raises Proposed if the cluster file does not allow it without a person, and Postponed outside
-    the time windows or after too many changes.
+    the time windows or after too many changes. `plan` replaces the usual planner of the change.
     """
     dialog = Unattended(cluster, change)
     made = replace(change_for(change), command=COMMAND, origin=Origin.UPKEEP)
+    if plan is not None:
+        made = replace(made, plan=plan)
     outcome = await cluster.change(made, dialog)
     if dialog.plan is not None:
         history = cluster.state.read(HISTORY).recent(cluster.now())
