@@ -34,6 +34,7 @@ from etcdpilot.backups.keyring import Keyring
 from etcdpilot.files.atomic_writes import NO_ROOM
 from etcdpilot.files.file_locks import open_handle, try_lock
 from etcdpilot.files.permissions import is_trusted, make_directory
+from etcdpilot.files.sudo import caller_in, give_to
 from etcdpilot.libs.durable_files import rename_durably, sync
 
 DRAFTS = ".drafts"
@@ -56,7 +57,7 @@ class DirectoryStore(SnapshotStore):
 
     def drafts(self) -> Path | None:
         with self._failures(f"create {self.root / DRAFTS}"):
-            make_directory(self.root / DRAFTS)
+            self._make_directory(self.root / DRAFTS)
             _sweep(self.root / DRAFTS)
         return self.root / DRAFTS
 
@@ -128,7 +129,7 @@ class DirectoryStore(SnapshotStore):
 
     def _draft(self, content: IO[bytes]) -> Path:
         with self._failures(f"write to {self.root}"):
-            make_directory(self.root / DRAFTS)
+            self._make_directory(self.root / DRAFTS)
             path = self.root / DRAFTS / secrets.token_hex(8)
             try:
                 # This fails for an existing file or link, which another user could have created.
@@ -142,14 +143,28 @@ class DirectoryStore(SnapshotStore):
     def _take_name(self, name: str, draft: Path, move: Move) -> None:
         path = self._place(name)
         with self._failures(f"write {name}"):
-            make_directory(path.parent)
+            self._make_directory(path.parent)
             if path.parent.is_symlink():
                 raise StoreFailed(
                     self.url,
                     f"{path.parent} is a symbolic link.",
                     why="Backups are not written through links, because other users could have created them.",
                 )
+            self._give_to_caller(draft)
             move(draft, path)
+
+    def _make_directory(self, path: Path) -> None:
+        owner = caller_in(self.root)
+        missing = [each for each in (path, *path.parents) if owner and not each.exists()]
+        make_directory(path)
+        if owner and missing:
+            give_to(owner, missing[-1])
+
+    def _give_to_caller(self, draft: Path) -> None:
+        """Keep a store readable for its owner's timer after a command with `sudo`."""
+        if owner := caller_in(self.root):
+            with suppress(OSError):  # some file systems have no owners
+                os.chown(draft, owner.user, owner.group, follow_symlinks=False)
 
     def _list(self, prefix: str) -> tuple[StoredFile, ...]:
         with self._failures(f"list {self.root}"):
@@ -162,11 +177,11 @@ class DirectoryStore(SnapshotStore):
         except FileNotFoundError as error:
             raise NotThere(self.url, f"Could not {doing}.", why=_reason(error)) from None
         except OSError as error:
-            remedy = (
-                f"Free some space in {self.root}, and run this again. Incomplete files are removed."
-                if error.errno in NO_ROOM
-                else ""
-            )
+            remedy = ""
+            if error.errno in NO_ROOM:
+                remedy = f"Free some space in {self.root}, and run this again. Incomplete files are removed."
+            elif error.errno == errno.EACCES:
+                remedy = "Run this as the user who takes the backups, or give the files of the store to that user."
             raise StoreFailed(
                 self.url, f"Could not {doing}.", why=_reason(error), remedy=remedy
             ) from None
