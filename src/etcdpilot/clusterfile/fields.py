@@ -407,4 +407,9 @@ def duration(text: str) -> timedelta:
 def command_line(text: str) -> str:
     """A program on a host with its arguments. What needs more belongs in a script there."""
     rule = "write a program and plain arguments; put anything else into a script on the host"
-    return matched(COMMAND_LINE, text, "a command", rule)
+    # It may contain a token, so no error repeats it.
+    if ".." in text.split("/"):
+        raise ValueError("must not contain ..")
+    if not COMMAND_LINE.fullmatch(text):
+        raise ValueError(f"is not a command; {rule}")
+    return text

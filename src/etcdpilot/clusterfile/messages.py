@@ -8,7 +8,8 @@ from pydantic import BaseModel
 
 from etcdpilot.clusterfile import schema
 from etcdpilot.clusterfile.fields import shown
-from etcdpilot.clusterfile.report import Path, did_you_mean
+from etcdpilot.clusterfile.report import Path, did_you_mean, path_text
+from etcdpilot.clusterfile.settings import MAY_BE_SECRET
 
 # Keys that users often write in the wrong place, and where they belong.
 ELSEWHERE = {
@@ -66,12 +67,19 @@ def explain_error(error: Mapping[str, Any], path: Path) -> str:
             return str(context["error"])
         case "literal_error":
             return not_one_of(error, context)
+        case kind if kind in EXPECTED and is_secret_text(error, path):
+            return f"should be {EXPECTED[kind]}, not one value"
         case kind if kind in EXPECTED:
             return f"should be {EXPECTED[kind]}{not_a(error)}"
         case "too_short":
             return "is empty; it needs at least one item"
         case _:
             return str(error["msg"])
+
+
+def is_secret_text(error: Mapping[str, Any], path: Path) -> bool:
+    """Tell whether the wrong value must not be repeated: the timer sends these errors to people."""
+    return isinstance(error["input"], str) and bool(MAY_BE_SECRET.match(path_text(path)))
 
 
 def described(path: Path) -> str:

@@ -10,7 +10,6 @@ from etcdpilot.clusterfile.sections import (
     Count,
     Duration,
     Host,
-    LocalPath,
     Section,
     absolute_path,
     optional,
@@ -42,7 +41,7 @@ class NotifySection(Section):
     command: Annotated[str, AfterValidator(fields.command_line)] | None = optional(
         "Command on this machine that gets each message as JSON on its standard input."
     )
-    apprise: LocalPath | None = optional(
+    apprise: Annotated[str, AfterValidator(file_with_url)] | None = optional(
         "Configuration file of the program apprise, with the addresses of mail, chat or webhook services. Needs the "
         "Python package `etcdpilot[notify]`."
     )
