@@ -245,6 +245,20 @@ class DeletedTwice(DeletedKeys):
         self.patterns = (*self.patterns, max(self.team.backups))
 
 
+class DeletedSlowly(DeletedKeys):
+    """The deletion goes on while a backup is taken, so none has a tenth of the one before."""
+
+    name = "deleted-slowly"
+    KEYS = tuple(b"/orders/%d" % number for number in range(200))
+
+    def begin(self):
+        for key in self.KEYS:
+            self.world.write(self.world.leader, key)
+        for keys in (self.KEYS[:150], self.KEYS[150:-1]):
+            self.team.run_backup_task()
+            self.world.leader.data.store = self.world.leader.store.delete(keys)
+
+
 class SecondSite(Fault):
     """Somebody takes the site for lost, and restores it on other hosts. Now both serve."""
 

@@ -7,6 +7,7 @@ prod/20260131T235959Z-1234-0a1b2c3d.v0000-4e5f6a7b.LABEL.state   the state, for 
     with a number, the start of its SHA-256 and its label, which earlier releases leave out
 prod/20260131T235959Z-1234-0a1b2c3d.damaged   a check has found the backup damaged
 prod/20260131T235959Z-1234-0a1b2c3d.lost   the user has accepted that
+prod/20260131T235959Z-1234-0a1b2c3d.spared   it has deleted keys, and waits for a decision
 prod/20260131T235959Z-1234-0a1b2c3d.v2.jsonl   an export of the v2 keys, if that API is on
 
 If the backup is encrypted, the names of the snapshot and of the export also end with `.zst.age`.
@@ -57,7 +58,7 @@ from etcdpilot.state.last_backup import noted_backups
 from etcdpilot.state.records import ACCEPTED_LOSSES
 
 READ_AT_ONCE = 8
-DAMAGED, GIVEN_UP = ".damaged", ".lost"
+DAMAGED, GIVEN_UP, SPARED = ".damaged", ".lost", ".spared"
 BACKUP_NAME = re.compile(r"[^/]+/(\d{8}T\d{6}Z)-(\d+)-[0-9a-f]{8}")
 INCOMPLETE = Fault(FaultKind.TRUNCATED, "its snapshot is missing or incomplete")
 HOST_SKEW = timedelta(minutes=5)  # between the timers of members, which run at the same time
@@ -335,7 +336,7 @@ async def discard_backup(store: SnapshotStore, name: str) -> None:
     """Delete the backup with this name. Its manifest goes last, so that the next `prune` finds it
     after an interruption."""
     others = [each.removeprefix(name) for each in await state_copies_of(store, name)]
-    others += [DAMAGED, GIVEN_UP, V2_ENDING, V2_ENDING + SEALED]
+    others += [DAMAGED, GIVEN_UP, SPARED, V2_ENDING, V2_ENDING + SEALED]
     for ending in (*SNAPSHOT_ENDINGS, *others, ".json"):
         try:
             await store.delete(name + ending)

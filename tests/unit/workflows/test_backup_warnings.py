@@ -88,3 +88,20 @@ def test_the_note_of_a_store_that_stays_away_has_a_limit(tmp_path):
     state = StateFolder(tmp_path)
     note_damage(state, {f"file:///b/{number}": "missing" for number in range(2 * MOST_DAMAGED)})
     assert len(state.read(DAMAGED_COPIES)) == 1 + MOST_DAMAGED
+
+
+@pytest.mark.parametrize(
+    ("keys", "spared"),
+    [
+        ((600, 250, 90, 30, 20), [600]),
+        ((600, 400, 0), [600, 400]),
+        ((601, 600, 0), [600]),
+        ((600, 200, 200, 50), []),
+    ],
+)
+def test_a_deletion_may_span_several_backups(tmp_path, keys, spared):
+    state, backups = StateFolder(tmp_path), []
+    for day, count in enumerate(keys):
+        backups.append(backup(day, keys=count))
+        deletions(state, *backups)
+    assert [each.keys for each in backups if each.name in awaiting_decision(state)] == spared

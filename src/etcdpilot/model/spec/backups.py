@@ -170,6 +170,7 @@ class FullerBackup:
     keys: int
     timeline: str  # of the first backup without them
     emptied_at: int  # the revision of that one
+    is_accepted: bool = False  # remembered while the backup exists, so that it can be undone
 
 
 @dataclass(frozen=True, slots=True)

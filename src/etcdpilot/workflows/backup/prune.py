@@ -11,6 +11,7 @@ from pathlib import Path
 
 from etcdpilot.backups.catalogue import (
     GIVEN_UP,
+    SPARED,
     backup_of,
     discard_backup,
     is_foreign,
@@ -49,6 +50,7 @@ UNATTRIBUTED = (
 FORKED = (
     "Nothing is deleted, because this lineage has separate histories. Name one with --lineage: "
 )
+HAS_DELETED_KEYS = "has the keys that were deleted"
 SHARED = "the old cluster may still run"
 
 
@@ -103,7 +105,8 @@ async def prune(
     holder = backup_of(next(reversed(stored.state_copies), ""))
     expired = await expired_segments(chains, (stream or StreamSpec()).keep)
     protections: dict[str, Protection] = {}
-    undecided = awaiting_decision(StateFolder(root))
+    marked = (backup_of(each) for each in stored.files if each.endswith(SPARED))
+    undecided = dict.fromkeys(marked, HAS_DELETED_KEYS) | awaiting_decision(StateFolder(root))
 
     async def why_needed(manifest: Manifest) -> str:
         if (file := manifest.snapshot_name) not in protections:
@@ -149,7 +152,8 @@ def awaiting_decision(state: StateFolder) -> dict[str, str]:
     missed = (each.backup.name for each in marks_of(state) if each.is_missed)
     reasons = dict.fromkeys(missed, "has writes that the cluster lost")
     for fuller in state.read(FULLER_BACKUPS):
-        reasons.setdefault(fuller.name, "has the keys that were deleted")
+        if not fuller.is_accepted:
+            reasons.setdefault(fuller.name, HAS_DELETED_KEYS)
     return reasons
 
 
@@ -197,8 +201,14 @@ async def discard(store: SnapshotStore, manifest: Manifest, root: Path) -> str:
     except FileLocked:
         return "locked by the store"
     forget_backup(StateFolder(root), manifest.name)
+    forget_deletion(StateFolder(root), manifest.name)
     note_damage(StateFolder(root), {f"{store.url}/{manifest.name}": ""})
     return ""
+
+
+def forget_deletion(state: StateFolder, name: str) -> None:
+    if state.read(FULLER_BACKUPS):
+        state.amend(FULLER_BACKUPS, lambda noted: tuple(x for x in noted if x.name != name))
 
 
 async def prune_store(

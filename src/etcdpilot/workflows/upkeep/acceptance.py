@@ -11,6 +11,7 @@ from etcdpilot.model.sentences import quoted
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep import ACCEPTED, read_problems
 from etcdpilot.workflows.context.dry_run import end_if_dry
+from etcdpilot.workflows.upkeep.backup_warnings import reopen_deletions
 
 MOST_ACCEPTED = 200  # then the oldest is shown again
 LONGEST_REASON = 300
@@ -56,6 +57,7 @@ def take_back(root: Path, name: str) -> list[AcceptedWarning]:
         )
     end_if_dry(f"Would no longer accept: {names(each.key for each in named)}.")
     state.amend(ACCEPTED, lambda before: tuple(each for each in before if each not in named))
+    reopen_deletions(state, {each.key for each in named})
     return named
 
 

@@ -1,11 +1,13 @@
 """What the task `backup` learns from a new backup and its store, and `doctor` cannot see."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
 from itertools import dropwhile
 
 from etcdpilot.backups.catalogue import StoredBackups, backups
 from etcdpilot.backups.interface import SnapshotStore
 from etcdpilot.backups.lineage import Attribution, Lineage, timeline_of
+from etcdpilot.backups.spared import mark_spared, read_spared
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.findings import Severity
@@ -20,6 +22,7 @@ from etcdpilot.state.upkeep import ACCEPTED
 
 TWO_SITES, EMPTIED = "BAK-030", "BAK-031"
 MANY_KEYS = 100  # from here on, a loss of nine tenths counts like that of all
+NOTABLY_MORE = 1.1  # times the keys: then a second backup of one deletion is spared too
 MOST_SPARED = 10  # of more open deletions, the smallest is dropped
 
 
@@ -28,7 +31,9 @@ async def store_warnings(
 ) -> tuple[Trouble, ...]:
     """Compare a new backup with the others. Call this before any of them is deleted."""
     stored = await backups(store, new.cluster)
-    return (*other_sites(new, stored.attribution), *deleted_keys(new, stored, state))
+    deletions = list(deleted_keys(new, stored, state, await read_spared(stored)))
+    await mark_spared(stored, state.read(FULLER_BACKUPS))
+    return (*other_sites(new, stored.attribution), *deletions)
 
 
 def other_sites(new: Manifest, attribution: Attribution) -> Iterator[Trouble]:
@@ -54,28 +59,41 @@ def other_sites(new: Manifest, attribution: Attribution) -> Iterator[Trouble]:
         yield lasting_warning(TWO_SITES, timeline, what, why, remedy)
 
 
-def deleted_keys(new: Manifest, stored: StoredBackups, state: StateFolder) -> Iterator[Trouble]:
+def deleted_keys(
+    new: Manifest, stored: StoredBackups, state: StateFolder, marked: Sequence[FullerBackup] = ()
+) -> Iterator[Trouble]:
     """Report that nearly all keys are gone, and keep the backup that has them.
 
     Only a person ends this: keys that are written later need not be the deleted ones.
     """
     noted, accepted = state.read(FULLER_BACKUPS), {each.key for each in state.read(ACCEPTED)}
     continued = continued_revisions(state)
-    candidates = {each.name: each for each in noted}
-    recent = fullest_since_last_run(new, stored, continued)
-    if recent and is_emptied(new, recent):
-        candidates.setdefault(recent.name, recent)
-    undecided = [
-        each
-        for each in candidates.values()
-        if f"{EMPTIED} {each.name}" not in accepted and not is_restored(new, each, continued)
-    ]
-    undecided.sort(key=lambda each: -each.keys)
-    spared = tuple(undecided[:MOST_SPARED])
-    if spared != noted:
-        state.note(FULLER_BACKUPS, spared)
+    new_ones = emptied_backups(new, stored, continued)
+    candidates = {each.name: each for each in (*new_ones, *marked, *noted)}
+    undecided, given_up = [], []
+    for each in candidates.values():
+        if each.is_accepted or f"{EMPTIED} {each.name}" in accepted:
+            if stored.manifest(each.name):
+                given_up.append(replace(each, is_accepted=True))
+        elif not is_restored(new, each, continued):
+            undecided.append(each)
+    undecided.sort(key=lambda each: (-each.keys, each.name))
+    spared = undecided[:MOST_SPARED]
+    given_up.sort(key=lambda each: each.name)
+    remembered = (*spared, *given_up[-MOST_SPARED:])
+    if remembered != noted:
+        state.note(FULLER_BACKUPS, remembered)
     for fuller in spared:
         yield deletion_warning(new, fuller)
+
+
+def reopen_deletions(state: StateFolder, keys: Collection[str]) -> None:
+    """Spare the backups of these warnings again, after their acceptance was taken back."""
+
+    def reopened(fuller: FullerBackup) -> FullerBackup:
+        return replace(fuller, is_accepted=False) if f"{EMPTIED} {fuller.name}" in keys else fuller
+
+    state.amend(FULLER_BACKUPS, lambda noted: tuple(map(reopened, noted)))
 
 
 def continued_revisions(state: StateFolder) -> dict[str, int]:
@@ -107,21 +125,43 @@ def deletion_warning(new: Manifest, fuller: FullerBackup) -> Trouble:
     return lasting_warning(EMPTIED, fuller.name, what, why, remedy)
 
 
-def fullest_since_last_run(
+def emptied_backups(
     new: Manifest, stored: StoredBackups, continued: Mapping[str, int]
-) -> FullerBackup | None:
-    """Look back to the last scheduled backup: neither one that was taken by hand nor a recovery
-    must hide anything."""
-    recent, history = [], {**continued, timeline_of(new): new.revision}
-    for each in reversed(stored.sound):
-        if each.name != new.name and each.revision <= history.get(timeline_of(each), -1):
-            recent.append(FullerBackup(each.name, each.keys, timeline_of(new), new.revision))
-            if each.scheduled:
-                break
-    return max(recent, key=lambda each: each.keys, default=None)
+) -> list[FullerBackup]:
+    """List the backups of which `new` is the first scheduled one to lack nearly all keys.
+
+    One is the fullest since the last scheduled backup: neither one that was taken by hand nor a
+    recovery must hide anything. A deletion may also span several backups, so the other is the one
+    after which the number of keys has only fallen.
+    """
+    history = {**continued, timeline_of(new): new.revision}
+    newest_first = (
+        each
+        for each in reversed(stored.sound)
+        if each.name != new.name and each.revision <= history.get(timeline_of(each), -1)
+    )
+    recent = []
+    for each in newest_first:
+        recent.append(each)
+        if each.scheduled:
+            break
+    if not recent:
+        return []
+    last = peak = recent[-1]
+    for each in newest_first:  # goes on with the older ones
+        if each.keys > peak.keys:
+            peak = each
+        elif each.scheduled:
+            break
+    fullest = max(recent, key=lambda each: each.keys)
+    emptied = [fullest] if is_emptied(new, fullest) else []
+    adds_little = bool(emptied) and peak.keys <= fullest.keys * NOTABLY_MORE
+    if is_emptied(new, peak) and not is_emptied(last, peak) and not adds_little:
+        emptied.append(peak)
+    return [FullerBackup(x.name, x.keys, timeline_of(new), new.revision) for x in emptied]
 
 
-def is_emptied(new: Manifest, earlier: FullerBackup) -> bool:
+def is_emptied(new: Manifest, earlier: FullerBackup | Manifest) -> bool:
     most_left = earlier.keys // 10 if earlier.keys >= MANY_KEYS else 0
     return new.keys <= most_left < earlier.keys
 
