@@ -29,7 +29,7 @@ NOTHING = Expected()
 
 
 @dataclass(slots=True)
-class Reading:
+class PageReading:
     """What could be read of the database, and what was wrong."""
 
     faults: list[Fault] = field(default_factory=list)
@@ -65,7 +65,7 @@ def verify(
         return Verdict((Fault(FaultKind.UNREADABLE, f"{path}: {failure.strerror or failure}"),))
 
 
-def _verdict(reading: Reading, trailer: Trailer, manifest: Manifest | None) -> Verdict:
+def _verdict(reading: PageReading, trailer: Trailer, manifest: Manifest | None) -> Verdict:
     return Verdict(
         faults=(
             *_faults_of_checksum(trailer),
@@ -83,8 +83,8 @@ def _verdict(reading: Reading, trailer: Trailer, manifest: Manifest | None) -> V
 
 def _read(
     database: BoltFile, expected: Expected, hash_keys: bool, on_keys: LeafListener | None
-) -> Reading:
-    reading = Reading()
+) -> PageReading:
+    reading = PageReading()
     try:
         key_bucket(database)
         if wanted := expected.hash_of_keys:  # the same pass gives only that of its own revision
@@ -129,7 +129,7 @@ def _faults_of_revision(snapshot: Snapshot, expected: Expected) -> Iterator[Faul
 
 
 def _faults_of_manifest(
-    reading: Reading, trailer: Trailer, manifest: Manifest | None
+    reading: PageReading, trailer: Trailer, manifest: Manifest | None
 ) -> Iterator[Fault]:
     if manifest is None:
         return
@@ -149,7 +149,7 @@ def _faults_of_manifest(
             )
 
 
-def _compare_cluster(database: BoltFile, expected: Expected, reading: Reading) -> None:
+def _compare_cluster(database: BoltFile, expected: Expected, reading: PageReading) -> None:
     tables = read_tables(database)  # read in any case: an entry that does not parse is a fault
     if (wanted := expected.cluster_id) is None:
         return
@@ -164,7 +164,7 @@ def _compare_cluster(database: BoltFile, expected: Expected, reading: Reading) -
         reading.notes.append("its members do not show from which cluster it is")
 
 
-def _compare_keys(database: BoltFile, expected: Expected, reading: Reading) -> None:
+def _compare_keys(database: BoltFile, expected: Expected, reading: PageReading) -> None:
     if (wanted := expected.hash_of_keys) is None:
         return
     try:
