@@ -17,13 +17,13 @@ MOST_READINGS = 32
 LONGEST_SECONDS = 300.0  # a failing disk changes no stamp, and a dashboard runs for months
 
 
-class Reading(Protocol):
+class FileReading(Protocol):
     @property
     def may_be_kept(self) -> bool:
         """Tell whether it is small and shows no damage, which may be that of one read only."""
 
 
-R = TypeVar("R", bound=Reading)
+R = TypeVar("R", bound=FileReading)
 READINGS: dict[Hashable, tuple[float, Any]] = {}  # with their times, the oldest first
 READINGS_LOCK = threading.Lock()
 
@@ -59,7 +59,7 @@ def read_once(
     return reading
 
 
-def keep_reading(key: Hashable, reading: Reading) -> None:
+def keep_reading(key: Hashable, reading: FileReading) -> None:
     with READINGS_LOCK:
         READINGS.pop(key, None)
         READINGS[key] = time.monotonic(), reading
