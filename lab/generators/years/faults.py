@@ -254,9 +254,15 @@ class DeletedSlowly(DeletedKeys):
     def begin(self):
         for key in self.KEYS:
             self.world.write(self.world.leader, key)
-        for keys in (self.KEYS[:150], self.KEYS[150:-1]):
-            self.team.run_backup_task()
-            self.world.leader.data.store = self.world.leader.store.delete(keys)
+        self.team.must("backup", "save")  # the next one would displace a scheduled one
+        self.delete(self.KEYS[:150])
+        self.team.run_backup_task()
+        self.delete(self.KEYS[150:-1])
+
+    def delete(self, keys):
+        leader = self.world.leader
+        leader.data.store = leader.store.delete(keys)
+        self.world.write(leader)  # this also brings the deletion to the followers
 
 
 class SecondSite(Fault):
