@@ -7,7 +7,7 @@ import asyncio
 import io
 import json
 
-from etcdpilot.hosts.inventory import IS_ETCD, KILL_SUSPENDED, OWN_KILL
+from etcdpilot.hosts.inventory import KILL_LEADERLESS, KILL_SUSPENDED
 from etcdpilot.hosts.member_data import VACATE, MemberData
 from etcdpilot.hosts.static_pods import FUNCTIONS, START_ETCD, STOP_ETCD, STOP_SECONDS
 from etcdpilot.libs.values import dataclass
@@ -76,16 +76,9 @@ start_unit() {
 """
 )
 STOP_UNIT = UNIT_FUNCTIONS + 'stop_unit "$1"'
-# The stop job comes first, so that systemd does not restart it. A kill counts as a failure, so a
-# unit that acts on one is spared. So is a wrapper, because its etcd would outlive it.
-KILL_UNIT = rf"""{UNIT_FUNCTIONS}{IS_ETCD}
+KILL_UNIT = rf"""{UNIT_FUNCTIONS}{KILL_LEADERLESS}
 stop_unit "$1" --no-block || exit
-main=$(systemctl show -p MainPID -- "$1" | cut -d = -f 2)
-actions=$(systemctl show -p OnFailure -p FailureAction -- "$1" | cut -d = -f 2 | tr -d '\n')
-if [ "$actions" = none ] && is_etcd "$main"; then
-    printf '%s\n' 'MESSAGE=etcd has no leader, {OWN_KILL}' "OBJECT_SYSTEMD_UNIT=${{1%.service}}.service" | logger --journald
-    kill -s KILL "$main"
-fi 2>/dev/null
+kill_leaderless "$1"
 stop_unit "$1" || exit
 systemctl -q reset-failed -- "$1" 2>/dev/null || :
 """

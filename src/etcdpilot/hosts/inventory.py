@@ -50,6 +50,21 @@ kill_suspended() {{
 }}
 """
 
+# kill_leaderless UNIT: its stop job must exist already, so that systemd does not restart it.
+# A kill counts as a failure, so a unit that may act on one is spared: it could fence its host.
+# So is a wrapper such as `docker run`, because its etcd would outlive it.
+KILL_LEADERLESS = rf"""{IS_ETCD}
+kill_leaderless() {{
+    main=$(systemctl show -p MainPID -- "$1" | cut -d = -f 2)
+    actions=$(systemctl show -p OnFailure -p FailureAction -p ExecStop -p ExecStopPost -- "$1" |
+        cut -d = -f 2 | tr -d '\n')
+    if [ "$actions" = none ] && is_etcd "$main"; then
+        printf '%s\n' 'MESSAGE=etcd has no leader, {OWN_KILL}' "OBJECT_SYSTEMD_UNIT=${{1%.service}}.service" | logger --journald
+        kill -s KILL "$main" || :
+    fi 2>/dev/null
+}}
+"""
+
 # etcd_processes: prints the PIDs of all members, without `etcd --version` of another look, which
 # ends at once.
 PROCESSES = (

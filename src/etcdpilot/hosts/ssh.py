@@ -21,7 +21,7 @@ from etcdpilot.hosts import (
 )
 from etcdpilot.hosts.concurrency import gather_all
 from etcdpilot.hosts.interface import Binaries, HostFacts, HostQuery, Restoration
-from etcdpilot.hosts.inventory import IS_ETCD, KILL_SUSPENDED, OWN_KILL, POD_PROCESS
+from etcdpilot.hosts.inventory import IS_ETCD, KILL_LEADERLESS, KILL_SUSPENDED, POD_PROCESS
 from etcdpilot.hosts.lock import ACQUIRE, RELEASE, RENEW, STALE_SECONDS, HostLock, lock_state
 from etcdpilot.hosts.login import SshLogin
 from etcdpilot.hosts.programs import REQUIRE
@@ -49,15 +49,12 @@ systemctl -q $1 -- "$2" || [ "$(systemctl show --value -p LoadState -- "$2")" = 
 [ "$1" = stop ] || sync -- /etc/systemd/system /etc/systemd/system/*/
 """
 
-# As STOP. A wrapper such as `docker run` is not killed, because its etcd would outlive it.
-STOP_AT_ONCE = rf"""{IS_ETCD}
-main=$(systemctl show --value -p MainPID -- "$2")
-if is_etcd "$main"; then
-    printf '%s\n' 'MESSAGE=etcd has no leader, {OWN_KILL}' "OBJECT_SYSTEMD_UNIT=$2" | logger --journald
-    kill -s KILL "$main"
-fi 2>/dev/null
-{STOP}
-systemctl -q reset-failed -- "$2" 2>/dev/null || :
+# $1 the unit, which may be an adopted one.
+STOP_AT_ONCE = rf"""{KILL_SUSPENDED}{KILL_LEADERLESS}
+kill_suspended "$1"
+! systemctl -q stop --no-block -- "$1" || kill_leaderless "$1"
+systemctl -q stop -- "$1" || [ "$(systemctl show --value -p LoadState -- "$1")" = not-found ] || exit
+systemctl -q reset-failed -- "$1" 2>/dev/null || :
 """
 
 # $1 the unit, $2 the folder of the links to its binaries. The restarts of an earlier crash loop
@@ -250,7 +247,7 @@ class SshHost:
     async def stop_at_once(self, unit: str) -> None:
         if is_manifest(unit):
             return await self.stop(unit)
-        await self._end(f"stopping {unit}", STOP_AT_ONCE, "stop", full_name(unit))
+        await self._end(f"stopping {unit}", STOP_AT_ONCE, full_name(unit))
 
     async def disable(self, unit: str) -> None:
         """Stops it too. The manifest of a static pod is moved to /etc/kubernetes."""
