@@ -266,7 +266,10 @@ class SurvivorCollector:
         anchors = {at for each in self.found for at in each.copy.log.anchors}
         for at, each in enumerate(self.found):
             if each.name in self.reports and (wanted := anchors - each.copy.log.marks.keys()):
-                older = entries_of_copy(self.reports[each.name][0], each.copy.member_id, wanted)
+                try:
+                    older = entries_of_copy(self.reports[each.name][0], each.copy.member_id, wanted)
+                except OSError:  # as without that file, the keys decide
+                    continue
                 log = replace(each.copy.log, marks={**older.marks, **each.copy.log.marks})
                 self.found[at] = replace(each, copy=replace(each.copy, log=log))
 
@@ -396,6 +399,11 @@ class SurvivorCollector:
         except EtcdpilotError:
             await self.finish_examination(name)
             raise
+        except OSError as error:  # large local files are read from the member's own disk
+            self.incomplete.pop(name, None)
+            await self.finish_examination(name)
+            what = f"The data of {name} cannot be read."
+            raise HostFailed(name, what, why=f"{error.strerror}.") from error
 
     async def finish_examination(self, name: str) -> None:
         """Note the damage that shows on the member's host, which is examined during the salvage."""

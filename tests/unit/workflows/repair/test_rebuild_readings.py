@@ -1,5 +1,6 @@
 """A rebuild reads a member again only if its files may have changed."""
 
+import errno
 import os
 import shutil
 from collections import Counter
@@ -17,8 +18,10 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.next_step import Repair
 from etcdpilot.observing.members import leaderless
 from etcdpilot.observing.starts.failed_starts import examine
+from etcdpilot.workflows.backup import survivors
 from etcdpilot.workflows.repair.rebuild import Rebuild
 from etcdpilot.workflows.repair.rebuild_change import RebuildChange
+from etcdpilot.workflows.repair.remains import Remains
 from etcdpilot.workflows.repair.symptoms import INTERRUPTED
 from tests.unit.tables import cases
 from tests.unit.workflows.repair.runs import unattended
@@ -93,3 +96,21 @@ async def test_only_a_leaderless_minority_saves_the_look_at_all_members(
     connection = Mock(endpoints=dict.fromkeys("abc"), distance=0)
     connection.listening = AsyncMock(return_value=frozenset(listening))
     assert await leaderless.is_leaderless_minority(connection, 3) is is_proven
+
+
+@pytest.mark.parametrize("reader", ["log_end", "report_of_copy", "wal_of_copy"])
+async def test_a_read_error_fails_only_its_member(reader, tmp_path, monkeypatch):
+    real = getattr(survivors, reader)
+
+    def read(path):
+        if "old" in path.parts:
+            raise OSError(errno.EIO, "Input/output error")
+        return real(path)
+
+    monkeypatch.setattr(survivors, reader, read)
+    members = {x: stopped_member(tmp_path, x, 2, WRITES) for x in MEMBERS}
+    remains = Remains(members, tmp_path / "work")
+    async for _ in remains.gather():
+        pass
+    assert [each.name for each in remains.found] == ["new"]
+    assert remains.uncopied["old"].why == "Input/output error."
