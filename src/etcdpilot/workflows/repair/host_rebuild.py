@@ -1,22 +1,20 @@
 """Guards a rebuild of members on hosts, whether they run as services or in containers."""
 
-import asyncio
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from functools import partial
 
 from etcdpilot.diagnosing.cluster_state import quorum_of
 from etcdpilot.diagnosing.start_faults import failed_members
-from etcdpilot.hosts.concurrency import cancel_all
 from etcdpilot.model.errors import EtcdpilotError, StalePlanError
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
 from etcdpilot.state.directory import LockedState
-from etcdpilot.workflows.repair.lost_hosts import require_left_out_lost
+from etcdpilot.workflows.repair.left_out_watch import FirstKnocks, LeftOutWatch
+from etcdpilot.workflows.repair.lost_hosts import ALL_HOSTS, left_out_urls, require_left_out_lost
 from etcdpilot.workflows.repair.rebuild import NewCluster
 from etcdpilot.workflows.repair.rebuild_change import RebuildChange
 from etcdpilot.workflows.repair.service_supervisor import ServiceSupervisor
-
-LAST_KNOCK_SECONDS = 0.5  # a round trip between peers takes less, also between continents
 
 
 @dataclass(kw_only=True)
@@ -26,34 +24,51 @@ class HostRebuild(RebuildChange):
     supervisor: ServiceSupervisor
     evidence: ClusterEvidence
     is_called_off: bool = False
-    probing: asyncio.Task[str] | None = None  # those that are left out, during the first steps
-    probed: tuple[str, ...] = ()
+    watch: LeftOutWatch | None = None  # from the plan until the new files are written
+    watched: tuple[str, ...] = ()
+    knocks: FirstKnocks = field(default_factory=FirstKnocks)
 
     def __post_init__(self) -> None:
         self.examined = self.evidence.starts
 
     async def carry_out(self, state: LockedState) -> None:
+        if self.has_second_view:  # members may return while the data is read
+            for urls in left_out_urls(self.rebuild, self.rebuild.other_founders(), ()).values():
+                self.knocks.add(urls)
         try:
             await super().carry_out(state)
         finally:
             await self.end_probing()
+            await self.knocks.close()
 
     async def take(self, step: ChangeVolumes) -> None:
         """Let the timeout of a host that is off pass while the members stop and get their files."""
-        if step.action in (VolumeAction.STOP, VolumeAction.STOP_NODES):
-            await self.end_probing()
-            probe = require_left_out_lost(self.rebuild, self.left_out, self.stored)
-            self.probing, self.probed = asyncio.create_task(probe), self.left_out
+        if self.watch and step.action in (VolumeAction.STOP, VolumeAction.STOP_NODES):
+            self.watch.begin()
         await super().take(step)
 
     async def end_probing(self) -> None:
-        if self.probing:
-            await cancel_all(self.probing)
-        self.probing = None
+        if self.watch:
+            await self.watch.close()
+        self.watch = None
 
     async def probe_left_out(self) -> None:
-        if not (self.probing and self.probed == self.left_out):
-            await super().probe_left_out()
+        """Probe them for the plan. After the stop, the watch does that, unless they are others."""
+        if self.watch and self.watched == self.left_out:
+            return
+        await self.end_probing()
+        who = (self.rebuild, self.left_out, self.stored)
+        urls = left_out_urls(*who) if self.has_second_view else {}
+        self.watch = LeftOutWatch(
+            partial(require_left_out_lost, *who, ALL_HOSTS), urls, self.knocks
+        )
+        self.watched = self.left_out
+        await super().probe_left_out()
+
+    @property
+    def has_second_view(self) -> bool:
+        """Tell whether this machine may reach peers that the hosts of the members do not."""
+        return any(each.machine.is_remote for each in self.supervisor.members.values())
 
     async def choose(self) -> NewCluster | None:
         if not self.has_stopped:
@@ -91,11 +106,8 @@ class HostRebuild(RebuildChange):
         """Write the new files. The old data must then be as it was read, and nobody be back."""
         try:
             await self.rebuild.stage()
-            await require_left_out_lost(
-                self.rebuild, self.left_out, self.stored, seconds=LAST_KNOCK_SECONDS
-            )
-            if self.probing:
-                await self.probing
+            assert self.watch is not None
+            await self.watch.require_still_lost()
             if changed := await self.rebuild.changed_since_stop():
                 what = f"Something has started {listed(changed)} during the rebuild."
                 raise StalePlanError(what, remedy="Stop what starts it, then run this again.")

@@ -59,15 +59,22 @@ async def require_left_out_lost(
     seconds: float = KNOCK_SECONDS,
 ) -> str:
     """Return what could not be probed. Raises Refused if a member runs that a rebuild lacks."""
+    shells = {x.place.host or "this machine": x.run_script for x in rebuild.members.values()}
+    sightings = await look_from(shells, left_out_urls(rebuild, left_out, stored), seconds)
+    if sightings.alive:
+        raise sightings.refusal(ways)
+    return sightings.caution
+
+
+def left_out_urls(
+    rebuild: Rebuild, left_out: Collection[str], stored: Iterable[StoredMember]
+) -> dict[str, set[str]]:
+    """Return their peer URLs, without those that another member or cluster has now."""
     members = rebuild.members.values()
     lists = (each.place.options.get("initial-cluster", "") for each in members)
     pairs = (pair.strip().partition("=") for each in lists for pair in each.split(","))
     known: dict[str, Iterable[str]] = {name: (url,) for name, _, url in pairs}
     known |= {each.name or f"{each.id:x}": each.peer_urls for each in stored}
     taken = {url for each in members for url in each.place.peer_urls}
-    shells = {each.place.host or "this machine": each.run_script for each in members}
     asked = (x for x in left_out if rebuild.foreign_urls.isdisjoint(known.get(x, ())))
-    sightings = await look_from(shells, {x: set(known.get(x, ())) - taken for x in asked}, seconds)
-    if sightings.alive:
-        raise sightings.refusal(ways)
-    return sightings.caution
+    return {name: set(known.get(name, ())) - taken for name in asked}
