@@ -78,10 +78,11 @@ def way_to_host(member: MemberEvidence, evidence: ClusterEvidence) -> HealthAnsw
 
 
 def way_to_silent(member: MemberEvidence, evidence: ClusterEvidence) -> HealthAnswer:
-    """From a member's host, the client ports of the others are usually open."""
+    """Doubt a port that should have answered: on its own host, or on that of a plain member."""
     if evidence.entrances:
         return HealthAnswer.not_checked("only the given endpoint was reached")
     is_on_host = any(not x.engine and not x.manager.owns_members for x in evidence.installed)
+    is_on_host |= installed_as(member.name, evidence) is not None
     if is_on_host and standing(member, evidence).is_out_of_reach:
         return HealthAnswer.in_doubt("the client URL does not answer on a member's host")
     return HealthAnswer.not_checked("no answer at the client URL")

@@ -26,7 +26,7 @@ from etcdpilot.rendering.manifests import host_mounts
 from etcdpilot.workflows.change.failed_starts import question_about
 from tests.unit.diagnosing.installed_files import install, layouts
 from tests.unit.diagnosing.sound_members import DATA, member, sound
-from tests.unit.doctor_evidence import NOW, cluster_evidence, managed
+from tests.unit.doctor_evidence import NOW, cluster_evidence, dead, managed
 from tests.unit.pod_evidence import in_pods, pod, reported
 
 CHANGED = NextStart(has_changed_files=True)
@@ -77,6 +77,13 @@ def test_authentication_from_an_earlier_release_is_named():
     members = tuple(replace(each, gateway=NOT_ASKED) for each in evidence.members)
     evidence = replace(evidence, members=members, admission=ClientAdmission(auth_enabled=True))
     assert judged(evidence, clients_answer) == ("no", "AUTH-007")
+
+
+@pytest.mark.parametrize(("read", "is_in_doubt"), [(2, True), (1, False)])
+def test_a_container_that_is_silent_on_its_own_host_is_in_doubt(tmp_path, read, is_in_doubt):
+    container = replace(member(tmp_path, read), manager=Engine("store"))
+    evidence = cluster_evidence(dead(2), reached=True, installed=(container,))
+    assert clients_answer(evidence, ()).is_in_doubt == is_in_doubt
 
 
 def test_the_verdict_of_the_engine_counts(tmp_path):

@@ -28,6 +28,7 @@ CODES = {
     "CLU-070": (Fact.OPTION, Fact.TLS_FILE, Fact.EMPTY),
     "CLU-071": (Fact.NO_RESTART,),
     "CLU-081": (Fact.NO_RESTART,),
+    "CONS-015": (Fact.CLIENT_PORT,),
     "CONS-016": (Fact.UNHEALTHY,),
     "DATA-001": (Fact.LOST_DATA,),
     "DATA-016": (Fact.DAMAGED,),
