@@ -28,6 +28,8 @@ TEMPORARY_FILES_CACHES_AND_LOCKS = (
     "files/file_locks.py",
     "files/scratch.py",
     "hosts/data_download.py",
+    "hosts/data_mirror.py",
+    "hosts/local_copy.py",
     "hosts/port_reservations.py",
     "hosts/stand_in.py",
     "libs/archives/",

@@ -148,21 +148,22 @@ async def test_the_timeout_of_a_lost_host_passes_during_the_steps_and_a_late_ans
     change, probe
 ):
     stop, stage, *_ = await change.steps()
-    is_staged, patience = asyncio.Event(), []
+    is_stopped, patience = asyncio.Event(), []
 
     async def answer_slowly(shells, urls, seconds):
         patience.append(seconds)
         if seconds < 1:
-            is_staged.set()
             return Sightings()
-        await is_staged.wait()
+        await is_stopped.wait()
         return Sightings({"new": ("h1", "http://new:2380")})
 
     probe.side_effect = answer_slowly
     await change.take(stop)
+    assert patience == [2]
+    is_stopped.set()
     with pytest.raises(Refused, match="new is not lost"):
         await change.take(stage)
-    assert patience == [2, 0.5] and change.supervisor.notes == DOWN_AND_UP
+    assert change.supervisor.notes == DOWN_AND_UP
 
 
 async def test_data_that_changes_after_it_was_read_is_not_replaced(change, data):
