@@ -163,6 +163,7 @@ async def test_the_timeout_of_a_lost_host_passes_during_the_steps_and_a_late_ans
     is_stopped.set()
     with pytest.raises(Refused, match="new is not lost"):
         await change.take(stage)
+    await change.end_probing()
     assert change.supervisor.notes == DOWN_AND_UP
 
 
