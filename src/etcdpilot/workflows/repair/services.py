@@ -67,10 +67,10 @@ class ServiceMembers(ForeignMembers):
             traits=PlatformTraits(asks_about_hosts=True),
             has_start_to_try=self.symptoms.has_start_to_try and not has_started,
         )
-        await self.note_rebuild()
+        unswapped = await self.note_rebuild()
         if not (self.may_look_further or self.symptoms.has_quorum):
             self.note_strangers()
-        if self.diagnosis.evidence.returned:
+        if any(each.place not in unswapped for each in self.diagnosis.evidence.returned):
             self.note_old_members()
 
     def belongs(self, member: InstalledMember) -> bool:
@@ -80,11 +80,17 @@ class ServiceMembers(ForeignMembers):
         was_removed = any(fault.fault is StartFault.REMOVED for x in own for fault in x.faults)
         return not was_removed or bool(self.picture.histories)
 
-    async def note_rebuild(self) -> None:
-        if any(STAGING in each.machine.names(each.data) for each in self.founders):
-            begun = [each for each in (await self.rebuild.look()).values() if each.has_begun]
-            is_swapped = all(each.is_done for each in begun)
-            self.symptoms = replace(self.symptoms, is_rebuilding=bool(begun), is_swapped=is_swapped)
+    async def note_rebuild(self) -> set[tuple[str, str]]:
+        """Note an interrupted rebuild, and return the places of the members that await its swap.
+
+        They have old data, but have not returned: the rebuild has read and blocked them.
+        """
+        if not any(STAGING in each.machine.names(each.data) for each in self.founders):
+            return set()
+        begun = {name: x for name, x in (await self.rebuild.look()).items() if x.has_begun}
+        waiting = {name for name, each in begun.items() if not each.is_done}
+        self.symptoms = replace(self.symptoms, is_rebuilding=bool(begun), is_swapped=not waiting)
+        return {(each.host, each.where) for each in self.founders if each.name in waiting}
 
     def note_strangers(self) -> None:
         """Note unrelated clusters, and that the members whose addresses they have are not there."""

@@ -5,6 +5,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
+from etcdpilot.hosts.member_data import STAGING, SwapState
 from etcdpilot.model.consent import NO_CONSENT
 from etcdpilot.model.next_step import Means
 from etcdpilot.model.reports.clearance import open_topic
@@ -20,6 +21,7 @@ from etcdpilot.workflows.repair.external import foreign_step
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.other_hosts import were_founded_together
+from etcdpilot.workflows.repair.rebuild import Rebuild
 from tests.unit.doctor_evidence import cluster_evidence, entry
 from tests.unit.start_evidence import all_down, seen
 from tests.unit.tables import cases
@@ -191,3 +193,21 @@ async def test_yes_stops_no_serving_cluster_for_one_that_nobody_has_used(
 async def test_neither_an_empty_member_nor_a_stale_record_makes_an_old_member(monkeypatch):
     assert not (await after_rebuild(monkeypatch, {"has_no_write": True})).returned
     assert not (await after_rebuild(monkeypatch, {}, recorded="other")).returned
+
+
+@cases(
+    "second, expected",
+    {
+        "its swap has failed": (SwapState((), "stamp", True, False), "FINISH_REBUILD"),
+        "the rebuild has left it out": (
+            SwapState((), "", False, False),
+            "--member m1 or --member m2",
+        ),
+    },
+)
+async def test_a_member_that_awaits_its_swap_has_not_returned(monkeypatch, second, expected):
+    states = {"m1": SwapState((), "stamp", True, True), "m2": second}
+    monkeypatch.setattr(Rebuild, "look", AsyncMock(return_value=states))
+    evidence = replace(await after_rebuild(monkeypatch, {}), installed=three(files=[STAGING]))
+    _, step = await look(evidence)
+    assert outcome(step) == expected
