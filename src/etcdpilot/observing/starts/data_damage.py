@@ -413,8 +413,12 @@ def snapshot_damage(
     first = max(index_of(logs[0]), wal.unbroken_from - 1 if wal.is_read else 0)
     if first <= start.index:
         return
+    readable = max((log.position[1] for log in wal.files), default=0)
     if start.damaged:
         what = f"its snapshot file {start.damaged[0]} is damaged"
+    elif readable < wal.last:  # zeroed blocks, with entries behind them
+        yield Damage(StartFault.WAL, f"its WAL is damaged: it has a gap after index {readable}")
+        return
     elif start.index and int(name_of(logs[0])[:16], 16) and start.index >= max_snapshot(wal):
         yield Damage(
             StartFault.WAL,

@@ -16,7 +16,10 @@ from etcdpilot.libs.salvage import pipeline
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.next_step import Repair
+from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.observing.members import leaderless
+from etcdpilot.observing.starts.data_copies import files_in, read_piece
+from etcdpilot.observing.starts.data_damage import data_report
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.workflows.backup import survivors
 from etcdpilot.workflows.repair.rebuild import Rebuild
@@ -114,3 +117,15 @@ async def test_a_read_error_fails_only_its_member(reader, tmp_path, monkeypatch)
         pass
     assert [each.name for each in remains.found] == ["new"]
     assert remains.uncopied["old"].why == "Input/output error."
+
+
+def test_a_zeroed_block_in_a_wal_is_not_taken_for_a_missing_snapshot(tmp_path):
+    member = stopped_member(tmp_path, "old", 2, [request(4, b"key", b"v" * 1000)] * 20)
+    with next(tmp_path.rglob("*.wal")).open("r+b") as wal:
+        wal.seek(8192)
+        wal.write(bytes(4096))
+    files = files_in(tmp_path / "old", "*/*")
+    report = data_report(
+        member.place, files, read_piece, is_changing=False, has_crashed=True, needs_snap_files=True
+    )
+    assert [each.fault for each in report.damage] == [StartFault.WAL]
