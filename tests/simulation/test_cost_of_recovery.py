@@ -50,6 +50,19 @@ def test_members_with_a_quorum_are_not_killed(begin):
     assert {method for method, _ in calls} == {"stop"}
 
 
+def test_a_survivor_that_delays_its_commits_gives_a_snapshot_and_is_not_killed(begin):
+    user = begin()
+    with user.site.editing() as document:
+        document["etcd"].setdefault("options", {})["backend-batch-interval"] = "1h"
+    assert user.type("apply").code == 0, user.transcript[-1]
+    fault(user, "lose", 0)
+    fault(user, "lose", 1)
+    with recorded_calls("stop", "stop_at_once") as calls:
+        assert user.type(RECOVER).code == 0, user.transcript[-1]
+    assert {method for method, _ in calls} == {"stop"}
+    assert "taking a snapshot of etcd-2" in str(user.transcript[-1])
+
+
 def test_the_data_of_all_members_is_fetched_in_parallel(begin):
     user, events, real = begin(), [], MemoryHost.copy_data
 

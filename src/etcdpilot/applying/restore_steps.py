@@ -41,6 +41,7 @@ from etcdpilot.libs.snapshot.values import KeysHash
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import PLAN_AGAIN, ClusterFailed, HostFailed, Refused, StalePlanError
 from etcdpilot.model.etcd.answers import AlarmType
+from etcdpilot.model.etcd.commits import may_delay_commits
 from etcdpilot.model.etcd.comparison import is_quick_to_hash
 from etcdpilot.model.etcd.deadlines import seconds_for
 from etcdpilot.model.knowledge import Unknown
@@ -195,7 +196,9 @@ async def stop_old_members(
     is_leaderless = all(isinstance(x, Unknown) and x.kind is NoAnswer.NO_LEADER for x in statuses)
     logs = restore.source.old_logs
     is_proven = logs is not None and logs.ends_with_quorum_of(context.recorded.cluster_id)
-    if (is_leaderless or is_proven) and not observed.answers:
+    options = (dict(context.wanted.machine(name).options) for name in names)
+    needs_clean_stop = bool(observed.answers) or any(map(may_delay_commits, options))
+    if (is_leaderless or is_proven) and not needs_clean_stop:
         await gather_all(*(context.driver(name).stop_at_once() for name in names))
     else:
         await stop_leader_last(names, context)

@@ -76,7 +76,7 @@ def test_a_failure_removes_them_and_those_of_a_killed_repair():
 
 
 @pytest.mark.parametrize(("kills", "grace"), [(True, 1), (False, None)])
-async def test_a_pod_that_serves_nobody_gets_no_grace_period(monkeypatch, kills, grace):
+async def test_a_pod_that_may_be_killed_gets_no_grace_period(monkeypatch, kills, grace):
     pods = [{"metadata": {"name": "etcd-0"}}]
     monkeypatch.setattr(ChartPods, "pods", AsyncMock(side_effect=[[], pods, []]))
     api = AsyncMock()

@@ -45,6 +45,7 @@ from etcdpilot.libs.snapshot.samples import (
 from etcdpilot.libs.snapshot.tables import read_progress, read_tables
 from etcdpilot.libs.wal.entries import WalEntries
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, HostFailed, VolumeIsEmpty
+from etcdpilot.model.etcd.commits import may_delay_commits
 from etcdpilot.model.etcd.revisions import RevisionFloor
 from etcdpilot.model.losses import LossReport
 from etcdpilot.model.member_refs import plain_name
@@ -169,12 +170,23 @@ class SurvivorCollector:
             yield f"the copied data of {name} cannot be used: {error.what}"
         if is_complete and name in self.incomplete:
             await asyncio.to_thread(shutil.rmtree, self.incomplete.pop(name) / "member/snap", True)
-        elif not is_complete and name in self.running and name in self.logs:
+        is_running = name in self.running and name in self.logs
+        if is_running and (not is_complete or self.may_have_unsaved_writes(name)):
             yield f"taking a snapshot of {name}, which is running"
             try:
                 self.offer(await self.from_snapshot(name))
             except EtcdpilotError as error:
                 yield f"no snapshot from {name}: {error.what}"
+
+    def may_have_unsaved_writes(self, name: str) -> bool:
+        """Tell whether its process may have more than its files, although these look complete.
+
+        A rebuild in place has no `context`, and reads the files again after a clean stop.
+        """
+        if self.context is None:
+            return False
+        members = (*self.context.wanted.members, *self.context.wanted.former)
+        return any(may_delay_commits(dict(x.options)) for x in members if x.name == name)
 
     def offer(self, new: Survivor) -> bool:
         """It takes the place of the earlier result of its member if it loses less."""

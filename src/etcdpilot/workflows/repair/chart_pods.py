@@ -247,7 +247,7 @@ class ChartMembers(VolumeMembers):
                 await self.rejoin(repair, run)
             elif cure is not Cure.MEND:
                 volumes.chart.unusable = tuple(volumes.members[x].place.host for x in self.unusable)
-                volumes.chart.kills = self.serves_nobody
+                volumes.chart.kills = self.may_be_killed
                 async with volumes.stopping(run.user.tell):
                     if (
                         cure is Cure.REBUILD

@@ -116,7 +116,7 @@ class ContainerMembers(VolumeMembers):
         if repair.move.cure in (Cure.REJOIN, Cure.REMOVE):
             return await self.rejoin(repair, run)
         members = {each.name: each for each in self.cluster.config.installed if each.is_on_volume}
-        self.rebuild.supervisor = EngineSupervisor(members, kills=self.serves_nobody)
+        self.rebuild.supervisor = EngineSupervisor(members, kills=self.may_be_killed)
         change = HostRebuild(
             run,
             repair,

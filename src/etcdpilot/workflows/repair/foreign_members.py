@@ -25,6 +25,7 @@ from etcdpilot.model.edits import (
     SetAside,
 )
 from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.etcd.commits import may_delay_commits
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.facts import Ailment, AilmentKind
 from etcdpilot.model.findings import Finding
@@ -299,11 +300,14 @@ class ForeignMembers:
         return tuple(each.name for each in answering_copies(self.diagnosis.evidence))
 
     @property
-    def serves_nobody(self) -> bool:
+    def may_be_killed(self) -> bool:
         """Tell whether a clean stop would only wait for requests that cannot succeed.
 
-        That takes seconds, or minutes if peers are unplugged. A kill loses no acknowledged write.
+        That takes seconds, or minutes if peers are unplugged.
         """
+        for member in self.diagnosis.evidence.installed:
+            if may_delay_commits(member.options) or may_delay_commits(member.seen.running or {}):
+                return False
         has_leader = any(each.leader for each in answering_copies(self.diagnosis.evidence))
         return not (self.diagnosis.quorum.holds or has_leader)
 

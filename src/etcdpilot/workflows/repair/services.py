@@ -53,7 +53,7 @@ class ServiceMembers(ForeignMembers):
         installed = self.cluster.config.installed
         self.founders = tuple(filter(self.belongs, installed)) or installed
         by_name = {each.name: each for each in self.founders}
-        self.supervisor = ServiceSupervisor(by_name, kills=self.serves_nobody)
+        self.supervisor = ServiceSupervisor(by_name, kills=self.may_be_killed)
         data = {x.name: MemberData(x.machine.run, question_about(x)) for x in self.founders}
         self.rebuild = Rebuild(data, self.supervisor)
         options = run.options if run else ()

@@ -13,6 +13,7 @@ from etcdpilot.model.next_step import Repair
 from etcdpilot.model.repair_picture import Cure, Data, Move
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.spec.containers import Engine
+from etcdpilot.model.state.installed import HostView
 from etcdpilot.planning.repair.classifier import with_wishes
 from etcdpilot.workflows.repair import foreign_members, volume_members
 from etcdpilot.workflows.repair.containers import ContainerMembers, rebuild_of
@@ -273,5 +274,20 @@ async def test_a_rejoin_is_locked_and_gives_up_a_voter_only_by_choice(
 
 
 async def test_only_members_without_a_quorum_lose_their_grace_period():
-    assert (await containers(all_down())).serves_nobody
-    assert not (await containers(one_down(STOPPED))).serves_nobody
+    assert (await containers(all_down())).may_be_killed
+    assert not (await containers(one_down(STOPPED))).may_be_killed
+
+
+@cases(
+    "in_files, in_process, is_killed",
+    {
+        "the default": ("0", "0s", True),
+        "its files delay commits": ("1h", "", False),
+        "only its process does": ("", "1h", False),
+    },
+)
+async def test_a_member_with_unsaved_writes_is_not_killed(in_files, in_process, is_killed):
+    third = installed(3, DOCKER, {"backend-batch-interval": in_files})
+    third = replace(third, seen=HostView(running={"backend-batch-interval": in_process}))
+    platform = await containers(all_down(installed=(*three(DOCKER)[:2], third)))
+    assert platform.may_be_killed is is_killed
