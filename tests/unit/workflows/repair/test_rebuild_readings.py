@@ -73,7 +73,9 @@ async def test_stamps_confirm_damage_without_a_second_look(
     calls = Counter()
     member = counting(stopped_member(tmp_path, "old", 2, WRITES), calls)
     os.truncate(member.place.database, 8192)
-    seen = await examine(member.run_script, member.place)
+    # An etcd on the default ports would pass for this member, whose files could then be changing.
+    unused = {"listen-client-urls": "http://127.0.0.1:1", "listen-peer-urls": "http://127.0.0.1:2"}
+    seen = await examine(member.run_script, replace(member.place, options=unused))
     assert seen.data.value.damage and calls["old", EXAMINE] == looks
 
 
