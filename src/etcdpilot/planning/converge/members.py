@@ -37,7 +37,6 @@ from etcdpilot.planning.checks.files import differing
 from etcdpilot.planning.checks.last_runs import last_run_of, releases
 from etcdpilot.planning.checks.ownership import runs_for_another
 from etcdpilot.planning.checks.stopped import is_started
-from etcdpilot.planning.converge.destroy import free_hosts, is_ours
 from etcdpilot.planning.converge.rejoin import Departure, Joiner, rejoin_steps
 from etcdpilot.platforms.member_files import wanted_files
 from etcdpilot.platforms.ownership import is_a_strangers
@@ -336,6 +335,8 @@ def clear(name: str, inputs: PlanningInput) -> Iterator[Step]:
         yield set_aside(inputs.wanted, name, why)
     machine = inputs.wanted.machine(name)
     if is_left_behind(machine, host, inputs):
+        from etcdpilot.planning.converge.destroy import free_hosts
+
         yield free_hosts(inputs, [machine])
 
 
@@ -356,6 +357,8 @@ def is_left_behind(machine: MemberSpec, host: HostObservation, inputs: PlanningI
     """Whether the host still has files of this member that no other member needs."""
     if not platform_of(inputs.wanted).needs_freeing(machine):
         return False
+    from etcdpilot.planning.converge.destroy import is_ours
+
     return is_ours(inputs.wanted, machine, host, inputs.recorded)
 
 
