@@ -51,6 +51,7 @@ NOT_OF_USERS = (
     "state/runs.py",
     "state/schedules.py",
     "state/store.py",
+    "state/upkeep.py",
     "workflows/context/cluster_file.py",
     "workflows/context/machines.py",
     "workflows/timers/systemd_timer.py",
