@@ -99,9 +99,20 @@ class RoundVerdict:
         if not problem.is_confirmed:
             seen = timestamp(problem.last_seen)
             why = Remedy(why, f"This was last seen at {seen}, and could not be checked since.")
-        if self.healthy_since and problem.last_seen < self.healthy_since and repairs_in(remedy):
+        if self.predates_recovery(problem) and repairs_in(remedy):
             remedy = RECOVERED
         return StatusProblem("UpkeepFailed", what, why, remedy, trouble.code, key=trouble.key)
+
+    def predates_recovery(self, problem: OpenProblem) -> bool:
+        """Tell whether it was last seen before the members became healthy.
+
+        That time has whole seconds. Within the same one, a failed repair must have come first.
+        """
+        if self.healthy_since is None:
+            return False
+        if problem.task is Task.REPAIR:
+            return problem.last_seen.replace(microsecond=0) <= self.healthy_since
+        return problem.last_seen < self.healthy_since
 
     def step_for_outage(self) -> Advice:
         """Prefer what the operator has tried to the diagnosis, which has read neither the volumes
