@@ -20,7 +20,7 @@ from etcdpilot.model.state.membership import MemberState, Quorum
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.observing.members.member_status import ask, ask_only, require_login
 from etcdpilot.observing.members.membership import membership
-from etcdpilot.observing.starts.causes import FoundCause, Outlook, for_member
+from etcdpilot.observing.starts.causes import FailureCause, Outlook, for_member
 from etcdpilot.observing.starts.peer_rejection import diagnose_peer_rejection
 from etcdpilot.observing.starts.services import why_not_running
 
@@ -190,7 +190,7 @@ class CauseFinder:
             self.patience = KEPT_OUT_SECONDS
 
 
-async def own_causes(silent: list[str], context: StepContext) -> dict[str, FoundCause]:
+async def own_causes(silent: list[str], context: StepContext) -> dict[str, FailureCause]:
     """Ask the hosts of the silent members why these do not run."""
     if not context.wanted.has_hosts:
         return {}

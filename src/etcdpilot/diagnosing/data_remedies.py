@@ -9,7 +9,7 @@ WAL has everything. No step deletes a file.
 import posixpath
 
 from etcdpilot.diagnosing.cluster_state import members_of, quorum_of, standing, upgrade_first
-from etcdpilot.diagnosing.member_pictures import SeenMember, may_vote, seen_members
+from etcdpilot.diagnosing.matched_members import MatchedMember, matched_members, may_vote
 from etcdpilot.diagnosing.option_edits import change_options, installed_as, target_of
 from etcdpilot.diagnosing.options import is_on
 from etcdpilot.diagnosing.start_faults import FailedMember, entries_of, is_outsider
@@ -58,7 +58,7 @@ def data_remedy(
     if is_outsider(member, evidence):
         later = "Otherwise repair the others first. Then this says how it rejoins: " + LOOK_AGAIN
         return Remedy(APART, replacement(member, evidence) if quorum_of(evidence).holds else later)
-    voters = [each for each in seen_members(evidence) if each.seat is Seat.VOTER]
+    voters = [each for each in matched_members(evidence) if each.seat is Seat.VOTER]
     if Picture(tuple(after_rebuilding(x, evidence) for x in voters), False).can_have_quorum:
         if can_be_rebuilt(member, evidence):
             return rebuilding(member, evidence)
@@ -67,7 +67,7 @@ def data_remedy(
     return Remedy(first, last_resort(member, spoiled, len(voters), evidence))
 
 
-def after_rebuilding(member: SeenMember, evidence: ClusterEvidence) -> MemberPicture:
+def after_rebuilding(member: MatchedMember, evidence: ClusterEvidence) -> MemberPicture:
     is_curable = member.failed and can_be_rebuilt(member.failed, evidence)
     return member.picture._replace(data=Data.UNKNOWN) if is_curable else member.picture
 

@@ -6,7 +6,7 @@ from dataclasses import replace
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import StartEvidence, UnitReport
-from etcdpilot.model.state.installed import HostView
+from etcdpilot.model.state.installed import HostInspection
 from etcdpilot.model.state.member_state import Port, Signs
 from etcdpilot.model.unreachable import NoAnswer
 from tests.unit.doctor_evidence import with_signs
@@ -57,7 +57,7 @@ def with_failed_probes(evidence):
     yield from with_one_changed(evidence, "hosts", lambda x: without_known(x, "observed"))
     yield from with_one_changed(evidence, "logs", lambda x: [("log", replace(x, events=()))])
     yield from with_one_changed(
-        evidence, "installed", lambda x: [("view", replace(x, seen=HostView()))]
+        evidence, "installed", lambda x: [("view", replace(x, seen=HostInspection()))]
     )
     if evidence.pods:
         for probe, pods in with_one_changed(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from pathlib import Path
 
-from etcdpilot.model.state.installed import HostView, InstalledMember
+from etcdpilot.model.state.installed import HostInspection, InstalledMember
 from etcdpilot.workflows.change.failed_starts import question_about
 from tests.unit.diagnosing.installed_files import (
     install,
@@ -32,7 +32,7 @@ def sound(number: int) -> dict[str, str]:
 
 def member(root: Path, number: int, changes=None, layout="variables", **view) -> InstalledMember:
     options = {name: x for name, x in (sound(number) | (changes or {})).items() if x is not None}
-    host = HostView(addresses={f"10.0.0.1{number}"}, data_folders={DATA})
+    host = HostInspection(addresses={f"10.0.0.1{number}"}, data_folders={DATA})
     return replace(
         install(root / f"h{number}", layouts(options)[layout]), seen=replace(host, **view)
     )

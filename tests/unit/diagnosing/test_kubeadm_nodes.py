@@ -12,7 +12,7 @@ from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.hosts import static_pods
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.spec.managers import MANIFESTS
-from etcdpilot.model.state.installed import HostView
+from etcdpilot.model.state.installed import HostInspection
 from etcdpilot.observing.installed.installations import find_etcds
 from etcdpilot.observing.installed.moved_nodes import moved_nodes
 from tests.unit.doctor_evidence import cluster_evidence, dead
@@ -125,7 +125,9 @@ def readdress(install, tmp_path):
         (tmp_path / "pki/etcd").mkdir(parents=True)
         for name in ("etcd/peer", "etcd/server", "apiserver"):
             certificate.write_to_path(tmp_path / f"pki/{name}.crt")
-        members = (replace(member, seen=HostView(addresses=frozenset({"10.0.1.1", on_host}))),)
+        members = (
+            replace(member, seen=HostInspection(addresses=frozenset({"10.0.1.1", on_host}))),
+        )
         moved = await moved_nodes(members)
         return diagnose(cluster_evidence(dead(2), installed=members, moved_nodes=moved))[0]
 

@@ -20,7 +20,7 @@ from etcdpilot.model.reports.pods import Unreadiness
 from etcdpilot.model.reports.port_access import PortAccess, PortReach
 from etcdpilot.model.spec.containers import ContainerPath, Engine, Storage
 from etcdpilot.model.spec.managers import MANIFEST
-from etcdpilot.model.state.installed import HostView, NextStart
+from etcdpilot.model.state.installed import HostInspection, NextStart
 from etcdpilot.observing.installed.containers import parse_check
 from etcdpilot.rendering.manifests import host_mounts
 from etcdpilot.workflows.change.failed_starts import question_about
@@ -189,7 +189,7 @@ def test_a_static_pod_outside_its_volumes_gets_the_restored_data_mounted(tmp_pat
     manifest["spec"]["volumes"] = [{"name": "etcd-data", "hostPath": {"path": DATA}}]
     manifest["spec"]["containers"][0]["volumeMounts"] = [{"name": "etcd-data", "mountPath": DATA}]
     start = NextStart(uses_its_data=False, other_data=restored)
-    view = HostView(data_folders=frozenset({DATA, restored}), next_start=start)
+    view = HostInspection(data_folders=frozenset({DATA, restored}), next_start=start)
     second = replace(install(tmp_path, {MANIFEST: yaml.dump(manifest)}), seen=view)
     first, *_ = diagnose(cluster_evidence(installed=(second,)))
     assert (first.rule, first.remedy.commands[0].verb) == ("DATA-023", "backup save")

@@ -25,7 +25,7 @@ from etcdpilot.model.state.membership import Membership
 from etcdpilot.model.steps.steps import RestartMember
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.runs import recorded
-from etcdpilot.workflows.live.rates import View, view_of
+from etcdpilot.workflows.live.rates import TopScreen, view_of
 from etcdpilot.workflows.live.sampler import MemberSample, PrefixWrites, TopSample, WriteCounter
 from tests.unit.doctor_evidence import MIB, NOW, metrics, status
 
@@ -44,14 +44,14 @@ def down(number: int) -> MemberSample:
     return MemberSample(f"m{number}", *(Unknown("Connection refused") for _ in range(3)))
 
 
-def view(*members: MemberSample, **changes: Any) -> View:
+def view(*members: MemberSample, **changes: Any) -> TopScreen:
     before = TopSample(NOW, tuple(sample(number) for number in (1, 2, 3)))
     now = {each.name: each for each in before.members} | {each.name: each for each in members}
     found = view_of("prod", before, TopSample(LATER, tuple(now.values())), WRITES, ())
     return replace(found, **changes)
 
 
-def lines(shown: View, width: int = 80, height: int = 24) -> list[str]:
+def lines(shown: TopScreen, width: int = 80, height: int = 24) -> list[str]:
     return [line.plain for line in frame(shown, width, height)]
 
 

@@ -17,7 +17,12 @@ from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.observing.installed.adoptable_members import question_of
 from etcdpilot.observing.starts.stored_members import logged_members
-from etcdpilot.planning.commands.adoption import MemberReading, MissingHost, first_members, identify
+from etcdpilot.planning.commands.adoption import (
+    AdoptionCandidate,
+    MissingHost,
+    first_members,
+    identify,
+)
 from etcdpilot.planning.commands.after_adoption import advice_after
 from tests.unit.observing.fake_machine import adoptable
 
@@ -42,11 +47,11 @@ NO_DATA = {"has_wal": False, "member_id": "", "cluster_id": "", "stored": ()}
 DAMAGED = {"damage": (Damage(StartFault.DATABASE, "its database is damaged"),)}
 
 
-def stopped(number: int, **data: object) -> MemberReading:
+def stopped(number: int, **data: object) -> AdoptionCandidate:
     own = as_hex(MEMBERS[(number - 1) % 3].id)
     report = replace(DataReport(True, (), own, CLUSTER, logged=10, stored=MEMBERS), **data)
     start = StartEvidence(question_of(found(number)), Unknown("no log"), Known(report))
-    return MemberReading(found(number), "3.5.30", start=start)
+    return AdoptionCandidate(found(number), "3.5.30", start=start)
 
 
 def test_a_member_of_a_missing_host_is_modelled_on_its_peer_with_its_own_name_and_address() -> None:
@@ -83,7 +88,7 @@ def test_a_missing_host_with_another_address_is_only_taken_with_the_name_of_its_
         (stopped(4, member_id="4", logged=1), "not a member of this cluster"),
     ],
 )
-def test_hosts_that_contradict_each_other_are_refused(third: MemberReading, cause: str) -> None:
+def test_hosts_that_contradict_each_other_are_refused(third: AdoptionCandidate, cause: str) -> None:
     with pytest.raises(Refused, match=cause) as refused:
         identify([stopped(1), stopped(2), third], [])
     assert "adopt admin@10.0.0.1:2222 admin@10.0.0.2:2222 > cluster.yaml" in refused.value.remedy

@@ -19,7 +19,7 @@ from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.starts import ListedFile
 from etcdpilot.model.spec.certificates import Purpose
-from etcdpilot.model.state.installed import FileRole, HostView, StartFile
+from etcdpilot.model.state.installed import FileRole, HostInspection, StartFile
 from etcdpilot.observing.certificates.external_certificates import look_at_external_certificates
 from etcdpilot.observing.installed.container_views import with_container, with_inner_view
 from etcdpilot.observing.installed.containers import find_containers
@@ -285,7 +285,7 @@ def test_no_member_is_stopped_for_a_move_while_a_voter_without_a_container_is_do
 async def test_a_new_container_gets_the_same_image_although_its_tag_has_moved(tagged, start):
     member = await with_container(*found("etcd", "--data-dir=/d", labels=PROJECT, config="abc"))
     member = replace(member, machine=machine_saying(lambda _: f"tagged\0sha256:{tagged}\0"))
-    member = await with_inner_view(member, replace(member.engine, image_id="0a1"), HostView())
+    member = await with_inner_view(member, replace(member.engine, image_id="0a1"), HostInspection())
     assert str(member.engine.with_changes.commands[0]).startswith(f"docker {start}")
 
 

@@ -32,7 +32,7 @@ from etcdpilot.model.steps.steps import (
 )
 from etcdpilot.observing.starts.data_damage import WalReading
 from etcdpilot.planning.checks import copies as checks
-from etcdpilot.planning.checks.copies import Stakes
+from etcdpilot.planning.checks.copies import AffectedMembers
 
 CONTAINS, DIFFERS, UNKNOWN = Relation
 MEMBERS = tuple(MemberEntry(int(name, 16), name, (), (), False) for name in "abc")
@@ -139,31 +139,38 @@ def test_only_data_of_the_serving_lineage_is_set_aside_without_a_comparison():
     assert [may_set_aside(each, copies) for each in copies[1:]] == [True, False]
 
 
-def test_a_plan_has_stakes_in_the_members_that_were_down():
+def test_a_plan_affects_the_members_that_were_down():
     stop, start = StopMembers(("a", "b"), ""), StartMembers(("a", "b", "c"))
-    assert checks.stakes_of(plan_with(stop, start), ()).starting == {"c"}
-    assert checks.stakes_of(plan_with(start, down="abc"), [stop]).starting == {"c"}
-    assert not checks.stakes_of(plan_with(RestartMember("a", "")), ()).is_any
-    assert not checks.stakes_of(plan_with(StartMembers(("c",), running=("c",))), ()).is_any
-    assert checks.stakes_of(plan_with(StartMembers(("c",), ("c",), ("c",))), ()).starting == {"c"}
+    assert checks.affected_members(plan_with(stop, start), ()).starting == {"c"}
+    assert checks.affected_members(plan_with(start, down="abc"), [stop]).starting == {"c"}
+    assert not checks.affected_members(plan_with(RestartMember("a", "")), ()).is_any
+    assert not checks.affected_members(plan_with(StartMembers(("c",), running=("c",))), ()).is_any
+    assert checks.affected_members(
+        plan_with(StartMembers(("c",), ("c",), ("c",))), ()
+    ).starting == {"c"}
 
 
 def test_a_replacement_starts_no_old_data():
     leave = (RemoveMember("c", "c", ""), MoveDataAside("c", "/c", ""))
-    stakes = checks.stakes_of(plan_with(*leave, AddLearner("c", ()), StartLearner("c")), ())
-    assert stakes == Stakes(frozenset(), *[frozenset("c")] * 4)
+    affected = checks.affected_members(
+        plan_with(*leave, AddLearner("c", ()), StartLearner("c")), ()
+    )
+    assert affected == AffectedMembers(frozenset(), *[frozenset("c")] * 4)
 
 
 def test_data_that_could_not_be_compared_is_copied_before_its_start():
     copies = judged([serving("a", "pqrs", first=2), member("c", "p")])
     plan = plan_with(StartMembers(("c",)))
-    kept = checks.with_copies_kept(plan, checks.stakes_of(plan, ()), copies, NO_CONSENT)
+    kept = checks.with_copies_kept(plan, checks.affected_members(plan, ()), copies, NO_CONSENT)
     assert [type(each.step) for each in kept.steps] == [KeepCopy, StartMembers]
 
 
 def test_consent_allows_a_replacement_of_data_that_differs_but_no_start():
     copies = judged([serving("a", "pqrs"), serving("b", "pqrs"), member("c", "pX")])
-    start, leave = Stakes(starting=frozenset("c")), Stakes(set_aside=frozenset("c"))
+    start, leave = (
+        AffectedMembers(starting=frozenset("c")),
+        AffectedMembers(set_aside=frozenset("c")),
+    )
     histories = checks.open_choice(start, copies)
     assert names(histories) == names(checks.open_choice(leave, copies)) == ["ab", "c"]
     assert checks.given_up_with(Consent(("a",)), histories, start) is None
@@ -190,7 +197,7 @@ def test_an_answer_covers_later_entries_only_if_they_change_no_data(shown):
 
 
 def test_returned_members_are_given_up_only_if_their_restore_has_settled_their_writes():
-    leave = Stakes(set_aside=frozenset("bc"))
+    leave = AffectedMembers(set_aside=frozenset("bc"))
     later = judged([serving("a", "p"), returned("b"), returned("c", is_settled=True)])
     assert names(checks.open_choice(leave, later)) == ["a", "b"]
     settled = judged([serving("a", "p"), returned("b", is_settled=True)])
@@ -209,13 +216,16 @@ def test_a_start_without_a_quorum_also_endangers_the_member_that_waits_for_it():
     older = [member(name, "pXYZW", first=5, term=3) for name in "ab"]
     copies = judged([*older, member("c", "pqr", runs=True)])
     plan = plan_with(StartMembers(("a", "b")), down="abc")
-    kept = checks.with_copies_kept(plan, checks.stakes_of(plan, ()), copies, NO_CONSENT)
+    kept = checks.with_copies_kept(plan, checks.affected_members(plan, ()), copies, NO_CONSENT)
     assert [x.step.member for x in kept.steps if isinstance(x.step, KeepCopy)] == ["c"]
 
 
 def test_the_history_that_has_all_writes_is_offered_first():
     copies = judged([member("a", "p"), member("b", "pq"), member("c", "pqr")])
-    assert names(checks.open_choice(Stakes(starting=frozenset("abc")), copies)) == ["c", "ab"]
+    assert names(checks.open_choice(AffectedMembers(starting=frozenset("abc")), copies)) == [
+        "c",
+        "ab",
+    ]
 
 
 def test_a_damaged_member_is_not_outvoted_while_its_wal_has_the_only_copy():
@@ -228,13 +238,13 @@ def test_a_damaged_member_is_not_outvoted_while_its_wal_has_the_only_copy():
 )
 def test_a_copy_that_cannot_be_compared_unites_no_histories(obscure):
     copies = judged([member("a", "pqs", term=3), obscure, member("c", "pqr")])
-    histories = checks.open_choice(Stakes(starting=frozenset("abc")), copies)
+    histories = checks.open_choice(AffectedMembers(starting=frozenset("abc")), copies)
     assert [each[0].name for each in histories] == ["a", "c"]
 
 
 def test_one_member_with_a_later_term_makes_two_histories():
     copies = judged([member("a", "pq", term=3), member("c", "pqr")])
-    assert len(checks.open_choice(Stakes(starting=frozenset("ac")), copies)) == 2
+    assert len(checks.open_choice(AffectedMembers(starting=frozenset("ac")), copies)) == 2
 
 
 @pytest.mark.parametrize(
@@ -293,4 +303,6 @@ def test_a_member_that_stays_stopped_is_not_copied():
     copies = judged([*older, member("c", "pqr", runs=False)])
     plan = plan_with(StartMembers(("a", "b")), down="abc")
     assert copies[2].fate is UNKNOWN
-    assert checks.with_copies_kept(plan, checks.stakes_of(plan, ()), copies, NO_CONSENT) == plan
+    assert (
+        checks.with_copies_kept(plan, checks.affected_members(plan, ()), copies, NO_CONSENT) == plan
+    )

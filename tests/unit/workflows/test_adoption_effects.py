@@ -14,7 +14,7 @@ from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.model.state.found import AdoptedCluster
 from etcdpilot.model.state.used_certificates import UsedCertificate
 from etcdpilot.pki.authority import issue, make_authority
-from etcdpilot.planning.commands.adoption import MemberReading
+from etcdpilot.planning.commands.adoption import AdoptionCandidate
 from etcdpilot.rendering.certificate_files import peer_certificate, server_certificate
 from etcdpilot.rendering.unit import unit
 from etcdpilot.workflows.members.adoption_effects import certificate_notices, with_certificate_names
@@ -38,7 +38,7 @@ CPUAffinity=0
 DROP_IN = "[Service]\nNice=-10\nMemoryMax=\nCPUAffinity=1\nLimitNOFILE=infinity\n"
 
 
-def reading(number: int, days: int = 3000, **more: str) -> MemberReading:
+def reading(number: int, days: int = 3000, **more: str) -> AdoptionCandidate:
     name, address = f"db{number}", f"10.0.0.{number}"
     options = {"name": name, "trusted-ca-file": "/ca.crt", **more}
     for kind in ("listen-client", "advertise-client", "listen-peer", "initial-advertise-peer"):
@@ -47,10 +47,12 @@ def reading(number: int, days: int = 3000, **more: str) -> MemberReading:
     spec = CertificateSpec("ca", Purpose.PEER, "etcd", (), names, (address,), timedelta(days))
     content = Known(issue(CA, spec, EPOCH).certificate_pem)
     member = adoptable(HostArgument("", "", address, 0), "etcd", "etcd", "/srv/etcd", options)
-    return MemberReading(member, certificates=(UsedCertificate("/a", Purpose.PEER, name, content),))
+    return AdoptionCandidate(
+        member, certificates=(UsedCertificate("/a", Purpose.PEER, name, content),)
+    )
 
 
-def cluster_of(readings: list[MemberReading], **more) -> AdoptedCluster:
+def cluster_of(readings: list[AdoptionCandidate], **more) -> AdoptedCluster:
     members = tuple(each.member for each in readings)
     cluster = AdoptedCluster("prod", "c1", "3.5.30", members, "/ca.key", **more)
     return with_certificate_names(cluster, readings)

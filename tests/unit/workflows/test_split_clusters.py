@@ -15,7 +15,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.starts import DataReport, StartEvidence
 from etcdpilot.model.spec.logins import HostArgument
 from etcdpilot.observing.installed.adoptable_members import question_of
-from etcdpilot.planning.commands.adoption import MemberReading, identify
+from etcdpilot.planning.commands.adoption import AdoptionCandidate, identify
 from etcdpilot.workflows.context import kubeadm_members
 from etcdpilot.workflows.context.kubeadm_members import KnownPeers, listed_by
 from etcdpilot.workflows.members import adopt
@@ -36,13 +36,13 @@ def status(number, cluster=0xC1):
 
 
 def answering(number):
-    return MemberReading(found(number), "3.5.30", status(number))
+    return AdoptionCandidate(found(number), "3.5.30", status(number))
 
 
 def stopped(number, stored=ALL):
     report = DataReport(True, (), str(number), "c1", logged=900, stored=stored)
     start = StartEvidence(question_of(found(number)), Unknown("no log"), Known(report))
-    return MemberReading(found(number), "3.5.30", start=start)
+    return AdoptionCandidate(found(number), "3.5.30", start=start)
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from dataclasses import replace
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.option_edits import target_of
 from etcdpilot.diagnosing.options import is_on
-from etcdpilot.diagnosing.views.member import MemberViews, Mistake
+from etcdpilot.diagnosing.views.member import MemberComparison, Mistake
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Advice, Command
 from etcdpilot.model.edits import SwapEdit
@@ -23,7 +23,7 @@ CLIENT_URLS = ("advertise-client-urls", "listen-client-urls")
 NOT_IN_FORCE = "CLU-071"
 
 
-def data_beside(member: MemberViews) -> Iterator[Mistake]:
+def data_beside(member: MemberComparison) -> Iterator[Mistake]:
     """Report data next to an empty data directory. It may be an old copy, unless another view has
     its path."""
     own, usual = member.installed.data.rstrip("/"), member.agreed("data-dir")
@@ -47,7 +47,7 @@ def data_beside(member: MemberViews) -> Iterator[Mistake]:
         yield member.differs("data-dir", right, f"etcd may not create {own}", is_guess=is_guess)
 
 
-def wrong_urls(member: MemberViews) -> Iterator[Mistake]:
+def wrong_urls(member: MemberComparison) -> Iterator[Mistake]:
     if not member.is_located or member.peer_url.host in member.seen.unresolved:
         return
     if not member.may_have(member.peer_url.host):
@@ -77,7 +77,7 @@ def wrong_urls(member: MemberViews) -> Iterator[Mistake]:
         yield from other_than(member.client_url, member, *CLIENT_URLS)
 
 
-def is_behind_proxy(member: MemberViews) -> bool:
+def is_behind_proxy(member: MemberComparison) -> bool:
     """Tell whether something answers at the advertised URL of a member that listens on loopback."""
     listeners = (member.seen.running or {}).get("listen-client-urls")
     is_pending = member.installed.has_untried_files and listeners != member.value(CLIENT_URLS[1])
@@ -87,7 +87,7 @@ def is_behind_proxy(member: MemberViews) -> bool:
     return member.seen.has_proxy or any(each.reach is PortReach.OPEN for each in ports)
 
 
-def lost_address(member: MemberViews) -> Iterator[Mistake]:
+def lost_address(member: MemberComparison) -> Iterator[Mistake]:
     """Report it for a member that listens on all addresses. Otherwise its log tells."""
     old, new = member.peer_url.host, member.installed.host
     if member.fails and not member.crash and new in member.seen.addresses:
@@ -97,7 +97,7 @@ def lost_address(member: MemberViews) -> Iterator[Mistake]:
 
 
 def other_than(
-    url: MemberUrl, member: MemberViews, advertise: str, listen: str
+    url: MemberUrl, member: MemberComparison, advertise: str, listen: str
 ) -> Iterator[Mistake]:
     why = f"by its other options, its host and its peers, the member is at {url}"
     listeners, engine = member.urls(listen), member.installed.engine
@@ -115,7 +115,7 @@ def other_than(
         yield member.differs(advertise, str(url), why)
 
 
-def wrong_bootstrap(member: MemberViews) -> Iterator[Mistake]:
+def wrong_bootstrap(member: MemberComparison) -> Iterator[Mistake]:
     """Compare what only a first start reads. It decides the IDs in the data."""
     everyone, statuses = (member, *member.others), statuses_of(member.evidence).values()
     ids = {f"{x.cluster_id:x}" for x in statuses} | {x.data.cluster_id for x in everyone}
@@ -151,7 +151,7 @@ def wrong_bootstrap(member: MemberViews) -> Iterator[Mistake]:
         yield member.differs("initial-cluster-token", token, why)
 
 
-def unlike_the_others(member: MemberViews) -> Iterator[Mistake]:
+def unlike_the_others(member: MemberComparison) -> Iterator[Mistake]:
     """Report an option that all others have alike. A path may differ, if its file is there."""
     bad_files = [each.path for each in member.failed.seen.bad_files] if member.failed else []
     names = {name for each in (member, *member.others) for name in each.options} & BY_NAME.keys()
@@ -168,7 +168,7 @@ def unlike_the_others(member: MemberViews) -> Iterator[Mistake]:
             yield member.differs(name, usual, why, is_cause=is_cause)
 
 
-def wrong_key_pairs(member: MemberViews) -> Iterator[Mistake]:
+def wrong_key_pairs(member: MemberComparison) -> Iterator[Mistake]:
     """The certificate says who the member is, so the key follows it if it is there."""
     pairs = member.seen.key_pairs
     for names in (("cert-file", "key-file"), ("peer-cert-file", "peer-key-file")):
@@ -185,7 +185,7 @@ def wrong_key_pairs(member: MemberViews) -> Iterator[Mistake]:
                 yield member.differs(name, path, why, is_guess=is_misnamed)
 
 
-def missing_ca(member: MemberViews) -> Iterator[Mistake]:
+def missing_ca(member: MemberComparison) -> Iterator[Mistake]:
     for side, other in (("", "peer-"), ("peer-", "")):
         name = f"{side}trusted-ca-file"
         is_needed = member.fails and is_on(member.options, f"{side}client-cert-auth")
@@ -196,7 +196,7 @@ def missing_ca(member: MemberViews) -> Iterator[Mistake]:
             yield member.differs(name, right, why, is_guess=not member.former(name), todo=todo)
 
 
-def not_in_force(member: MemberViews) -> Iterator[Mistake]:
+def not_in_force(member: MemberComparison) -> Iterator[Mistake]:
     if member.seen.running is None:
         return
     changed = options_that_differ(member.options, member.seen.running)
@@ -208,7 +208,7 @@ def not_in_force(member: MemberViews) -> Iterator[Mistake]:
         yield Mistake(NOT_IN_FORCE, what, why, is_cause=is_cause, todo=leaving_its_url(member))
 
 
-def leaving_its_url(member: MemberViews) -> Advice:
+def leaving_its_url(member: MemberComparison) -> Advice:
     """Warn of a restart after which its peers would call it in vain."""
     urls = urls_in(*member.entry.peer_urls) if member.entry and member.state.works else ()
     listeners = member.urls("listen-peer-urls")

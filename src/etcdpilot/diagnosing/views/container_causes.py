@@ -10,7 +10,7 @@ from difflib import get_close_matches
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.option_edits import file_edits, target_of, with_same_data
 from etcdpilot.diagnosing.start_faults import denied_path
-from etcdpilot.diagnosing.views.member import LISTENING, MemberViews, Mistake
+from etcdpilot.diagnosing.views.member import LISTENING, MemberComparison, Mistake
 from etcdpilot.lint.compose_service import Files, ServiceKey
 from etcdpilot.lint.member_files import Changes, MemberFiles
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
@@ -29,7 +29,7 @@ WITHOUT_DNS = {"bridge", "podman", "none"}
 class ContainerCauses:
     """The `todo` of each mistake is its whole remedy."""
 
-    def __init__(self, member: MemberViews, engine: Engine) -> None:
+    def __init__(self, member: MemberComparison, engine: Engine) -> None:
         self.member, self.engine, self.installed = member, engine, member.installed
         self.crash = member.failed.faults[0] if member.failed and member.failed.faults else None
 

@@ -14,7 +14,7 @@ from etcdpilot.diagnosing.option_edits import (
 from etcdpilot.diagnosing.options import is_on
 from etcdpilot.diagnosing.start_faults import failed_members, running_name
 from etcdpilot.diagnosing.views import comparisons, surroundings, whole_files
-from etcdpilot.diagnosing.views.member import MemberViews, Mistake, acquainted
+from etcdpilot.diagnosing.views.member import MemberComparison, Mistake, acquainted
 from etcdpilot.diagnosing.views.next_start import fatal_changes, restart_error, risks_on_host
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.edits import MemberEdit, ServiceEdit
@@ -83,7 +83,7 @@ def is_uncorrected(mistake: Mistake, others: Sequence[Mistake]) -> bool:
     return changed.isdisjoint(names) and all(each.what != mistake.what for each in others)
 
 
-def all_mistakes(members: Sequence[MemberViews]) -> Mapping[MemberViews, list[Mistake]]:
+def all_mistakes(members: Sequence[MemberComparison]) -> Mapping[MemberComparison, list[Mistake]]:
     mistakes = {x: [*surroundings.unset_variables(x), *mistakes_of(x)] for x in members}
     if not any(each.changes for own in mistakes.values() for each in own):
         return mistakes
@@ -93,7 +93,7 @@ def all_mistakes(members: Sequence[MemberViews]) -> Mapping[MemberViews, list[Mi
 
 
 def with_loopback(
-    found: list[Finding], members: Sequence[MemberViews], severity: Severity
+    found: list[Finding], members: Sequence[MemberComparison], severity: Severity
 ) -> list[Finding]:
     """Put loopback peer URLs first, or return nothing if they keep no member out.
 
@@ -115,7 +115,7 @@ def with_loopback(
     ]
 
 
-def failing_next_start(member: MemberViews, mistakes: Sequence[Mistake]) -> Finding:
+def failing_next_start(member: MemberComparison, mistakes: Sequence[Mistake]) -> Finding:
     what = " ".join(("Its next start would fail.", *dict.fromkeys(x.what for x in mistakes)))
     whys = dict.fromkeys(each.why for each in mistakes if each.why)
     why = " ".join(("Its files have changed since it started.", *whys))
@@ -150,7 +150,7 @@ def waiting_for(cause: Finding, consequence: Finding) -> Finding:
     return consequence.because_of(cause, wait)
 
 
-def shared_name(members: Sequence[MemberViews], severity: Severity) -> Finding | None:
+def shared_name(members: Sequence[MemberComparison], severity: Severity) -> Finding | None:
     """Report founders with one name, as from a template with the host name. Offer distinct ones."""
     urls = [each.value("initial-advertise-peer-urls") for each in members]
     first_peers = {(name, str(url)) for each in members for name, url in each.first_peers}
@@ -172,7 +172,7 @@ def shared_name(members: Sequence[MemberViews], severity: Severity) -> Finding |
     return Finding("CLU-070", severity, CLUSTER, what, why, Remedy(*remedies))
 
 
-def container_mistake(member: MemberViews, of_options: Sequence[Mistake]) -> Mistake | None:
+def container_mistake(member: MemberComparison, of_options: Sequence[Mistake]) -> Mistake | None:
     if member.installed.engine is None:
         return None
     from etcdpilot.diagnosing.views.container_causes import ContainerCauses
@@ -184,11 +184,11 @@ def container_mistake(member: MemberViews, of_options: Sequence[Mistake]) -> Mis
     return next((each for each in own if each.is_cause or not has_cause), None)
 
 
-def views_of(evidence: ClusterEvidence) -> list[MemberViews]:
+def views_of(evidence: ClusterEvidence) -> list[MemberComparison]:
     """Leave out those whose options are not all known, or are meant for an unknown container."""
     failed = {id(installed_as(each.asked, evidence)): each for each in failed_members(evidence)}
     members = [
-        MemberViews(each, failed.get(id(each)), evidence)
+        MemberComparison(each, failed.get(id(each)), evidence)
         for each in evidence.installed
         if each.files and "etcd" in (each.program or "etcd")
     ]
@@ -196,7 +196,7 @@ def views_of(evidence: ClusterEvidence) -> list[MemberViews]:
     return [x for x in members if not x.installed.has_unknown_options or x.has_broken_unit]
 
 
-def mistakes_of(member: MemberViews) -> list[Mistake]:
+def mistakes_of(member: MemberComparison) -> list[Mistake]:
     """Return the first kind of causes, or else all warnings. Values mean nothing as long as etcd
     misreads lines, and another view corrects a value better than `lint` can."""
     linted = []
@@ -230,7 +230,7 @@ def mistakes_of(member: MemberViews) -> list[Mistake]:
     return [*outdated, *(linted or compared)]
 
 
-def remedy_for(member: MemberViews, mistakes: Sequence[Mistake]) -> Remedy:
+def remedy_for(member: MemberComparison, mistakes: Sequence[Mistake]) -> Remedy:
     """Every edit implies a start, which a member that has lost its data must not get unasked."""
     from etcdpilot.lint.member_files import MemberFiles
     from etcdpilot.lint.texts import compatible

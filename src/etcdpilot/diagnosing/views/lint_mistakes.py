@@ -6,7 +6,7 @@ from dataclasses import replace
 from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.data import raised
 from etcdpilot.diagnosing.option_edits import OF_PACKAGES
-from etcdpilot.diagnosing.views.member import MemberViews, Mistake
+from etcdpilot.diagnosing.views.member import MemberComparison, Mistake
 from etcdpilot.lint.member_files import MemberFiles
 from etcdpilot.lint.option_rules import DESTRUCTIVE
 from etcdpilot.lint.releases import EVERY_LINE, Releases
@@ -24,7 +24,7 @@ FATAL = (Correction.FLAG_AND_VARIABLE, Correction.LONG_DASH, Correction.BACKSLAS
 TIMERS = ("heartbeat-interval", "election-timeout")  # each limits the other
 
 
-def releases_of(member: MemberViews) -> Releases:
+def releases_of(member: MemberComparison) -> Releases:
     """An etcd that refuses a flag logs no version. It is one of those that lack the flag."""
     named = member.crash.values if member.crash and "not defined" in member.crash.line else ()
     lacking = [x for x in EVERY_LINE if any(n in BY_NAME and not available(n, x) for n in named)]
@@ -37,7 +37,7 @@ def releases_of(member: MemberViews) -> Releases:
     return (Version.parse(version),) if PATTERN.fullmatch(version) else EVERY_LINE
 
 
-def lint_mistakes(member: MemberViews) -> Iterator[Mistake]:
+def lint_mistakes(member: MemberComparison) -> Iterator[Mistake]:
     files, releases = MemberFiles(member.installed.files), releases_of(member)
     settings = [each for start in files.texts.starts for each in start.settings]
     for finding in service_findings(files.texts, releases):
@@ -66,7 +66,7 @@ def lint_mistakes(member: MemberViews) -> Iterator[Mistake]:
         yield mistake
 
 
-def prevents_start(finding: LintFinding, member: MemberViews) -> bool:
+def prevents_start(finding: LintFinding, member: MemberComparison) -> bool:
     """Tell whether the mistake keeps a stopped member down, although no log of etcd shows it."""
     if member.failed is None or member.failed.seen.runs is not False:
         return False
@@ -77,7 +77,11 @@ def prevents_start(finding: LintFinding, member: MemberViews) -> bool:
 
 
 def of_option(
-    mistake: Mistake, finding: LintFinding, meant: Setting, member: MemberViews, is_ignored: bool
+    mistake: Mistake,
+    finding: LintFinding,
+    meant: Setting,
+    member: MemberComparison,
+    is_ignored: bool,
 ) -> Mistake:
     """Add what the other views know of the option. `is_ignored`: a configuration file hides it."""
     name, option = meant.option, BY_NAME[meant.option]
@@ -119,7 +123,7 @@ def of_option(
     return mistake
 
 
-def with_outer_address(member: MemberViews) -> str:
+def with_outer_address(member: MemberComparison) -> str:
     """Put the address of its host in the place of an advertised 0.0.0.0."""
     urls, engine = member.urls("advertise-client-urls"), member.installed.engine
     address = "" if engine and engine.address is not None else member.installed.outer_address
@@ -128,13 +132,13 @@ def with_outer_address(member: MemberViews) -> str:
     return ",".join(str(replace(x, host=address) if x.host in EVERY_ADDRESS else x) for x in urls)
 
 
-def is_outdated_list(finding: LintFinding, member: MemberViews) -> bool:
+def is_outdated_list(finding: LintFinding, member: MemberComparison) -> bool:
     """Tell whether the member list confirms its peer URL against its `initial-cluster`."""
     is_confirmed = member.entry is not None and member.entry.is_at(member.installed.peer_urls)
     return finding.rule == MISFIT and is_confirmed and member.is_listed_elsewhere
 
 
-def right_values(name: str, member: MemberViews) -> Iterator[tuple[str, str]]:
+def right_values(name: str, member: MemberComparison) -> Iterator[tuple[str, str]]:
     """Yield what evidence determines in the place of a wrong value, the best first, and why."""
     own, usual, former = member.options.get(name), member.agreed(name), member.former(name)
     if usual is not None and usual != member.value(name):

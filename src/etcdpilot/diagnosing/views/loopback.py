@@ -9,7 +9,7 @@ from dataclasses import replace
 from etcdpilot.diagnosing.cluster_state import quorum_of
 from etcdpilot.diagnosing.option_edits import restart_with
 from etcdpilot.diagnosing.start_faults import entries_of
-from etcdpilot.diagnosing.views.member import MemberViews
+from etcdpilot.diagnosing.views.member import MemberComparison
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.peer_urls import may_lead_to, urls_in
 from etcdpilot.model.facts import Ailment, AilmentKind
@@ -24,12 +24,12 @@ def is_local(*texts: str) -> bool:
     return bool(urls) and all(each.is_loopback for each in urls)
 
 
-def must_join(member: MemberViews) -> bool:
+def must_join(member: MemberComparison) -> bool:
     has_served = member.entry is not None and bool(member.entry.client_urls)
     return not has_served or bool(member.failed and member.failed.is_spoiled)
 
 
-def kept_out_by(member: MemberViews) -> list[MemberViews]:
+def kept_out_by(member: MemberComparison) -> list[MemberComparison]:
     """Return the members on other hosts that cannot call this one.
 
     They use the member list. Only one that `repair` starts empty uses this member's option.
@@ -46,13 +46,13 @@ def kept_out_by(member: MemberViews) -> list[MemberViews]:
     return []
 
 
-def has_other_way_in(member: MemberViews) -> bool:
+def has_other_way_in(member: MemberComparison) -> bool:
     """Tell whether a working member announces a real address, and so could lead its rejoin."""
     return any(x.state.works and not is_local(*x.installed.urls(ADVERTISED)) for x in member.others)
 
 
 def loopback_finding(
-    member: MemberViews, outside: Sequence[MemberViews], severity: Severity
+    member: MemberComparison, outside: Sequence[MemberComparison], severity: Severity
 ) -> Finding:
     assert member.entry is not None
     name, url = member.installed.name, member.entry.peer_urls[0]
@@ -71,7 +71,7 @@ def loopback_finding(
     return replace(finding, facts=replace(finding.facts, edits=()))
 
 
-def way_to_real_address(member: MemberViews, outside: Sequence[MemberViews]) -> Remedy:
+def way_to_real_address(member: MemberComparison, outside: Sequence[MemberComparison]) -> Remedy:
     """Keep the loopback listener, which its neighbours call until the member list has changed."""
     name, url = member.installed.name, member.peer_url
     if url.is_loopback:
@@ -96,7 +96,7 @@ def way_to_real_address(member: MemberViews, outside: Sequence[MemberViews]) -> 
     )
 
 
-def removals_first(member: MemberViews, outside: Sequence[MemberViews]) -> Remedy:
+def removals_first(member: MemberComparison, outside: Sequence[MemberComparison]) -> Remedy:
     """Return nothing if the quorum can spare the member for a restart, or no removal helps."""
     entries = [each.entry for each in outside if each.entry and must_join(each)]
     if not entries or quorum_of(member.evidence).tolerance > 0:
@@ -109,5 +109,5 @@ def removals_first(member: MemberViews, outside: Sequence[MemberViews]) -> Remed
     )
 
 
-def restart_of(member: MemberViews, changes: dict[str, str]) -> Remedy:
+def restart_of(member: MemberComparison, changes: dict[str, str]) -> Remedy:
     return restart_with(member.with_own_entry(changes), member.evidence, member.installed.name)

@@ -49,7 +49,7 @@ class Mistake:
     edits: tuple[MemberEdit, ...] = ()  # of whole files
 
 
-class MemberViews:
+class MemberComparison:
     def __init__(
         self, installed: InstalledMember, failed: FailedMember | None, evidence: ClusterEvidence
     ) -> None:
@@ -60,7 +60,7 @@ class MemberViews:
         is_of_host = self.faults & OF_HOST and StartFault.OPTION not in self.faults
         self.crash = failed.log.crash if failed and not is_of_host else None
         self.served = failed.log.served_with if failed else {}
-        self.others: list[MemberViews] = []
+        self.others: list[MemberComparison] = []
         self.first_peers = [
             (name, url)
             for name, _, text in (each.partition("=") for each in installed.urls("initial-cluster"))
@@ -172,7 +172,7 @@ class MemberViews:
         return next((x for x in entries_of(self.evidence) if x.name == self.installed.name), None)
 
     @cached_property
-    def remote_peers(self) -> list[MemberViews]:
+    def remote_peers(self) -> list[MemberComparison]:
         """Return the members on other hosts that it must meet, and cannot through loopback.
 
         They can if members on two hosts work with such URLs: then tunnels join the hosts.
@@ -208,7 +208,7 @@ class MemberViews:
             return {"initial-cluster": self.first_peers_at(urls), **changes}
         return dict(changes)
 
-    def expects(self, other: MemberViews) -> bool:
+    def expects(self, other: MemberComparison) -> bool:
         name = other.installed.name
         return name != self.installed.name and name in dict(self.first_peers)
 
@@ -316,7 +316,7 @@ class MemberViews:
         return Mistake("CLU-070", what, "", {option: right or None}, **traits)
 
 
-def acquainted(members: list[MemberViews]) -> list[MemberViews]:
+def acquainted(members: list[MemberComparison]) -> list[MemberComparison]:
     """Give each member the views of the others."""
     for member in members:
         member.others = [each for each in members if each is not member]

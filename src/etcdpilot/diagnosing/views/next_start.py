@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import LOSES_DATA, WOULD_FAIL
 from etcdpilot.diagnosing.option_edits import change_options, file_edits
-from etcdpilot.diagnosing.views.member import LISTENING, MemberViews, Mistake
+from etcdpilot.diagnosing.views.member import LISTENING, MemberComparison, Mistake
 from etcdpilot.diagnosing.views.whole_files import without_options
 from etcdpilot.model.addresses import is_address, is_own_machine
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
@@ -24,7 +24,7 @@ def restart_error(rule: str, member: str, what: str, why: str, remedy: Remedy) -
     return replace(finding, denies=HealthQuestion.RESTART)
 
 
-def fatal_changes(member: MemberViews) -> Iterator[Mistake]:
+def fatal_changes(member: MemberComparison) -> Iterator[Mistake]:
     """Yield the mistakes in its files with which etcd would exit, or start without its data.
 
     Its process proves the files that have not changed since it began, whatever `lint` thinks.

@@ -3,12 +3,12 @@
 import re
 from collections.abc import Iterator
 
-from etcdpilot.diagnosing.views.member import LISTENING, MemberViews, Mistake
+from etcdpilot.diagnosing.views.member import LISTENING, MemberComparison, Mistake
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import listed
 
 
-def unset_variables(member: MemberViews) -> Iterator[Mistake]:
+def unset_variables(member: MemberComparison) -> Iterator[Mistake]:
     names = member.installed.unset_variables
     if names and member.faults & {StartFault.OPTION, StartFault.UNKNOWN}:
         what = f"`ExecStart` uses variables that its unit does not set: {listed(names)}."
@@ -17,7 +17,7 @@ def unset_variables(member: MemberViews) -> Iterator[Mistake]:
         yield Mistake("CLU-070", what, why, todo=f"{todo} Reload systemd, and start the member.")
 
 
-def unresolved_names(member: MemberViews) -> Iterator[Mistake]:
+def unresolved_names(member: MemberComparison) -> Iterator[Mistake]:
     """Offer no edit: members call the names in their data, whatever their options say."""
     peers = {each.peer_url.host for each in (member, *member.others)}
     lines = (x.example for x in member.evidence.events if x.member == member.name and not x.is_over)
@@ -30,7 +30,7 @@ def unresolved_names(member: MemberViews) -> Iterator[Mistake]:
         yield Mistake("CLU-070", what, "The members call each other by these names.", todo=todo)
 
 
-def misresolved_localhost(member: MemberViews) -> Iterator[Mistake]:
+def misresolved_localhost(member: MemberComparison) -> Iterator[Mistake]:
     """Report why etcd binds an address that no option has. It listens on no other name."""
     address = member.unbound.rpartition(":")[0].strip("[]")
     if address not in member.seen.resolved.get("localhost", "").split() or address == "127.0.0.1":

@@ -9,10 +9,10 @@ from dataclasses import replace
 from itertools import product
 
 from etcdpilot.diagnosing.views import comparisons
-from etcdpilot.diagnosing.views.member import LISTENING, MemberViews, Mistake, acquainted
+from etcdpilot.diagnosing.views.member import LISTENING, MemberComparison, Mistake, acquainted
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS
 
-Mistakes = Mapping[MemberViews, list[Mistake]]
+Mistakes = Mapping[MemberComparison, list[Mistake]]
 ADVERTISED = "initial-advertise-peer-urls"
 RULES = (comparisons.wrong_urls, comparisons.wrong_bootstrap, comparisons.unlike_the_others)
 
@@ -27,13 +27,15 @@ def checked_together(mistakes: Mistakes) -> Mistakes:
     return checked
 
 
-def corrected(member: MemberViews, mistakes: list[Mistake]) -> MemberViews:
+def corrected(member: MemberComparison, mistakes: list[Mistake]) -> MemberComparison:
     changes = {name: value for each in mistakes for name, value in each.changes.items()}
     options = {name: x for name, x in {**member.options, **changes}.items() if x is not None}
-    return MemberViews(replace(member.installed, options=options), member.failed, member.evidence)
+    return MemberComparison(
+        replace(member.installed, options=options), member.failed, member.evidence
+    )
 
 
-def collisions(member: MemberViews) -> Iterator[tuple[str, str]]:
+def collisions(member: MemberComparison) -> Iterator[tuple[str, str]]:
     """Yield the options that would keep it from working with another member, and why."""
     urls = member.urls(ADVERTISED)
     if urls and all(each.is_loopback for each in urls) and member.remote_peers:
@@ -55,7 +57,7 @@ def collisions(member: MemberViews) -> Iterator[tuple[str, str]]:
                     yield option, f"{other.name} listens on port {own.port} of the same host"
 
 
-def reversals(before: MemberViews, after: MemberViews) -> Iterator[tuple[str, str]]:
+def reversals(before: MemberComparison, after: MemberComparison) -> Iterator[tuple[str, str]]:
     """Yield the options that the next look would set back."""
     if before.options == after.options:
         return

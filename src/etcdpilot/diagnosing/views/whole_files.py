@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping
 
 from etcdpilot.diagnosing.option_edits import target_of
 from etcdpilot.diagnosing.start_faults import entries_of
-from etcdpilot.diagnosing.views.member import MemberViews, Mistake
+from etcdpilot.diagnosing.views.member import MemberComparison, Mistake
 from etcdpilot.model.advice import Act, instruct
 from etcdpilot.model.edits import FileEdit
 from etcdpilot.model.etcd.etcd_options import BY_NAME
@@ -22,7 +22,7 @@ OPEN_QUOTE = re.compile(r'^Environment="(ETCD_\w+)=[^\s"\\]+$', re.MULTILINE)
 INDENT = re.compile(r"^[ \t]+(?=name:|[\w-]+-(urls|dir):|initial-)", re.MULTILINE)
 
 
-def without_options(member: MemberViews) -> Iterator[Mistake]:
+def without_options(member: MemberComparison) -> Iterator[Mistake]:
     """Report a file that is empty or gone, or of which nothing is read.
 
     The unit of a package still gives it a name and a data directory, so it may run, on localhost.
@@ -61,7 +61,7 @@ def without_options(member: MemberViews) -> Iterator[Mistake]:
     )
 
 
-def lost_options(member: MemberViews) -> tuple[Mapping[str, str | None], str]:
+def lost_options(member: MemberComparison) -> tuple[Mapping[str, str | None], str]:
     """Return all its options or none, and where they come from."""
     if member.seen.running and "listen-client-urls" in member.seen.running:
         return member.seen.running, "Its process still has them."
@@ -78,7 +78,7 @@ def lost_options(member: MemberViews) -> tuple[Mapping[str, str | None], str]:
     return {}, "Neither its journal nor the other members show them."
 
 
-def text_with(options: Mapping[str, str | None], file: StartFile, member: MemberViews) -> str:
+def text_with(options: Mapping[str, str | None], file: StartFile, member: MemberComparison) -> str:
     from etcdpilot.lint.member_files import MemberFiles
 
     others = [each for each in member.installed.files if each.path != file.path]
@@ -92,7 +92,7 @@ def text_with(options: Mapping[str, str | None], file: StartFile, member: Member
     return changed.files[-1].text if changed and changed.files[:-1] == others else file.text
 
 
-def open_quotes(member: MemberViews) -> Iterator[Mistake]:
+def open_quotes(member: MemberComparison) -> Iterator[Mistake]:
     for file in member.installed.files:
         if file.path.startswith("/etc/") and (line := OPEN_QUOTE.search(file.text)):
             text = OPEN_QUOTE.sub(r'\g<0>"', file.text)
@@ -103,7 +103,7 @@ def open_quotes(member: MemberViews) -> Iterator[Mistake]:
             )
 
 
-def lost_ca(member: MemberViews) -> Iterator[Mistake]:
+def lost_ca(member: MemberComparison) -> Iterator[Mistake]:
     for path, before, text in member.seen.right_cas:
         state = "is missing" if before is None else "has another CA" if before else "is empty"
         why = (

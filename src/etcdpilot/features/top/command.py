@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from rich.live import Live
 
     from etcdpilot.workflows.context.cluster_context import ClusterContext
-    from etcdpilot.workflows.live.rates import View
+    from etcdpilot.workflows.live.rates import TopScreen
     from etcdpilot.workflows.live.sampler import TopSample
 
 SECONDS = 2.0  # between two samples
@@ -80,7 +80,7 @@ class Watching:
             following = self._counter.follow(context.connection.client())
             self._counting = asyncio.create_task(following)
 
-    async def view(self) -> View:
+    async def view(self) -> TopScreen:
         from etcdpilot.features.top.activity import activity
         from etcdpilot.workflows.live.rates import used_by, view_of
         from etcdpilot.workflows.live.sampler import take_sample, with_status
@@ -128,7 +128,7 @@ async def watching(
             await found.close()
 
 
-async def one_view(chosen: AnyCluster, external: ExternalCluster, *, no_writes: bool) -> View:
+async def one_view(chosen: AnyCluster, external: ExternalCluster, *, no_writes: bool) -> TopScreen:
     """Of the next seconds: a rate needs two samples."""
     async with watching(chosen, external, no_writes=no_writes) as found:
         await found.view()
@@ -193,7 +193,7 @@ def keys(over: asyncio.Event) -> Iterator[None]:
         termios.tcsetattr(number, termios.TCSADRAIN, before)
 
 
-def print_once(view: View, *, as_json: bool) -> None:
+def print_once(view: TopScreen, *, as_json: bool) -> None:
     from etcdpilot.console.documents import dump
     from etcdpilot.features.top.screen import frame
 
@@ -204,7 +204,7 @@ def print_once(view: View, *, as_json: bool) -> None:
         click.echo(line.plain.rstrip())
 
 
-def document_of(view: View) -> dict[str, Any]:
+def document_of(view: TopScreen) -> dict[str, Any]:
     """Times in seconds, sizes in bytes, rates a second. JSON has no infinity: null instead."""
     writes = [asdict(each) | {"prefix": printable(each.prefix)} for each in view.writes]
     document = asdict(view) | {"writes": writes, "requests": dict(view.requests)}

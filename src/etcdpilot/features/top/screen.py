@@ -12,7 +12,7 @@ from etcdpilot.diagnosing.forecast import TOO_LITTLE_DATA
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.reports.status import ROLES
 from etcdpilot.model.units import milliseconds, plural, size, time_text
-from etcdpilot.workflows.live.rates import MemberView, View
+from etcdpilot.workflows.live.rates import TopRow, TopScreen
 
 GOOD, WARNING, BAD, FAINT, HEAD = "green", "yellow", "bold red", "dim", "bold"
 BESIDE = 100  # columns from which on requests and writes are side by side
@@ -24,10 +24,10 @@ Cell = tuple[str, str]  # text and style
 class Column:
     title: str
     width: int  # negative: aligned to the right
-    cell: Callable[[MemberView], Cell]
+    cell: Callable[[TopRow], Cell]
 
 
-def frame(view: View, width: int, height: int) -> list[Text]:
+def frame(view: TopScreen, width: int, height: int) -> list[Text]:
     """At most `height` lines of at most `width` columns. The most important come first."""
     lines = [headline(view), Text(), *member_lines(view, width)]
     below = [*watcher_lines(view), database_line(view)]
@@ -44,7 +44,7 @@ def frame(view: View, width: int, height: int) -> list[Text]:
     return lines[:height]
 
 
-def headline(view: View) -> Text:
+def headline(view: TopScreen) -> Text:
     fine = view.quorum.holds and all(member.works for member in view.members)
     requests = sum(rate for _, rate in view.requests)
     line = Text(f"{clean(view.name)}: ", HEAD)
@@ -54,7 +54,7 @@ def headline(view: View) -> Text:
     return line
 
 
-def member_lines(view: View, width: int) -> Iterator[Text]:
+def member_lines(view: TopScreen, width: int) -> Iterator[Text]:
     name = max(6, *(len(clean(member.name)) for member in view.members))
     columns = (
         Column("MEMBER", name, lambda each: (clean(each.name), "")),
@@ -85,7 +85,7 @@ def member_lines(view: View, width: int) -> Iterator[Text]:
             yield row([cell_of(column, member) for column in columns[:shown]])
 
 
-def cell_of(column: Column, member: MemberView) -> tuple[str, int, str]:
+def cell_of(column: Column, member: TopRow) -> tuple[str, int, str]:
     text, style = column.cell(member)
     return text, column.width, style
 
@@ -103,7 +103,7 @@ def timed(seconds: float | None, limit: float) -> Cell:
     return latency(seconds), WARNING if seconds is not None and seconds > limit else ""
 
 
-def quota(member: MemberView) -> Cell:
+def quota(member: TopRow) -> Cell:
     if member.size is None or not member.quota:
         return "-", ""
     used = member.size / member.quota
@@ -127,7 +127,7 @@ def share(part: float | None) -> str:
     return "-" if part is None else f"{part:.0%}"
 
 
-def tables(view: View, width: int, height: int) -> list[Text]:
+def tables(view: TopScreen, width: int, height: int) -> list[Text]:
     """Writes by prefix and requests by method: side by side, or the one below the other."""
     if width >= BESIDE:
         left = write_lines(view, height, width // 2 - 2)
@@ -143,7 +143,7 @@ def tables(view: View, width: int, height: int) -> list[Text]:
     return [*writes, *([Text(), *request_lines(view, rest)] if rest >= LEAST_ROWS else [])]
 
 
-def write_lines(view: View, height: int, width: int) -> list[Text]:
+def write_lines(view: TopScreen, height: int, width: int) -> list[Text]:
     name = max(10, width - 22)
     lines = [row([("WRITES BY PREFIX", name, FAINT), ("/S", -7, FAINT), ("BYTES/S", -11, FAINT)])]
     if view.writes_problem:
@@ -159,14 +159,14 @@ def shortened(text: str, width: int) -> str:
     return text if len(text) <= width else f"{text[: width - 1]}…"
 
 
-def request_lines(view: View, height: int) -> list[Text]:
+def request_lines(view: TopScreen, height: int) -> list[Text]:
     lines = [row([("REQUESTS", 20, FAINT), ("/S", -7, FAINT)])]
     for method, rate in view.requests[: height - 1]:
         lines.append(row([(method, 20, ""), (per_second(rate), -7, "")]))
     return lines
 
 
-def watcher_lines(view: View) -> Iterator[Text]:
+def watcher_lines(view: TopScreen) -> Iterator[Text]:
     """Of all members together, and of the one that has the most."""
     members = [each for each in view.members if each.watchers is not None]
     if not members:
@@ -182,7 +182,7 @@ def watcher_lines(view: View) -> Iterator[Text]:
     yield line
 
 
-def database_line(view: View) -> Text:
+def database_line(view: TopScreen) -> Text:
     used = max((member.used for member in view.members if member.used is not None), default=None)
     line = Text(f"Database: {size(used)} in use")
     forecast = view.forecast

@@ -35,6 +35,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.reports.handshakes import Handshake
     from etcdpilot.model.reports.health import Proof
     from etcdpilot.model.reports.log_events import LogEvent, RecentLog
+    from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
     from etcdpilot.model.reports.memory_kills import MemoryKills
     from etcdpilot.model.reports.moved_node import MovedNode
     from etcdpilot.model.reports.past_data import PastData
@@ -42,7 +43,6 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.reports.pods import PodsEvidence
     from etcdpilot.model.reports.port_access import PortAccess
     from etcdpilot.model.reports.routes import NeededTunnel
-    from etcdpilot.model.reports.sightings import Sightings
     from etcdpilot.model.reports.starts import StartEvidence
     from etcdpilot.model.spec.cluster import ClusterSpec
     from etcdpilot.model.spec.managers import Manager
@@ -337,7 +337,7 @@ class ClusterEvidence:
     stops: tuple[tuple[str, datetime], ...] = ()  # by `member stop`
     past: PastData | None = None  # only if a quorum serves
     logs: tuple[RecentLog, ...] = ()
-    sightings: tuple[tuple[str, Sightings], ...] = ()  # by NAME=PEER-URL, of unread hosts
+    lost_probes: tuple[tuple[str, LostMemberProbes], ...] = ()  # by NAME=PEER-URL, of unread hosts
     elections: Elections | None = None  # only if logs were searched for them
     client_names: tuple[tuple[MemberUrl, Obstacle | None], ...] = ()
     tunnels: tuple[NeededTunnel, ...] = ()

@@ -129,7 +129,7 @@ class NextStart:
 
 
 @dataclass(frozen=True, slots=True)
-class HostView:
+class HostInspection:
     """Holds what `doctor` has asked the host of a member."""
 
     free_bytes: int | None = None
@@ -169,7 +169,7 @@ class InstalledMember:
     directory: str = "/"  # in which it runs
     is_data_guessed: bool = False  # its files do not say for certain where its data is
     files: tuple[StartFile, ...] = ()  # in the order of reading; none that its manager rewrites
-    seen: HostView = field(default_factory=HostView)
+    seen: HostInspection = field(default_factory=HostInspection)
     unset_variables: tuple[str, ...] = ()  # that its unit's command uses
     safe_place: str = ""  # for the files of a repair, if its script may empty the data directory
     data_on_host: tuple[str, ...] = ()  # of all etcds on its machine, also of other clusters

@@ -8,7 +8,7 @@ from dataclasses import replace
 from etcdpilot.hosts.script_output import answers
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.spec.containers import OWN_ENGINE, Engine
-from etcdpilot.model.state.installed import HostView, InstalledMember
+from etcdpilot.model.state.installed import HostInspection, InstalledMember
 from etcdpilot.observing.installed.containers import find_containers, parse_check
 from etcdpilot.observing.installed.own_machine import client_url, is_loopback, web_urls
 
@@ -48,12 +48,14 @@ async def with_container(member: InstalledMember) -> InstalledMember:
             return replace(member, manager=replace(engine, is_reproduced=is_same))
     for each in find_containers(machine) if member.program.endswith(("docker", "podman")) else ():
         if each.engine and each.engine.is_up and member.name in (each.name, each.engine.unit):
-            return replace(member, seen=HostView(container=replace(each.engine, is_lasting=False)))
+            return replace(
+                member, seen=HostInspection(container=replace(each.engine, is_lasting=False))
+            )
     return member
 
 
 async def with_inner_view(
-    member: InstalledMember, engine: Engine, host: HostView
+    member: InstalledMember, engine: Engine, host: HostInspection
 ) -> InstalledMember:
     """A container has its own names, addresses, users and paths. Raises HostFailed."""
     is_closed = engine.address and all(map(is_loopback, web_urls(member, "listen-client-urls")))
@@ -65,7 +67,7 @@ async def with_inner_view(
     )
     said = answers(await member.machine.run("looking into it", OWN_ENGINE + LOOK, *arguments))
     count = re.search(r'^"Count" : (\d+)', said.first("inside"), re.MULTILINE)
-    view = HostView(
+    view = HostInspection(
         host.free_bytes,
         addresses=engine.aliases,
         data_folders=host.data_folders & {member.data},

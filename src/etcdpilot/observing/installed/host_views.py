@@ -14,7 +14,7 @@ from etcdpilot.model.addresses import is_address, is_own_machine
 from etcdpilot.model.errors import EtcdpilotError, HostFailed
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.spec.containers import OWN_ENGINE, TAKEN_PORT
-from etcdpilot.model.state.installed import HostView, InstalledMember
+from etcdpilot.model.state.installed import HostInspection, InstalledMember
 from etcdpilot.observing.installed.container_views import with_container, with_inner_view
 from etcdpilot.observing.installed.etcd_processes import is_etcd
 from etcdpilot.observing.installed.next_starts import (
@@ -88,7 +88,7 @@ async def with_host_view(member: InstalledMember) -> InstalledMember:
     variables = dict(each.partition("=")[::2] for each in said["variable"])
     options = environment_options(variables) | flag_options(tuple(said["word"][1:]))
     is_comparable = is_etcd(said.first("word")) and "config-file" not in options
-    view = HostView(
+    view = HostInspection(
         free_bytes=int(said["free"][0]) if said["free"] else None,
         addresses=frozenset(" ".join(said["addresses"]).split()),
         unresolved=frozenset(said["unresolved"]),

@@ -93,19 +93,19 @@ async def look_at_members(
     # While a cluster changes between http and https, a member may use either.
     changing = {x for x in connection.maybe_plain & listening if connection.endpoints[x].secure}
     await redetect_schemes(connection, changing, within)
-    found = await MemberLook(connection, roster, effort, within).evidence()
+    found = await MemberProber(connection, roster, effort, within).evidence()
     if roster is not None and await redetect_schemes(
         connection, with_tls(found, connection), within
     ):
-        found = await MemberLook(connection, roster, effort, within).evidence()
+        found = await MemberProber(connection, roster, effort, within).evidence()
     for _ in range(ELECTION_LOOKS):
         if is_electing(found.members):
-            found = await MemberLook(connection, roster, effort, within).evidence()
+            found = await MemberProber(connection, roster, effort, within).evidence()
     unexplained = (each for each in found.members if not says_no_leader(each))
     if isinstance(found.entries, Unknown) and any(map(answers_late, unexplained)):
         # No member has given its list in time. This machine may be overloaded.
         await log_in_patiently(connection, found.members)
-        return await MemberLook(connection, roster, effort, scaled(LONGEST_SECONDS)).evidence()
+        return await MemberProber(connection, roster, effort, scaled(LONGEST_SECONDS)).evidence()
     return found
 
 
@@ -153,7 +153,7 @@ def answers_late(member: MemberEvidence) -> bool:
     return hangs(member) and has_spoken
 
 
-class MemberLook:
+class MemberProber:
     """Asks all members once. `within`: the seconds for an answer."""
 
     def __init__(

@@ -29,7 +29,7 @@ from etcdpilot.observing.members.member_status import ANSWER_SECONDS, SILENT, as
 
 
 @dataclass(frozen=True, slots=True)
-class FoundCluster:
+class DiscoveredCluster:
     """`endpoints` has no member that never started: it has no URL yet, and is only listed. A load
     balancer or a proxy is in it under its URL, and not under the name of a member."""
 
@@ -42,7 +42,7 @@ class FoundCluster:
         return tuple(entry for entry in self.roster.entries if entry.id)
 
 
-async def find_cluster(connection: ClusterConnection) -> FoundCluster:
+async def find_cluster(connection: ClusterConnection) -> DiscoveredCluster:
     """The cluster that answers at these endpoints. Raises ClusterFailed if no member answers."""
     listed = await member_list_of(connection)
     entries = entries_in(listed)
@@ -78,7 +78,7 @@ async def find_cluster(connection: ClusterConnection) -> FoundCluster:
         await asyncio.gather(*(answers_at(own[each], each, connection) for each in seen))
     ):
         shared = {}  # they hide nothing
-    return FoundCluster(
+    return DiscoveredCluster(
         Roster(as_hex(cluster_id), (*found, *(RosterEntry(name, (), (name,)) for name in others))),
         {names[member_id]: way for member_id, way in own.items()}
         | {name: given[name] for name in others}

@@ -8,7 +8,7 @@ from etcdpilot.hosts.failed_start_scripts import RunScript
 from etcdpilot.hosts.measurements import KNOCK
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.reports.sightings import Sightings
+from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
 
 KNOCK_SECONDS = 2.0
 
@@ -17,14 +17,14 @@ async def look_from(
     shells: Mapping[str, RunScript],
     urls: Mapping[str, Iterable[str]],
     seconds: float = KNOCK_SECONDS,
-) -> Sightings:
+) -> LostMemberProbes:
     """Connect from each host in `shells` to the peer `urls` of each member."""
     ways = [(name, url, host) for name, own in urls.items() for url in own for host in shells]
     answers = await asyncio.gather(*(knock(shells[host], url, seconds) for _, url, host in ways))
     results = list(zip(ways, answers, strict=True))
     seen = {name: (url, host) for (name, url, host), answer in results if answer == "open"}
     probed = {name for (name, _, _), answer in results if answer in ("open", "closed")}
-    return Sightings(seen, tuple(name for name in urls if name not in probed))
+    return LostMemberProbes(seen, tuple(name for name in urls if name not in probed))
 
 
 async def knock(run: RunScript, url: str, seconds: float = KNOCK_SECONDS) -> str:

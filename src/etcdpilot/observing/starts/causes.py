@@ -22,7 +22,7 @@ def for_member(todo: Advice, name: str) -> Advice:
 
 
 @dataclass(frozen=True, slots=True)
-class FoundCause:
+class FailureCause:
     """Why a member does not work. `sentence` has no full stop, and is empty if nothing is known."""
 
     sentence: str = ""
@@ -51,25 +51,25 @@ def cause_in(lines: Iterable[str]) -> str:
     return explained(lines).sentence
 
 
-def explained(lines: Iterable[str]) -> FoundCause:
+def explained(lines: Iterable[str]) -> FailureCause:
     """The same, and what to do about it."""
     causes = (cause_of(line) for line in reversed(list(lines)))
-    return next((each for each in causes if each.sentence), FoundCause())
+    return next((each for each in causes if each.sentence), FailureCause())
 
 
-def cause_of(line: str, *, is_last: bool = False) -> FoundCause:
+def cause_of(line: str, *, is_last: bool = False) -> FailureCause:
     """Look up one line. A fallback counts only if etcd has ended with it."""
     record = parse_record(Envelope(line))
     match = recognise(record.words)
     if match is None or match.entry.kind not in (MessageKind.FAILURE, MessageKind.INTERNAL):
-        return FoundCause()
+        return FailureCause()
     if match.is_fallback and not (is_last or record.level == "fatal"):
-        return FoundCause()
+        return FailureCause()
     entry = match.entry
     if record.level == "info" and entry.cure in NEVER_AT_INFO:
-        return FoundCause()
+        return FailureCause()
     quote = f": {words_of(line)[:LONGEST]}" if entry.quotes_line else ""
-    return FoundCause(
+    return FailureCause(
         match.sentence + quote,
         entry.with_file,
         entry.outlook,

@@ -11,7 +11,7 @@ from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.model.spec.interfaces import Addresses, address_on
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.observing.starts.causes import (
-    FoundCause,
+    FailureCause,
     Outlook,
     etcds_own,
     explained,
@@ -44,7 +44,7 @@ def current_lines(host: HostObservation) -> tuple[str, ...]:
 
 async def why_not_running(
     member: MemberSpec, hosts: ClusterHosts, *, has_crashed: bool = False
-) -> FoundCause:
+) -> FailureCause:
     """Find the cause in its log; empty if it runs, and has logged none.
 
     `has_crashed`: explain that crash, even if its supervisor has restarted it since.
@@ -54,28 +54,28 @@ async def why_not_running(
     tail = answer.service.log_tail if is_past else current_lines(answer)
     lines = etcds_own(tail)
     if answer.pod is not None and answer.pod.obstacle:
-        return FoundCause(answer.pod.obstacle, PLACING if answer.pod.is_unscheduled else "")
+        return FailureCause(answer.pod.obstacle, PLACING if answer.pod.is_unscheduled else "")
     if answer.pod is not None and answer.is_starting and not lines:
         said = ": ".join(filter(None, ("Kubernetes prepares its pod", answer.pod.delay)))
-        return FoundCause(said, outlook=Outlook.PASSES)
+        return FailureCause(said, outlook=Outlook.PASSES)
     crash = log_report(tail).crash
     if crash is not None and crash.failure:
         todo = "To see which file or directive causes this: " + Command("doctor")
-        return FoundCause(f"{crash.sentence} ({crash.line})", todo, fault=crash.fault)
+        return FailureCause(f"{crash.sentence} ({crash.line})", todo, fault=crash.fault)
     if crash is not None and crash.fault is StartFault.UNKNOWN:
         sentence = crash.sentence or "etcd exited with a line that etcdpilot does not know"
-        return FoundCause(f"{sentence}: {crash.line}", "To check its data: " + Command("doctor"))
+        return FailureCause(f"{sentence}: {crash.line}", "To check its data: " + Command("doctor"))
     cause = explained(lines)
     if cause.fault is StartFault.PERMISSION:
         asked = driver_of(hosts.wanted, member.name, hosts).start_question()
-        return FoundCause(cause.sentence, asked.way_to_permit or cause.todo, fault=cause.fault)
+        return FailureCause(cause.sentence, asked.way_to_permit or cause.todo, fault=cause.fault)
     # DNS learns of a new pod late.
     if answer.pod is not None and cause.outlook is Outlook.DEPENDS_ON_DNS:
-        return FoundCause(f"{cause.sentence} yet", POD_DNS, Outlook.PASSES)
+        return FailureCause(f"{cause.sentence} yet", POD_DNS, Outlook.PASSES)
     if cause.sentence or answer.process is not None:
         return cause
     last = words_of(lines[-1]) if lines else "none"
-    return FoundCause(
+    return FailureCause(
         f"etcd does not run ({answer.service.result or answer.service.active}); last line of its log: {last}"
     )
 

@@ -40,7 +40,7 @@ NOT_COMPARED = "it could not be compared with the other members, whose leader ma
 
 
 @dataclass(frozen=True, slots=True)
-class Stakes:
+class AffectedMembers:
     """Names the members whose data a plan touches."""
 
     starting: frozenset[str] = frozenset()  # that were down, with the data that they have now
@@ -72,7 +72,7 @@ def common_name(name: str) -> str:
     return name if role_of(name) is MemberRole.LEFT else plain_name(name)
 
 
-def stakes_of(plan: Plan, done: Sequence[Step]) -> Stakes:
+def affected_members(plan: Plan, done: Sequence[Step]) -> AffectedMembers:
     """Sort the members by the effects that the steps declare.
 
     The start of a member that the steps `done` have stopped or started is not at stake, because it
@@ -111,7 +111,7 @@ def stakes_of(plan: Plan, done: Sequence[Step]) -> Stakes:
                 pass  # every write stays with its member
             case _:
                 assert_never(effect)
-    return Stakes(
+    return AffectedMembers(
         frozenset(starting),
         frozenset(set_aside),
         frozenset(removed),
@@ -123,18 +123,18 @@ def stakes_of(plan: Plan, done: Sequence[Step]) -> Stakes:
     )
 
 
-def uncovered(stakes: Stakes, clearance: Clearance | None) -> frozenset[str]:
+def uncovered(affected: AffectedMembers, clearance: Clearance | None) -> frozenset[str]:
     """Name the abandoned members of which the user's consent knew nothing."""
     if clearance is None or clearance.members is None:
         return frozenset()
-    return stakes.abandoned.difference(clearance.members)
+    return affected.abandoned.difference(clearance.members)
 
 
 def clearance_refusal(
-    stakes: Stakes, clearance: Clearance | None, copies: Sequence[DataCopy] = ()
+    affected: AffectedMembers, clearance: Clearance | None, copies: Sequence[DataCopy] = ()
 ) -> Refusal | None:
     """Refuse to give up more than the command may. `copies` are those of the `uncovered`."""
-    effects = stakes.dropped | ({DataEffect.ABANDONS} if stakes.abandoned else set())
+    effects = affected.dropped | ({DataEffect.ABANDONS} if affected.abandoned else set())
     if not effects:
         return None
     remedy = Remedy("To see how to keep the data:", Command("doctor"))
@@ -151,7 +151,7 @@ def clearance_refusal(
     if topic is not None:
         what = "This would lose writes that may have been acknowledged."
         return Refusal(what, "\n".join(loss.writes), remedy, "REF-043", recovery=clearance.again)
-    if later := uncovered(stakes, clearance) - {each.name for each in copies if each.is_settled}:
+    if later := uncovered(affected, clearance) - {each.name for each in copies if each.is_settled}:
         what = f"The old data on {listed(tuple(sorted(later)))} may have writes that the restored data lacks."
         return Refusal(
             what,
@@ -163,7 +163,7 @@ def clearance_refusal(
     return None
 
 
-def endangered(stakes: Stakes, copies: Sequence[DataCopy]) -> list[DataCopy]:
+def endangered(affected: AffectedMembers, copies: Sequence[DataCopy]) -> list[DataCopy]:
     """Return the copies whose committed writes would be overwritten after the starts.
 
     A quorum refuses a member of another cluster, and so leaves its data alone. Without a quorum,
@@ -172,8 +172,8 @@ def endangered(stakes: Stakes, copies: Sequence[DataCopy]) -> list[DataCopy]:
     serving = [each for each in copies if each.leader]
     differing = [x for x in copies if x.fate is Relation.DIFFERS and x.kind is CopyKind.MEMBER]
     if not serving:
-        return differing if stakes.starting else []
-    started = (each for each in differing if is_among(each, stakes.starting))
+        return differing if affected.starting else []
+    started = (each for each in differing if is_among(each, affected.starting))
     return [each for each in started if any(map(each.may_share_lineage, serving))]
 
 
@@ -190,12 +190,12 @@ def newer_than_quorum(stored: Sequence[DataCopy], copies: Sequence[DataCopy]) ->
     return None
 
 
-def open_choice(stakes: Stakes, copies: Sequence[DataCopy]) -> list[History]:
+def open_choice(affected: AffectedMembers, copies: Sequence[DataCopy]) -> list[History]:
     """Return the histories between which the plan would choose, or nothing if it chooses none."""
-    if endangered(stakes, copies):
+    if endangered(affected, copies):
         return histories_of(contested(copies))
     written = with_writes(copies)
-    leaving = [each for each in written if stakes.gives_up(each) and not each.has_no_write]
+    leaving = [each for each in written if affected.gives_up(each) and not each.has_no_write]
     histories = histories_of(written)
     if len(histories) == 1:
         histories = with_only_copies_apart(histories[0], leaving)
@@ -204,7 +204,7 @@ def open_choice(stakes: Stakes, copies: Sequence[DataCopy]) -> list[History]:
 
 
 def given_up_with(
-    consent: Consent, histories: Sequence[History], stakes: Stakes
+    consent: Consent, histories: Sequence[History], affected: AffectedMembers
 ) -> list[DataCopy] | None:
     """Return the copies that the plan gives up, if it keeps the history that the user has chosen.
 
@@ -212,11 +212,11 @@ def given_up_with(
     """
     kept = next((x for x in histories if any(each.name in consent.keeps for each in x)), None)
     others = [each for history in histories if history is not kept for each in history]
-    if kept is None or all(map(stakes.gives_up, kept)):
+    if kept is None or all(map(affected.gives_up, kept)):
         return None
-    if any(is_among(each, stakes.starting) for each in others):
+    if any(is_among(each, affected.starting) for each in others):
         return None
-    return [each for each in others if stakes.gives_up(each)]
+    return [each for each in others if affected.gives_up(each)]
 
 
 def until_old_cluster_stops(plan: Plan, copies: Sequence[DataCopy], *, serves: bool) -> Plan | None:
@@ -238,9 +238,11 @@ def until_old_cluster_stops(plan: Plan, copies: Sequence[DataCopy], *, serves: b
     return replace(cut_after(plan, stops[-1]), warnings=(*plan.warnings, note))
 
 
-def second_cluster_refusal(stakes: Stakes, returned: Sequence[ReturnedMember]) -> Refusal | None:
+def second_cluster_refusal(
+    affected: AffectedMembers, returned: Sequence[ReturnedMember]
+) -> Refusal | None:
     """Refuse to start a cluster that is down, while the one from before its restore serves."""
-    serving = {each.name for each in returned if each.has_leader} - stakes.set_aside
+    serving = {each.name for each in returned if each.has_leader} - affected.set_aside
     if not serving:
         return None
     what = f"The cluster {BEFORE} has a quorum on {listed(tuple(sorted(serving)))}."
@@ -249,14 +251,14 @@ def second_cluster_refusal(stakes: Stakes, returned: Sequence[ReturnedMember]) -
 
 
 def with_copies_kept(
-    plan: Plan, stakes: Stakes, copies: Sequence[DataCopy], consent: Consent
+    plan: Plan, affected: AffectedMembers, copies: Sequence[DataCopy], consent: Consent
 ) -> Plan:
     """Copy the data that could not be compared before it starts, and name what cannot be copied.
 
     Without a quorum, a start also endangers the members that run and wait for one. If all of them
     run, they have met already, and their restart changes nothing.
     """
-    starting = [each for each in copies if is_among(each, stakes.starting)]
+    starting = [each for each in copies if is_among(each, affected.starting)]
     if any(each.leader for each in copies):
         exposed = starting
     elif all(each.runs for each in starting):

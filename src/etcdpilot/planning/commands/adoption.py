@@ -30,7 +30,7 @@ OF_ALL = ("initial-cluster", "initial-cluster-token")
 
 
 @dataclass(frozen=True, slots=True)
-class MemberReading:
+class AdoptionCandidate:
     """A member whose host was read. `start` is only read if it gives no `status`."""
 
     member: InstalledMember
@@ -76,7 +76,7 @@ class AdoptedMember:
 
     entry: MemberEntry
     member: InstalledMember
-    reading: MemberReading | None = None
+    reading: AdoptionCandidate | None = None
     why: str = ""
 
 
@@ -93,7 +93,7 @@ class FoundIdentity:
 
 
 def identify(
-    readings: Sequence[MemberReading],
+    readings: Sequence[AdoptionCandidate],
     missing: Sequence[MissingHost],
     live: Sequence[MemberEntry] = (),
 ) -> FoundIdentity:
@@ -112,7 +112,7 @@ def identify(
 
 
 def identify_separate(
-    readings: Sequence[MemberReading], live: Sequence[MemberEntry]
+    readings: Sequence[AdoptionCandidate], live: Sequence[MemberEntry]
 ) -> FoundIdentity | None:
     """Describe separate clusters, if an `initial-cluster` says that exactly these hosts are one."""
     ids = tuple(sorted({each.cluster_id for each in readings} - {""}))
@@ -132,17 +132,17 @@ def identify_separate(
     return None
 
 
-def adopt_only(readings: Sequence[MemberReading], remark: str = "") -> Command:
+def adopt_only(readings: Sequence[AdoptionCandidate], remark: str = "") -> Command:
     hosts = [each.member.login.spelled for each in readings]
     return Command("adopt {} > cluster.yaml", hosts, remark=remark, again=True)
 
 
-def hosts_of(readings: Sequence[MemberReading]) -> str:
+def hosts_of(readings: Sequence[AdoptionCandidate]) -> str:
     return listed(tuple(each.host for each in readings))
 
 
-def require_one_cluster(readings: Sequence[MemberReading]) -> None:
-    clusters: dict[str, list[MemberReading]] = {}
+def require_one_cluster(readings: Sequence[AdoptionCandidate]) -> None:
+    clusters: dict[str, list[AdoptionCandidate]] = {}
     for each in readings:
         clusters.setdefault(each.cluster_id, []).append(each)
     clusters.pop("", None)
@@ -159,12 +159,12 @@ def require_one_cluster(readings: Sequence[MemberReading]) -> None:
         )
 
 
-def summary(readings: Sequence[MemberReading]) -> str:
+def summary(readings: Sequence[AdoptionCandidate]) -> str:
     index = max(x.status.raft_index if x.status else x.index for x in readings)
     return f"{hosts_of(readings)}, at raft index {index}"
 
 
-def require_no_copies(readings: Sequence[MemberReading]) -> None:
+def require_no_copies(readings: Sequence[AdoptionCandidate]) -> None:
     for one, other in combinations(readings, 2):
         if one.member_id and one.member_id == other.member_id:
             raise Refused(
@@ -180,8 +180,8 @@ def require_no_copies(readings: Sequence[MemberReading]) -> None:
 
 
 def standing_alone(
-    readings: Sequence[MemberReading], live: Sequence[MemberEntry]
-) -> list[MemberReading]:
+    readings: Sequence[AdoptionCandidate], live: Sequence[MemberEntry]
+) -> list[AdoptionCandidate]:
     """A member may have missed changes, but never that it is not alone any more. The cluster ID
     stays the same with --force-new-cluster, and if the member that began the cluster begins again
     without its data. That it answers says nothing then: it has a quorum by itself."""
@@ -194,7 +194,7 @@ def standing_alone(
     return alone if len(listing) > 1 else []
 
 
-def require_no_split(readings: Sequence[MemberReading], live: Sequence[MemberEntry]) -> None:
+def require_no_split(readings: Sequence[AdoptionCandidate], live: Sequence[MemberEntry]) -> None:
     alone = standing_alone(readings, live)
     if not alone:
         return
@@ -215,7 +215,7 @@ def require_no_split(readings: Sequence[MemberReading], live: Sequence[MemberEnt
     )
 
 
-def stored_list(readings: Sequence[MemberReading]) -> tuple[MemberEntry, ...]:
+def stored_list(readings: Sequence[AdoptionCandidate]) -> tuple[MemberEntry, ...]:
     """That of the most advanced data. The others may have missed changes."""
     listing = [each for each in readings if each.data.stored]
     return max(listing, key=lambda each: each.index).data.stored if listing else ()
@@ -233,7 +233,7 @@ def first_members(member: InstalledMember) -> tuple[MemberEntry, ...]:
 
 
 def from_options(
-    readings: Sequence[MemberReading], cluster: str, entries: tuple[MemberEntry, ...]
+    readings: Sequence[AdoptionCandidate], cluster: str, entries: tuple[MemberEntry, ...]
 ) -> tuple[str, tuple[MemberEntry, ...], str]:
     """The cluster ID, the members and a doubt, if the data lacks one of the first two. The IDs of a
     first start can be computed, and must then agree with all that the data still has."""
@@ -276,7 +276,9 @@ def from_options(
 
 
 def entry_of(
-    reading: MemberReading, entries: Sequence[MemberEntry], readings: Sequence[MemberReading]
+    reading: AdoptionCandidate,
+    entries: Sequence[MemberEntry],
+    readings: Sequence[AdoptionCandidate],
 ) -> MemberEntry:
     """By its ID. A member without data, or with that of its predecessor, by its peer URL."""
     own, urls = {each.member_id for each in readings}, set(reading.member.peer_urls)

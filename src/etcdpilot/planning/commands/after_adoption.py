@@ -11,8 +11,8 @@ from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.state.used_certificates import UsedCertificate
 from etcdpilot.planning.commands.adoption import (
     AdoptedMember,
+    AdoptionCandidate,
     FoundIdentity,
-    MemberReading,
     substituted,
 )
 
@@ -57,7 +57,9 @@ def at_login(adopted: AdoptedMember) -> AdoptedMember:
     return replace(adopted, member=replace(member, options=options))
 
 
-def expired_files(readings: Sequence[MemberReading], now: datetime) -> tuple[UsedCertificate, ...]:
+def expired_files(
+    readings: Sequence[AdoptionCandidate], now: datetime
+) -> tuple[UsedCertificate, ...]:
     return tuple(x for each in readings for x in each.certificates if x.has_expired(now))
 
 

@@ -33,7 +33,7 @@ from etcdpilot.model.state.restore_record import Restore, RestoreSource
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.members.users import ask_whether_enabled
 from etcdpilot.observing.restore_source import Terms, judged_source
-from etcdpilot.planning.checks.copies import Stakes
+from etcdpilot.planning.checks.copies import AffectedMembers
 from etcdpilot.planning.checks.scattered import separate_cluster_refusals
 from etcdpilot.planning.commands.recover_quorum import (
     has_single_copy,
@@ -223,7 +223,7 @@ class BestBackupRestore(SnapshotRestore):
         return replace(plan, warnings=(*plan.warnings, *self.notes))
 
     async def require_no_better_member(self, context: ClusterContext, used: RestoreSource) -> None:
-        evidence = await evidence_for_plan(context, Stakes(set_aside=context.wanted.names))
+        evidence = await evidence_for_plan(context, AffectedMembers(set_aside=context.wanted.names))
         for copy in (each for each in evidence.copies if each.kind is CopyKind.MEMBER):
             if (copy.revision or 0) > used.revision and copy.name not in self.options.lost:
                 recover = Command("recover data").option("--lost", *self.options.lost)
@@ -463,8 +463,8 @@ async def sides_among(
     reachable = frozenset(members & inputs.observed.reachable.keys()).union(returned)
     effort = Effort.COMPLETE if named else Effort.NONE
     in_volumes = reachable if named and not context.wanted.abilities.has_shell else frozenset()
-    stakes = Stakes(starting=in_volumes, set_aside=reachable)
-    evidence = await evidence_for_plan(context, stakes, effort)
+    affected = AffectedMembers(starting=in_volumes, set_aside=reachable)
+    evidence = await evidence_for_plan(context, affected, effort)
     return sides_of(replace(evidence, copies=contested(evidence.copies)))
 
 

@@ -36,7 +36,7 @@ from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.planning.checks import copies as checks
 from etcdpilot.planning.checks import stops
-from etcdpilot.planning.checks.copies import Stakes
+from etcdpilot.planning.checks.copies import AffectedMembers
 from etcdpilot.planning.checks.general_checks import preceded_by
 from etcdpilot.workflows.change.failed_starts import question_about, runs_on_deleted_data
 from etcdpilot.workflows.change.inventory import Inventory, unread
@@ -63,45 +63,45 @@ async def through_gate(
 
     `effort` limits the comparison of the members before one of them is copied.
     """
-    stakes = await stakes_of(plan, context)
-    if stakes.closing:
+    affected = await affected_members(plan, context)
+    if affected.closing:
         plan = await with_stops_judged(plan, context)
-    if (stakes.abandoned or stakes.dropped) and not plan.refusals:
-        plan = await with_clearance_checked(plan, stakes, context)
-    if plan.refusals or not stakes.is_any:
+    if (affected.abandoned or affected.dropped) and not plan.refusals:
+        plan = await with_clearance_checked(plan, affected, context)
+    if plan.refusals or not affected.is_any:
         return plan
-    effort = effort if stakes.filled else Effort.NONE
+    effort = effort if affected.filled else Effort.NONE
     # Only the volume of a history that is given up shows whether it needs a way back.
     reads_volumes = bool(consent.keeps) and context.lock is not None
-    evidence = await evidence_for_plan(context, stakes, effort, plan, reads_volumes=reads_volumes)
+    evidence = await evidence_for_plan(context, affected, effort, plan, reads_volumes=reads_volumes)
     copies = evidence.copies
 
     # 1. Between histories, only the user chooses.
-    if held_back := until_history_is_chosen(plan, stakes, evidence, consent):
+    if held_back := until_history_is_chosen(plan, affected, evidence, consent):
         return held_back
-    gone = [each for each in copies if stakes.gives_up(each)]
+    gone = [each for each in copies if affected.gives_up(each)]
     context.given_up = tuple(given_up_beside(copies, gone, consent.keeps))
     plan = await with_unkept_named(plan, context)
 
     # 2. A cluster that is down must not start beside its predecessor, or behind its backups.
     has_quorum = any(each.leader for each in copies)
-    if stakes.starting and context.wanted.has_hosts and not has_quorum:
+    if affected.starting and context.wanted.has_hosts and not has_quorum:
         returned = (*evidence.returned, *await answering_on_left_hosts(context))
-        if refusal := checks.second_cluster_refusal(stakes, returned):
+        if refusal := checks.second_cluster_refusal(affected, returned):
             return replace(plan, refusals=(refusal,))
         if not consent.accepts_loss:
             plan = await with_backups_compared(plan, context, copies)
 
     # 3. A new member copies the leader, so the leader must have the right data.
-    if stakes.filled:
-        plan = with_difference_settled(plan, stakes, evidence)
+    if affected.filled:
+        plan = with_difference_settled(plan, affected, evidence)
 
     # 4. Data that could not be compared is named if it leaves, and copied if it starts.
-    leaving = stakes.set_aside if evidence.managed else stakes.set_aside | stakes.removed
+    leaving = affected.set_aside if evidence.managed else affected.set_aside | affected.removed
     plan = replace(plan, warnings=(*plan.warnings, *checks.uncompared(leaving, copies)))
     if context.wanted.has_hosts and len(plan.start.names) < 2:
         return plan  # no leader could overwrite its only member
-    return checks.with_copies_kept(plan, stakes, copies, consent)
+    return checks.with_copies_kept(plan, affected, copies, consent)
 
 
 async def with_unkept_named(plan: Plan, context: ClusterContext) -> Plan:
@@ -121,7 +121,7 @@ async def with_unkept_named(plan: Plan, context: ClusterContext) -> Plan:
 
 async def with_stops_judged(plan: Plan, context: ClusterContext) -> Plan:
     """Judge the stops of other people's members. `plan_of` has seen those of a cluster file."""
-    steps, closing = [each.step for each in plan.steps], checks.stakes_of(plan, ()).closing
+    steps, closing = [each.step for each in plan.steps], checks.affected_members(plan, ()).closing
     installed = (each for each in context.installed if not each.is_hidden)
     named = ((place_after_edits(each, steps).name, each) for each in installed)
     seen = await asyncio.gather(*(perishable_data(name, x) for name, x in named if name in closing))
@@ -141,13 +141,15 @@ async def perishable_data(name: str, member: InstalledMember) -> stops.Perishabl
     return None
 
 
-async def with_clearance_checked(plan: Plan, stakes: Stakes, context: ClusterContext) -> Plan:
+async def with_clearance_checked(
+    plan: Plan, affected: AffectedMembers, context: ClusterContext
+) -> Plan:
     """Judge a plan that gives up data as a whole. Only what its consent does not cover is read."""
     clearance = context.clearance
     copies: Sequence[DataCopy] = ()
-    if names := checks.uncovered(stakes, clearance):
-        copies = (await evidence_for_plan(context, Stakes(set_aside=names))).copies
-    if refusal := checks.clearance_refusal(stakes, clearance, copies):
+    if names := checks.uncovered(affected, clearance):
+        copies = (await evidence_for_plan(context, AffectedMembers(set_aside=names))).copies
+    if refusal := checks.clearance_refusal(affected, clearance, copies):
         return replace(plan, refusals=(refusal,))
     if clearance and clearance.unread:
         unread = f"The data of {listed(clearance.unread)} could not be read. Any writes that are only there are given up."
@@ -155,46 +157,46 @@ async def with_clearance_checked(plan: Plan, stakes: Stakes, context: ClusterCon
     return plan
 
 
-async def stakes_of(plan: Plan, context: ClusterContext) -> Stakes:
+async def affected_members(plan: Plan, context: ClusterContext) -> AffectedMembers:
     """Name the members whose data the plan touches.
 
     A pod counts as starting only if it is scaled down: Kubernetes starts the others anyway.
     Reading its volume takes a pod of ours, which a preview does not create.
     """
-    stakes = checks.stakes_of(plan, context.done)
+    affected = checks.affected_members(plan, context.done)
     if context.wanted.abilities.has_shell or not context.wanted.has_hosts:
-        return stakes
+        return affected
     scaled_down = set()
-    for name in stakes.starting if context.lock is not None else ():
+    for name in affected.starting if context.lock is not None else ():
         host = await driver_of(context.wanted, name, context.hosts).inspect()
         if host.service.has_ended and host.data.has_member:
             scaled_down.add(name)
-    return replace(stakes, starting=frozenset(scaled_down))
+    return replace(affected, starting=frozenset(scaled_down))
 
 
 def until_history_is_chosen(
-    plan: Plan, stakes: Stakes, evidence: ClusterEvidence, consent: Consent
+    plan: Plan, affected: AffectedMembers, evidence: ClusterEvidence, consent: Consent
 ) -> Plan | None:
     """Refuse or shorten a plan that may give up writes without consent. None lets it pass."""
-    histories = checks.open_choice(stakes, evidence.copies)
-    given_up = checks.given_up_with(consent, histories, stakes) if histories else []
+    histories = checks.open_choice(affected, evidence.copies)
+    given_up = checks.given_up_with(consent, histories, affected) if histories else []
     if given_up is not None:
         serves = any(each.has_leader for each in evidence.returned)
         if shortened := checks.until_old_cluster_stops(plan, evidence.copies, serves=serves):
             return shortened
         if open_topic(PlannedLoss(others=tuple(given_up)), consent) is None:
             return None
-    return replace(plan, refusals=(choice_refusal(histories, stakes, evidence),))
+    return replace(plan, refusals=(choice_refusal(histories, affected, evidence),))
 
 
 def choice_refusal(
-    histories: Sequence[History], stakes: Stakes, evidence: ClusterEvidence
+    histories: Sequence[History], affected: AffectedMembers, evidence: ClusterEvidence
 ) -> Refusal:
     split = split_finding(histories, evidence)
     leaving: list[DataCopy] = []
     for history in histories:  # one that serves and stays may need each of its voters
-        if all(map(stakes.gives_up, history)) or not any(each.leader for each in history):
-            leaving += filter(stakes.gives_up, history)
+        if all(map(affected.gives_up, history)) or not any(each.leader for each in history):
+            leaving += filter(affected.gives_up, history)
     remedy = Remedy(
         ways_to_choose(histories, evidence),
         "Or, if you do not need the data that this command gives up, run this first, then repeat the command."
@@ -231,57 +233,59 @@ async def with_backups_compared(
     return replace(plan, refusals=(refusal,))
 
 
-def with_difference_settled(plan: Plan, stakes: Stakes, evidence: ClusterEvidence) -> Plan:
+def with_difference_settled(
+    plan: Plan, affected: AffectedMembers, evidence: ClusterEvidence
+) -> Plan:
     """Let a member be filled only from data on which a majority of the staying members agrees.
 
     The leader sends its database, so one that the others contradict hands over first.
     """
-    gone = set(map(plain_name, stakes.removed_first))
+    gone = set(map(plain_name, affected.removed_first))
     for difference, finding in zip(differences_in(evidence), different_data(evidence), strict=True):
         staying = [side for side in difference.sides if not gone.issuperset(map(plain_name, side))]
         if len(staying) < 2:
             continue
         wrong = [each for each in evidence.copies if each.name in difference.outliers]
         right = [each for each in evidence.copies if each.leader and each not in wrong]
-        if not (wrong and right) or any(map(stakes.gives_up, right)):
-            why = f"{listed(tuple(sorted(stakes.filled)))} would copy one of them, which may be the wrong one."
+        if not (wrong and right) or any(map(affected.gives_up, right)):
+            why = f"{listed(tuple(sorted(affected.filled)))} would copy one of them, which may be the wrong one."
             facts = {"topic": Topic.HISTORY.value}
             refusal = Refusal(finding.what, why, finding.remedy, finding.rule, facts=facts)
             return replace(plan, refusals=(refusal,))
         for leader in (each for each in wrong if as_hex(each.leader) == each.member_id):
             plan = preceded_by(plan, [MoveLeader(leader.name, right[0].name)])
-    return replace(plan, warnings=(*plan.warnings, *skipped_comparison(stakes, evidence)))
+    return replace(plan, warnings=(*plan.warnings, *skipped_comparison(affected, evidence)))
 
 
-def skipped_comparison(stakes: Stakes, evidence: ClusterEvidence) -> list[Remedy]:
+def skipped_comparison(affected: AffectedMembers, evidence: ClusterEvidence) -> list[Remedy]:
     """Warn if the hashes of the members are missing, as for a large database."""
     serving = [each for each in evidence.members if isinstance(each.read, Known)]
     hashes = [each.hash for each in serving if isinstance(each.hash, Unknown)]
     if len(serving) < 2 or not hashes:
         return []
-    names = listed(tuple(sorted(stakes.filled)))
+    names = listed(tuple(sorted(affected.filled)))
     what = f"The members were not compared before {names} copies one of them: {hashes[0].why}."
     return [Remedy(what, "To compare them first:", Command("doctor --compare-data"))]
 
 
 async def evidence_for_plan(
     context: ClusterContext,
-    stakes: Stakes,
+    affected: AffectedMembers,
     effort: Effort = Effort.NONE,
     plan: Plan | None = None,
     *,
     reads_volumes: bool = False,
 ) -> ClusterEvidence:
-    """Ask the members, and read the files of the silent ones that matter for these `stakes`."""
+    """Ask the members, and read the files of the silent ones among the `affected`."""
     wanted = context.wanted
     evidence = await look_at_members(context.connection, wanted.roster, effort=effort)
     evidence = replace(evidence, managed=wanted.has_hosts, installed=context.installed)
     evidence = replace(evidence, shown_manager=wanted.manager if wanted.has_hosts else None)
-    may_mount = reads_volumes or bool(stakes.starting)
+    may_mount = reads_volumes or bool(affected.starting)
     inventory = Inventory(evidence, context.connection, context, may_mount)
     steps = [each.step for each in plan.steps] if plan else []
     if wanted.has_hosts:
-        names = members_to_read(stakes, evidence, context, reads_volumes=reads_volumes)
+        names = members_to_read(affected, evidence, context, reads_volumes=reads_volumes)
         places = inventory.places_of(names)
         moved = {each.member: each.before for each in steps if isinstance(each, MoveData)}
         places = [replace(each, data=moved.get(each.name, each.data)) for each in places]
@@ -297,12 +301,16 @@ async def evidence_for_plan(
 
 
 def members_to_read(
-    stakes: Stakes, evidence: ClusterEvidence, context: ClusterContext, *, reads_volumes: bool
+    affected: AffectedMembers,
+    evidence: ClusterEvidence,
+    context: ClusterContext,
+    *,
+    reads_volumes: bool,
 ) -> list[str]:
     """Name those at stake. Without a quorum to compare them with, all others are needed too."""
     wanted = context.wanted
     reads_all = wanted.abilities.has_shell or reads_volumes
-    names = stakes.starting | stakes.set_aside if reads_all else stakes.starting
+    names = affected.starting | affected.set_aside if reads_all else affected.starting
     has_quorum = any(isinstance(each.read, Known) for each in evidence.members)
     if names and not has_quorum:
         names = names.union(wanted.names, wanted.former_names)

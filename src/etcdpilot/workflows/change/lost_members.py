@@ -12,7 +12,7 @@ from contextlib import suppress
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.reports.sightings import Sightings
+from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
 from etcdpilot.model.spec.cluster import MemberSpec
 from etcdpilot.observing.probes.from_hosts import look_from
 from etcdpilot.state.restores import begun, unfinished
@@ -24,22 +24,22 @@ async def require_lost(context: ClusterContext, lost: Collection[str]) -> tuple[
     restore = unfinished(context.state)
     if restore and restore.started:
         lost = set(lost) - set(restore.lost)  # the new cluster is in use without them already
-    sightings = await sightings_of(context, lost)
-    if sightings.alive:  # their hosts may have come back since the last login
+    probes = await probe_lost_members(context, lost)
+    if probes.alive:  # their hosts may have come back since the last login
         await context.hosts.probe_lost()
-        for name in sightings.alive:
+        for name in probes.alive:
             context.hosts.try_again(name)
-        sightings = await sightings_of(context, lost)
-    if sightings.alive:
-        raise sightings.refusal(await ways_forward(context))
-    return (sightings.caution,) if sightings.caution else ()
+        probes = await probe_lost_members(context, lost)
+    if probes.alive:
+        raise probes.refusal(await ways_forward(context))
+    return (probes.caution,) if probes.caution else ()
 
 
-async def sightings_of(context: ClusterContext, lost: Collection[str]) -> Sightings:
+async def probe_lost_members(context: ClusterContext, lost: Collection[str]) -> LostMemberProbes:
     """Leave out the members whose hosts answer: a plan sees and stops them."""
     wanted = context.wanted
     if not lost or not wanted.abilities.has_shell:
-        return Sightings(unprobed=tuple(sorted(lost)))
+        return LostMemberProbes(unprobed=tuple(sorted(lost)))
     reached = await reached_members(context)
     shells = {x.host: driver_of(wanted, x.name, context.hosts).run_script for x in reached}
     taken = {url for each in reached for url in each.advertise_peer_urls}

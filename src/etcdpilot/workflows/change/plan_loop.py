@@ -91,19 +91,19 @@ async def agreed_plan(stage: Stage, agreed: Plan | None, *, edits: bool) -> tupl
         plan = await plan_if_allowed(context, stage.change)
         asked_at = context.clock.now()
         agreed = await get_agreement(stage, plan, agreed, edits=edits)
-        if context.clock.now() - asked_at < FRESH or not has_stakes(plan, context):
+        if context.clock.now() - asked_at < FRESH or not touches_data(plan, context):
             break
     assert agreed is not None
     return plan, agreed
 
 
-def has_stakes(plan: Plan, context: ClusterContext) -> bool:
-    from etcdpilot.planning.checks.copies import stakes_of
+def touches_data(plan: Plan, context: ClusterContext) -> bool:
+    from etcdpilot.planning.checks.copies import affected_members
 
     effects = {effect for each in plan.steps for effect in each.step.effects}
     stops = not effects.isdisjoint((DataEffect.STOPS, DataEffect.DISMISSES))
     looks_again = DataEffect.RESTORES in effects  # in its own steps
-    return stakes_of(plan, context.done).is_any or (stops and not looks_again)
+    return affected_members(plan, context.done).is_any or (stops and not looks_again)
 
 
 async def plan_if_allowed(

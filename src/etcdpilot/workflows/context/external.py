@@ -12,7 +12,7 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.spec.cluster import ClientAccess
 from etcdpilot.model.unreachable import NoAnswer
-from etcdpilot.observing.members.external import FoundCluster, find_cluster
+from etcdpilot.observing.members.external import DiscoveredCluster, find_cluster
 
 OPTIONS = {
     TlsProblem.WRONG_AUTHORITY: "Pass the CA certificate of this cluster with --cacert.",
@@ -86,7 +86,7 @@ def option_for(error: Unavailable) -> str:
 @asynccontextmanager
 async def open_members(
     config: ClientConfig,
-) -> AsyncIterator[tuple[FoundCluster, ClusterConnection]]:
+) -> AsyncIterator[tuple[DiscoveredCluster, ClusterConnection]]:
     """Who is in the cluster, and a connection to every member by its name."""
     async with open_endpoints(config) as connection:
         found = await find_cluster(connection)

@@ -17,9 +17,9 @@ from etcdpilot.model.reports.evidence import (
     ClusterEvidence,
     MemberEvidence,
 )
+from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
 from etcdpilot.model.reports.memory_kills import MemoryKills
 from etcdpilot.model.reports.port_access import PortAccess
-from etcdpilot.model.reports.sightings import Sightings
 from etcdpilot.model.spec.embedded_etcd import manager_shown_by
 from etcdpilot.model.spec.managers import Kubeadm, Manager
 from etcdpilot.model.unreachable import NoAnswer
@@ -77,7 +77,7 @@ async def diagnose_external_cluster(
 
     known = known_before = with_recent_certificates(earlier)
     viewing = asyncio.gather(*map(with_host_view, config.installed))
-    sightings = asyncio.ensure_future(look_for_unread(config))
+    lost_probes = asyncio.ensure_future(look_for_unread(config))
     has_failure: asyncio.Future[bool] = asyncio.Future()
     pods = asyncio.ensure_future(config.pods(has_failure)) if config.pods else None
     async with open_endpoints(config) as connection:
@@ -129,7 +129,7 @@ async def diagnose_external_cluster(
     examining = with_installed_starts(evidence, earlier)
     evidence = await with_logs(evidence, examining, None, deep=deep, is_for_repair=is_for_repair)
     evidence = replace(
-        evidence, sightings=await sightings, memory_kills=await kills, past=await past
+        evidence, lost_probes=await lost_probes, memory_kills=await kills, past=await past
     )
     evidence = replace(evidence, client_ports=await client_ports)
     if isinstance(evidence.manager, Kubeadm):
@@ -219,7 +219,7 @@ async def look_for_kills(evidence: ClusterEvidence) -> tuple[MemoryKills, ...]:
     return tuple(filter(None, await asyncio.gather(*looks)))
 
 
-async def look_for_unread(config: ClientConfig) -> tuple[tuple[str, Sightings], ...]:
+async def look_for_unread(config: ClientConfig) -> tuple[tuple[str, LostMemberProbes], ...]:
     """Let the hosts probe the peers whose hosts were not read. That takes seconds if one is off."""
     if not config.unread_hosts:
         return ()
@@ -230,8 +230,8 @@ async def look_for_unread(config: ClientConfig) -> tuple[tuple[str, Sightings], 
     pairs = {pair: pair.partition("=") for each in lists for pair in each.split(",")}
     read = {"", *(each.name for each in config.installed)}
     unread = {pair: {name: [url]} for pair, (name, _, url) in pairs.items() if name not in read}
-    sightings = await asyncio.gather(*(look_from(shells, each) for each in unread.values()))
-    return tuple(zip(unread, sightings, strict=True))
+    lost_probes = await asyncio.gather(*(look_from(shells, each) for each in unread.values()))
+    return tuple(zip(unread, lost_probes, strict=True))
 
 
 def members_here(evidence: ClusterEvidence) -> list[MemberEvidence]:

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True, slots=True)
-class MemberView:
+class TopRow:
     """Times in seconds, sizes in bytes, requests a second. None: unknown."""
 
     name: str
@@ -48,14 +48,14 @@ class MemberView:
 
 
 @dataclass(frozen=True, slots=True)
-class View:
+class TopScreen:
     """`activity`: what etcdpilot does, or did last. `forecast`: None with too little data."""
 
     name: str
     at: datetime
     quorum: Quorum
     version: str
-    members: tuple[MemberView, ...]
+    members: tuple[TopRow, ...]
     requests: tuple[tuple[str, float], ...]
     writes: tuple[PrefixWrites, ...]
     writes_problem: str = ""
@@ -72,7 +72,7 @@ def view_of(
     *,
     writes_problem: str = "",
     activity: str = "",
-) -> View:
+) -> TopScreen:
     """`sizes`: of the database, with its present size."""
     members = tuple(member_view(each, earlier, now) for each in now.members)
     statuses = [each.status.value for each in now.members if isinstance(each.status, Known)]
@@ -91,7 +91,7 @@ def view_of(
         )
         quorum = now.status.quorum
     quota = min((each.quota for each in members if each.quota), default=DEFAULT_QUOTA)
-    return View(
+    return TopScreen(
         name,
         now.at,
         quorum,
@@ -105,9 +105,9 @@ def view_of(
     )
 
 
-def with_state(measured: MemberView | None, row: MemberRow) -> MemberView:
+def with_state(measured: TopRow | None, row: MemberRow) -> TopRow:
     """The state as `status` has decided it. Nothing is measured through a load balancer."""
-    view = measured or MemberView(row.name, "", size=row.db_size, used=row.db_size_in_use)
+    view = measured or TopRow(row.name, "", size=row.db_size, used=row.db_size_in_use)
     answers = row.state in ("voting", "learning")
     state = "learner" if row.state == "learning" else row.state
     return replace(
@@ -117,9 +117,9 @@ def with_state(measured: MemberView | None, row: MemberRow) -> MemberView:
     )
 
 
-def member_view(member: MemberSample, earlier: TopSample, now: TopSample) -> MemberView:
+def member_view(member: MemberSample, earlier: TopSample, now: TopSample) -> TopRow:
     if isinstance(member.status, Unknown):
-        return MemberView(member.name, Standing.SILENT.word, member.status.why)
+        return TopRow(member.name, Standing.SILENT.word, member.status.why)
     status = member.status.value
     state = "voting"
     if status.is_leader:
@@ -130,7 +130,7 @@ def member_view(member: MemberSample, earlier: TopSample, now: TopSample) -> Mem
     if isinstance(member.read, Unknown) and not status.is_learner:
         state = (Standing.STALLED if status.leader else Standing.NO_LEADER).word
         why = member.read.why
-    view = MemberView(
+    view = TopRow(
         member.name,
         state,
         why,

@@ -53,8 +53,8 @@ from etcdpilot.observing.members.member_status import DECIDING_SECONDS, ask
 from etcdpilot.planning.commands import after_adoption
 from etcdpilot.planning.commands.adoption import (
     AdoptedMember,
+    AdoptionCandidate,
     FoundIdentity,
-    MemberReading,
     MissingHost,
     identify,
     identify_separate,
@@ -283,10 +283,10 @@ async def ask_members(
 
 async def reading_of(
     host: SshHost, member: InstalledMember, observed: EtcdObservation
-) -> MemberReading:
+) -> AdoptionCandidate:
     """The data of a member that answers is not read."""
     status = observed.status(member.login.spelled)
-    reading = MemberReading(member, certificates=await certificates_of(host, member))
+    reading = AdoptionCandidate(member, certificates=await certificates_of(host, member))
     if isinstance(status, Known):
         reading = replace(reading, release=status.value.version, status=status.value)
         if isinstance(observed.members, Known):
@@ -298,7 +298,7 @@ async def reading_of(
     )
 
 
-def require_login(readings: Sequence[MemberReading], asked: AdoptionOptions) -> None:
+def require_login(readings: Sequence[AdoptionCandidate], asked: AdoptionOptions) -> None:
     if asked.user and any(each.refuses_login for each in readings):
         raise ClusterFailed(
             f"etcd refuses the login of {quoted(asked.user)}.",
@@ -343,7 +343,7 @@ async def require_all_that_work(
         )
 
 
-def oldest_release(readings: Sequence[MemberReading], etcd_dir: str) -> str:
+def oldest_release(readings: Sequence[AdoptionCandidate], etcd_dir: str) -> str:
     """Return the oldest installed release that fits its data, or else one that the data needs."""
     fitting = [x.release for x in readings if x.release and fits_data(x.release, x.data.version)]
     if fitting:
@@ -363,7 +363,7 @@ def oldest_release(readings: Sequence[MemberReading], etcd_dir: str) -> str:
     )
 
 
-def needs_password(readings: Sequence[MemberReading], ca_key: str) -> bool:
+def needs_password(readings: Sequence[AdoptionCandidate], ca_key: str) -> bool:
     """With the CA key, etcdpilot is root by the CN of its certificate, if the members read that."""
     if any(each.refuses_login for each in readings):
         return True

@@ -19,7 +19,7 @@ from etcdpilot.model.spec.certificates import DEFAULT_LEAF_LIFETIME, Certificate
 from etcdpilot.model.state.found import AdoptedCluster
 from etcdpilot.observing.installed.adoptable_members import content_or_nothing, runner
 from etcdpilot.pki.certificate_parser import read_certificate
-from etcdpilot.planning.commands.adoption import MemberReading
+from etcdpilot.planning.commands.adoption import AdoptionCandidate
 from etcdpilot.rendering.certificate_files import LOOPBACK
 
 INSTALLER = (
@@ -30,7 +30,7 @@ INSTALLER = (
 BACKDATING = timedelta(days=2)  # issuers let a certificate begin a little before it is made
 
 
-async def read_unit_settings(host: SshHost, reading: MemberReading) -> SortedSettings:
+async def read_unit_settings(host: SshHost, reading: AdoptionCandidate) -> SortedSettings:
     member = reading.member
     if member.is_static_pod or not member.unit:
         return SortedSettings({}, ())
@@ -43,7 +43,7 @@ async def read_unit_settings(host: SshHost, reading: MemberReading) -> SortedSet
     return sort_settings(texts, variables)
 
 
-def leaves_of(readings: Sequence[MemberReading], *purposes: Purpose) -> list[CertificateFacts]:
+def leaves_of(readings: Sequence[AdoptionCandidate], *purposes: Purpose) -> list[CertificateFacts]:
     leaves: list[CertificateFacts] = []
     for reading in readings:
         for file in reading.certificates:
@@ -53,7 +53,7 @@ def leaves_of(readings: Sequence[MemberReading], *purposes: Purpose) -> list[Cer
     return leaves
 
 
-def names_of(readings: Sequence[MemberReading]) -> tuple[str, ...]:
+def names_of(readings: Sequence[AdoptionCandidate]) -> tuple[str, ...]:
     """Return the SANs of these members, without those that each server certificate gets."""
     names = (x for leaf in leaves_of(readings, Purpose.SERVER, Purpose.PEER) for x in leaf.hosts)
     return tuple(name for name in dict.fromkeys(names) if name not in LOOPBACK)
@@ -68,7 +68,7 @@ def is_valid(check: Callable[[str], str], text: str) -> bool:
 
 
 def with_certificate_names(
-    cluster: AdoptedCluster, readings: Sequence[MemberReading]
+    cluster: AdoptedCluster, readings: Sequence[AdoptionCandidate]
 ) -> AdoptedCluster:
     names = {}
     for reading in readings:
@@ -77,7 +77,7 @@ def with_certificate_names(
     return replace(cluster, certificate_names=names, common_name=common_name_of(readings))
 
 
-def common_name_of(readings: Sequence[MemberReading]) -> str:
+def common_name_of(readings: Sequence[AdoptionCandidate]) -> str:
     """Return the CN that the members demand of their peers, or else the one that they all have."""
     demanded = readings[0].member.options.get("peer-cert-allowed-cn", "")
     leaves = leaves_of(readings, Purpose.PEER)
@@ -104,7 +104,7 @@ def unit_notices(units: Mapping[str, SortedSettings]) -> Iterator[str]:
 
 
 def certificate_notices(
-    cluster: AdoptedCluster, readings: Sequence[MemberReading]
+    cluster: AdoptedCluster, readings: Sequence[AdoptionCandidate]
 ) -> Iterator[str]:
     """Say what follows if etcdpilot issues the certificates from now on."""
     if cluster.ca_key:

@@ -34,7 +34,7 @@ from etcdpilot.model.steps.step_facts import DataEffect
 from etcdpilot.observing.clock import SystemClock
 from etcdpilot.observing.keys.kubernetes_keys import serves_kubernetes
 from etcdpilot.observing.recorded_state import remember_identity
-from etcdpilot.planning.checks.copies import Stakes
+from etcdpilot.planning.checks.copies import AffectedMembers
 from etcdpilot.planning.checks.deleted_data import with_deleted_data
 from etcdpilot.planning.converge.destroy import destroy_plan
 from etcdpilot.rendering.schedule import on_members
@@ -160,7 +160,7 @@ async def copies_with_writes(context: ClusterContext, names: frozenset[str]) -> 
     if context.state.identity() is None:
         return []
     try:
-        copies = (await evidence_for_plan(context, Stakes(set_aside=names))).copies
+        copies = (await evidence_for_plan(context, AffectedMembers(set_aside=names))).copies
     except EtcdpilotError:
         return []
     written = [x for x in copies if x.name in names and x.revision and not x.has_no_write]

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from etcdpilot.diagnosing.member_pictures import SeenMember
+from etcdpilot.diagnosing.matched_members import MatchedMember
 from etcdpilot.files.atomic_writes import write_private
 from etcdpilot.libs.durable_files import make_directory
 from etcdpilot.libs.identifiers import as_hex
@@ -63,7 +63,7 @@ def needs_cluster_file(fault: Finding) -> bool:
     return fault.rule == OTHER_RELEASE or fault.facts.ailment in (LOCKED_OUT, EXPIRED_CA)
 
 
-def starts_after_adoption(idle: Sequence[SeenMember], diagnosis: Diagnosis) -> bool:
+def starts_after_adoption(idle: Sequence[MatchedMember], diagnosis: Diagnosis) -> bool:
     """An adoption also puts manifests back."""
     managers = (each.installed.manager for each in idle if each.installed)
     is_parked = any(isinstance(each, Kubeadm) and each.parked for each in managers)

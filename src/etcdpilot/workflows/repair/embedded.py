@@ -26,7 +26,7 @@ from etcdpilot.model.reports.disk_room import Filling, RoomDemand
 from etcdpilot.model.reports.way_back import best_of_each_side, by_repair
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.embedded_etcd import Embedded, K3s
-from etcdpilot.planning.checks.copies import Stakes, clearance_refusal
+from etcdpilot.planning.checks.copies import AffectedMembers, clearance_refusal
 from etcdpilot.state.restores import keep_fetched
 from etcdpilot.workflows.backup.given_up import given_up_by
 from etcdpilot.workflows.change.failed_starts import question_about
@@ -108,8 +108,10 @@ class EmbeddedMembers(ForeignMembers):
         async with AsyncExitStack() as change.stack:
             change.work = change.stack.enter_context(scratch_folder())
             if (new := await change.choose()) and not run.dry_run:
-                stakes = Stakes(abandoned=frozenset(data))  # by the steps that the user takes
-                if refusal := clearance_refusal(stakes, change.clearance):
+                affected = AffectedMembers(
+                    abandoned=frozenset(data)
+                )  # by the steps that the user takes
+                if refusal := clearance_refusal(affected, change.clearance):
                     raise refusal.error
                 raise await self.handed_over(new, change)
 

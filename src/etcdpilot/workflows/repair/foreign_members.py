@@ -10,7 +10,7 @@ from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from dataclasses import replace
 
 from etcdpilot.diagnosing.histories import answering_copies
-from etcdpilot.diagnosing.member_pictures import SeenMember, seen_members
+from etcdpilot.diagnosing.matched_members import MatchedMember, matched_members
 from etcdpilot.diagnosing.option_edits import edits_for_options, target_of
 from etcdpilot.diagnosing.unit_remedies import service_edits
 from etcdpilot.etcd.cluster_connection import ClientConfig
@@ -93,7 +93,7 @@ class ForeignMembers:
     def __init__(self, cluster: ForeignCluster, diagnosis: Diagnosis, attempts: Attempts) -> None:
         self.cluster, self.diagnosis, self.attempts = cluster, diagnosis, attempts
         config, evidence = cluster.config, diagnosis.evidence
-        self.members = seen_members(evidence)
+        self.members = matched_members(evidence)
         notable = (x for x in diagnosis.findings if x.severity.is_bad or x.rule == STUCK_LEARNER)
         self.curable = [each for each in notable if not each.denies]
         self.faults = [*self.curable, *denials_in(diagnosis)]
@@ -195,7 +195,7 @@ class ForeignMembers:
             if ailment.member in names:
                 yield Repair.by(fault, ailment.command, THROUGH_API)
 
-    def starts(self, members: Iterable[SeenMember]) -> Iterator[Finding]:
+    def starts(self, members: Iterable[MatchedMember]) -> Iterator[Finding]:
         """Beside a quorum, a crash without a known cause gets one more start before its rejoin."""
         for member in members:
             yield from (
@@ -207,7 +207,7 @@ class ForeignMembers:
                 yield from (each.instead(Remedy(*edits)) for each in crashes)
 
     def rejoining(
-        self, cause: Finding, cure: Cure, seen: SeenMember, picture: Picture
+        self, cause: Finding, cure: Cure, seen: MatchedMember, picture: Picture
     ) -> Iterator[NextStep]:
         """Remove no member that could not be brought back afterwards."""
         member = picture.member(seen.name)

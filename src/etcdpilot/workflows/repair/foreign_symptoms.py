@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.diagnosing.data_remedies import is_dispensable
-from etcdpilot.diagnosing.member_pictures import SeenMember
+from etcdpilot.diagnosing.matched_members import MatchedMember
 from etcdpilot.diagnosing.option_edits import target_of
 from etcdpilot.model.edits import EditTarget
 from etcdpilot.model.repair_picture import Seat
@@ -19,7 +19,7 @@ MOVED = ("CLU-028", CLUSTER)  # their data has addresses at which they find no q
 
 
 def foreign_symptoms(
-    diagnosis: Diagnosis, seen: Sequence[SeenMember], attempts: Attempts
+    diagnosis: Diagnosis, seen: Sequence[MatchedMember], attempts: Attempts
 ) -> ClusterSymptoms:
     """The member list is that of one history, so it may lack the members of the others."""
     evidence = diagnosis.evidence
@@ -38,7 +38,7 @@ def foreign_symptoms(
     )
 
 
-def foreign_member(seen: SeenMember, diagnosis: Diagnosis, attempts: Attempts) -> MemberSymptoms:
+def foreign_member(seen: MatchedMember, diagnosis: Diagnosis, attempts: Attempts) -> MemberSymptoms:
     member, place = member_symptoms(seen, diagnosis, attempts), seen.installed
     member = replace(member, is_unread=place is None)
     if seen.failed is None:
@@ -57,7 +57,7 @@ def foreign_member(seen: SeenMember, diagnosis: Diagnosis, attempts: Attempts) -
     )
 
 
-def name_of(target: EditTarget, seen: Sequence[SeenMember]) -> str:
+def name_of(target: EditTarget, seen: Sequence[MatchedMember]) -> str:
     """Return the name that an installed member has in the picture. Its files may have another."""
     same = (each.name for each in seen if each.installed and target.is_for(each.installed))
     return next(same, target.name)

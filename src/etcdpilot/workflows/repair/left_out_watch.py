@@ -14,7 +14,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from etcdpilot.etcd import dialer
 from etcdpilot.hosts.concurrency import cancel_all, gather_all
 from etcdpilot.model.addresses import MemberUrl, is_own_machine
-from etcdpilot.model.reports.sightings import Sightings
+from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
 from etcdpilot.observing.probes.from_hosts import KNOCK_SECONDS
 from etcdpilot.workflows.repair.lost_hosts import ALL_HOSTS
 
@@ -88,7 +88,7 @@ class LeftOutWatch:
         urls = await open_from_here(self._names, seconds)
         new = [url for url in sorted(urls) if not await self._knocks.was_open(url)]
         if alive := {self._names[url]: (url, "This machine") for url in new}:
-            raise Sightings(alive).refusal(ALL_HOSTS)
+            raise LostMemberProbes(alive).refusal(ALL_HOSTS)
 
 
 async def open_from_here(urls: Iterable[str], seconds: float) -> set[str]:

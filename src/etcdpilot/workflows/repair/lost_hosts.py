@@ -6,12 +6,12 @@ from collections.abc import Collection, Iterable
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.diagnosing.member_pictures import SeenMember
+from etcdpilot.diagnosing.matched_members import MatchedMember
 from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.model.advice import REPAIR_ON_HOSTS, Command, Remedy
 from etcdpilot.model.next_step import ManualTask, NextStep, Question, Topic
 from etcdpilot.model.reports.evidence import ClusterEvidence
-from etcdpilot.model.reports.sightings import Sightings
+from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
 from etcdpilot.observing.probes.from_hosts import KNOCK_SECONDS, look_from
 from etcdpilot.workflows.change.lost_members import ways_forward
 from etcdpilot.workflows.context.cluster_context import ClusterContext
@@ -26,28 +26,28 @@ REJOIN_INSTEAD = Remedy(
 )
 
 
-def unless_alive(question: Question, sightings: Sightings, ways: Remedy) -> Question:
+def unless_alive(question: Question, probes: LostMemberProbes, ways: Remedy) -> Question:
     """Take away the answers that give up a member, if it runs."""
-    if not sightings.alive:
-        return replace(question, caution=sightings.caution)
-    refusal = sightings.refusal(ways)
+    if not probes.alive:
+        return replace(question, caution=probes.caution)
+    refusal = probes.refusal(ways)
     task = ManualTask(question.cause, refusal.advice)
     return Question(question.cause, question.topic, f"{refusal.what} {refusal.why}", (task,))
 
 
-async def probed(step: NextStep, sightings: Sightings, context: ClusterContext) -> NextStep:
+async def probed(step: NextStep, probes: LostMemberProbes, context: ClusterContext) -> NextStep:
     if not isinstance(step, Question) or step.topic is not Topic.LOST_HOST:
         return step
-    ways = await ways_forward(context) if sightings.alive else Remedy()
-    return unless_alive(step, sightings, ways)
+    ways = await ways_forward(context) if probes.alive else Remedy()
+    return unless_alive(step, probes, ways)
 
 
 async def probed_external(
-    question: Question, silent: Iterable[SeenMember], evidence: ClusterEvidence
+    question: Question, silent: Iterable[MatchedMember], evidence: ClusterEvidence
 ) -> Question:
     urls = {each.name: each.peer_urls for each in silent}
     shells = {each.machine.name: each.machine.run for each in evidence.installed}
-    earlier = dict(evidence.sightings).get(" ".join(f"{x}={','.join(urls[x])}" for x in urls))
+    earlier = dict(evidence.lost_probes).get(" ".join(f"{x}={','.join(urls[x])}" for x in urls))
     return unless_alive(question, earlier or await look_from(shells, urls), ALL_HOSTS)
 
 
@@ -60,10 +60,10 @@ async def require_left_out_lost(
 ) -> str:
     """Return what could not be probed. Raises Refused if a member runs that a rebuild lacks."""
     shells = {x.place.host or "this machine": x.run_script for x in rebuild.members.values()}
-    sightings = await look_from(shells, left_out_urls(rebuild, left_out, stored), seconds)
-    if sightings.alive:
-        raise sightings.refusal(ways)
-    return sightings.caution
+    probes = await look_from(shells, left_out_urls(rebuild, left_out, stored), seconds)
+    if probes.alive:
+        raise probes.refusal(ways)
+    return probes.caution
 
 
 def left_out_urls(

@@ -32,7 +32,7 @@ from etcdpilot.platforms.registry import platform_of
 from etcdpilot.state.restores import unfinished
 from etcdpilot.state.shared_problems import not_shared_yet
 from etcdpilot.workflows.change.edited_file import replace_text
-from etcdpilot.workflows.change.lost_members import sightings_of
+from etcdpilot.workflows.change.lost_members import probe_lost_members
 from etcdpilot.workflows.change.open_operations import binding_operations
 from etcdpilot.workflows.change.outdated_copies import REVERT
 from etcdpilot.workflows.change.planning_input import look
@@ -117,8 +117,8 @@ async def own_step(platform: OwnMembers, run: RepairRun | None = None) -> NextSt
     if step := obstacle_before_goal(context, diagnosis) or entry_step(platform):
         return step
     gone = platform.picture.names(lambda each: each.host is HostState.SILENT)
-    sightings, step = await asyncio.gather(
-        sightings_of(context, gone), next_step(platform, run.attempts if run else Attempts())
+    probes, step = await asyncio.gather(
+        probe_lost_members(context, gone), next_step(platform, run.attempts if run else Attempts())
     )
     if step is None or isinstance(step, Repair):
         return step
@@ -128,7 +128,7 @@ async def own_step(platform: OwnMembers, run: RepairRun | None = None) -> NextSt
         and inputs.wanted.names <= set(gone)
     ):
         return await without_any_host(step, platform)
-    step = await probed(step, sightings, context)
+    step = await probed(step, probes, context)
     if run is None or not run.backup:
         step = await with_best_backup(step, context, inputs, names_kept=run is None)
     if not (stops := stops_of_returned(inputs)):

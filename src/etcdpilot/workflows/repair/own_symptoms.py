@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
-from etcdpilot.diagnosing.member_pictures import SeenMember
+from etcdpilot.diagnosing.matched_members import MatchedMember
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.member_refs import MemberRole, plain_name, retired, role_of
@@ -72,7 +72,7 @@ def own_member(
         seat = Seat.VOTER
     place = data.host_name(name, inputs.observed)
     failed = next((each for each in failed_members(evidence) if each.name == place), None)
-    seen = SeenMember(name, seat, members.standing_of(name), failed=failed)
+    seen = MatchedMember(name, seat, members.standing_of(name), failed=failed)
     member = member_symptoms(seen, diagnosis, attempts)
     is_unasked = seat is Seat.LEARNER and is_added_by_others(name, inputs)  # by plans
     answers = any(each.name == name and each.answers for each in evidence.members)

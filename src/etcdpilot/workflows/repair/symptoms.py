@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from etcdpilot.applying.ca_signer import SET_SIGNER_BACK, SignerChanged
 from etcdpilot.diagnosing.data import raised
 from etcdpilot.diagnosing.histories import sides_of
-from etcdpilot.diagnosing.member_pictures import SeenMember
+from etcdpilot.diagnosing.matched_members import MatchedMember
 from etcdpilot.diagnosing.start_faults import FailedMember, failed_members, is_full
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import EtcdpilotError
@@ -59,7 +59,9 @@ def cluster_symptoms(diagnosis: Diagnosis, members: Iterable[MemberSymptoms]) ->
     )
 
 
-def member_symptoms(member: SeenMember, diagnosis: Diagnosis, attempts: Attempts) -> MemberSymptoms:
+def member_symptoms(
+    member: MatchedMember, diagnosis: Diagnosis, attempts: Attempts
+) -> MemberSymptoms:
     name, failed, faults = member.name, member.failed, faults_in(diagnosis)
     has_cause = any(name in x.where.split() and x.rule not in WITHOUT_CAUSE for x in faults)
     copies = (each for each in diagnosis.evidence.copies if each.name == name)

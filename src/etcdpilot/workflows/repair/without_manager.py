@@ -4,7 +4,7 @@ import sys
 from collections.abc import Sequence
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
-from etcdpilot.diagnosing.member_pictures import SeenMember
+from etcdpilot.diagnosing.matched_members import MatchedMember
 from etcdpilot.diagnosing.printed_steps import advised_cluster
 from etcdpilot.model.advice import Act, Command, Placeholder, Remedy, instruct
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -12,7 +12,7 @@ from etcdpilot.model.reports.judged_advice import judged_advice
 from etcdpilot.model.spec.managers import setting_aside
 
 
-def steps_around_data_dir(members: Sequence[SeenMember], evidence: ClusterEvidence) -> Remedy:
+def steps_around_data_dir(members: Sequence[MatchedMember], evidence: ClusterEvidence) -> Remedy:
     """Return nothing unless the data of a member is known."""
     read = [each for each in members if each.installed and not each.installed.is_data_guessed]
     best = max(read, key=lambda each: progress_of(each, evidence)).installed if read else None
@@ -38,7 +38,7 @@ def steps_around_data_dir(members: Sequence[SeenMember], evidence: ClusterEviden
     )
 
 
-def joining_again(member: SeenMember, evidence: ClusterEvidence) -> Remedy:
+def joining_again(member: MatchedMember, evidence: ClusterEvidence) -> Remedy:
     """With its old data, a member would continue the old cluster."""
     installed, renames = member.installed, []
     if installed and not installed.is_data_guessed:
@@ -61,7 +61,7 @@ def joining_again(member: SeenMember, evidence: ClusterEvidence) -> Remedy:
     )
 
 
-def progress_of(member: SeenMember, evidence: ClusterEvidence) -> tuple[int, int]:
+def progress_of(member: MatchedMember, evidence: ClusterEvidence) -> tuple[int, int]:
     """Return the term and the index at which its log ends. The files of a running member are not
     read, so one that does not answer counts as the newest."""
     if status := statuses_of(evidence).get(member.name):

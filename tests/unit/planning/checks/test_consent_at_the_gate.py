@@ -5,7 +5,7 @@ from dataclasses import replace
 from etcdpilot.model.consent import Consent
 from etcdpilot.model.reports.copies import DataCopy, as_shown
 from etcdpilot.model.reports.raft_logs import RaftLog
-from etcdpilot.planning.checks.copies import Stakes
+from etcdpilot.planning.checks.copies import AffectedMembers
 from etcdpilot.workflows.change.gate import until_history_is_chosen
 from tests.unit.doctor_evidence import NOTHING_TO_DO, cluster_evidence
 from tests.unit.tables import cases
@@ -34,7 +34,10 @@ ANSWER = Consent(("m1",), (as_shown(OTHER),))
     },
 )
 def test_a_history_is_set_aside_only_as_far_as_it_was_shown(consent, other, passes):
-    stakes, evidence = Stakes(set_aside=frozenset({"m2"})), cluster_evidence(copies=(KEPT, other))
-    held_back = until_history_is_chosen(NOTHING_TO_DO, stakes, evidence, consent)
+    affected, evidence = (
+        AffectedMembers(set_aside=frozenset({"m2"})),
+        cluster_evidence(copies=(KEPT, other)),
+    )
+    held_back = until_history_is_chosen(NOTHING_TO_DO, affected, evidence, consent)
     assert (held_back is None) is passes
     assert passes or held_back.refusals

@@ -30,7 +30,7 @@ from etcdpilot.model.steps.steps import (
     StopMembers,
 )
 from etcdpilot.planning.checks import copies, general_checks, proof
-from etcdpilot.planning.checks.copies import Stakes
+from etcdpilot.planning.checks.copies import AffectedMembers
 from etcdpilot.workflows.change import gate
 from tests.unit.clusters import cluster
 from tests.unit.doctor_evidence import cluster_evidence
@@ -92,7 +92,7 @@ def test_a_plan_ends_after_the_stop_of_old_members_that_may_have_a_quorum(return
 )
 def test_no_second_cluster_starts_beside_one_that_serves(has_leader, set_aside, refused):
     refusal = copies.second_cluster_refusal(
-        Stakes(set_aside=frozenset(set_aside)), [ReturnedMember(A, "c4", has_leader)]
+        AffectedMembers(set_aside=frozenset(set_aside)), [ReturnedMember(A, "c4", has_leader)]
     )
     assert bool(refusal) == refused
 
@@ -108,7 +108,7 @@ def test_no_second_cluster_starts_beside_one_that_serves(has_leader, set_aside, 
     ],
 )
 def test_only_members_that_start_with_uncompared_data_are_at_stake(steps, done, starting):
-    assert copies.stakes_of(plan_with(*steps), done).starting == starting
+    assert copies.affected_members(plan_with(*steps), done).starting == starting
 
 
 @pytest.mark.parametrize(
@@ -124,7 +124,9 @@ def test_a_comparison_that_was_skipped_is_mentioned(serving, unhashed, warns):
     ]
     assert (
         bool(
-            gate.skipped_comparison(Stakes(filled=frozenset({A})), SimpleNamespace(members=members))
+            gate.skipped_comparison(
+                AffectedMembers(filled=frozenset({A})), SimpleNamespace(members=members)
+            )
         )
         == warns
     )
@@ -153,10 +155,10 @@ def test_a_member_is_filled_only_from_data_on_which_the_others_agree(
     monkeypatch.setattr(gate, "differences_in", lambda _: differences)
     monkeypatch.setattr(gate, "different_data", lambda _: [Finding.error("DAT-001", "", "")] * 2)
     members = [copy(x, member_id=x * 16, leader=int(leader * 16, 16)) for x in "abc"]
-    stakes = Stakes(
+    affected = AffectedMembers(
         removed=frozenset(leaving), filled=frozenset("d"), removed_first=frozenset(leaving)
     )
-    plan = gate.with_difference_settled(PLAN, stakes, SimpleNamespace(copies=members, members=()))
+    plan = gate.with_difference_settled(PLAN, affected, SimpleNamespace(copies=members, members=()))
     assert bool(plan.refusals) == (outcome == "refused")
     assert [each.step for each in plan.steps] == [MoveLeader("b", "a")] * (outcome == "hands over")
 
@@ -245,8 +247,8 @@ def test_the_gate_reads_the_data_with_which_a_corrected_member_will_start(
 
 @pytest.mark.parametrize("stake", ["starting", "set_aside", "removed", "filled"])
 def test_each_stake_alone_needs_the_gate(stake):
-    assert Stakes(**{stake: frozenset({A})}).is_any
-    assert not Stakes().is_any
+    assert AffectedMembers(**{stake: frozenset({A})}).is_any
+    assert not AffectedMembers().is_any
 
 
 @pytest.mark.parametrize(
@@ -267,7 +269,7 @@ async def test_the_gate_reads_only_the_data_that_matters(
     monkeypatch.setattr(gate, "Inventory", Mock(return_value=inventory))
     wanted = Mock(abilities=cluster(kind=kind).abilities, names=NAMES, former_names=())
     await gate.evidence_for_plan(
-        Mock(wanted=wanted, volume_copies=()), Stakes(frozenset(starting), frozenset({B}))
+        Mock(wanted=wanted, volume_copies=()), AffectedMembers(frozenset(starting), frozenset({B}))
     )
     inventory.places_of.assert_called_once_with(read)
 
@@ -275,7 +277,7 @@ async def test_the_gate_reads_only_the_data_that_matters(
 def test_giving_up_one_of_two_histories_is_a_choice():
     members = [copy(A, revision=5), copy(B, "c6", revision=5)]
     for name in (A, B):
-        histories = copies.open_choice(Stakes(set_aside=frozenset({name})), members)
+        histories = copies.open_choice(AffectedMembers(set_aside=frozenset({name})), members)
         assert sorted([x.name for x in each] for each in histories) == [[A], [B]]
 
 
@@ -297,15 +299,18 @@ async def test_the_gate_reads_nothing_for_a_plan_that_is_refused_or_touches_no_d
 @pytest.mark.parametrize("leaving", [(), (A,)])
 def test_only_a_plan_that_gives_data_up_is_told_how_to_do_that_by_hand(leaving):
     histories = [(copy(A),), (copy(B, "c6"),)]
-    stakes = Stakes(set_aside=frozenset(leaving))
-    refusal = gate.choice_refusal(histories, stakes, cluster_evidence())
+    affected = AffectedMembers(set_aside=frozenset(leaving))
+    refusal = gate.choice_refusal(histories, affected, cluster_evidence())
     assert ("this command gives up" in str(refusal.remedy)) == bool(leaving)
 
 
 def test_no_voter_of_a_history_that_serves_and_stays_is_stopped_by_hand():
     serving = tuple(replace(copy(name), leader=1) for name in NAMES[:2])
-    histories, stakes = [serving, (copy(NAMES[2], "c6"),)], Stakes(removed=frozenset(NAMES[:1]))
-    refusal = gate.choice_refusal(histories, stakes, cluster_evidence())
+    histories, affected = (
+        [serving, (copy(NAMES[2], "c6"),)],
+        AffectedMembers(removed=frozenset(NAMES[:1])),
+    )
+    refusal = gate.choice_refusal(histories, affected, cluster_evidence())
     assert "this command gives up" not in str(refusal.remedy)
 
 

@@ -17,7 +17,7 @@ from etcdpilot.model.steps.restore_steps import ProveRestored
 from etcdpilot.model.steps.space_steps import CompactHistory, DefragmentMember
 from etcdpilot.model.steps.steps import MoveData, MoveDataAside, RenameData, StartMembers, Step
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
-from etcdpilot.planning.checks.copies import Stakes, stakes_of
+from etcdpilot.planning.checks.copies import AffectedMembers, affected_members
 from etcdpilot.planning.checks.proof import planned_steps
 from tests.unit.planning.checks.inputs import A, inputs
 
@@ -77,7 +77,9 @@ def on_volume(*actions):
         (on_volume("STAGE", "CLEAN"), ""),
     ],
 )
-def test_the_stakes_follow_from_the_declarations(steps, expected):
+def test_the_affected_members_follow_from_the_declarations(steps, expected):
     start = inputs(states="dvv").observed.membership
-    stakes = stakes_of(Plan("prod", start, tuple(planned_steps(steps, start))), ())
-    assert [name for name in Stakes.__match_args__ if getattr(stakes, name)] == expected.split()
+    affected = affected_members(Plan("prod", start, tuple(planned_steps(steps, start))), ())
+    assert [
+        name for name in AffectedMembers.__match_args__ if getattr(affected, name)
+    ] == expected.split()

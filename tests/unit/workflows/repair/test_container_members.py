@@ -13,7 +13,7 @@ from etcdpilot.model.next_step import Repair
 from etcdpilot.model.repair_picture import Cure, Data, Move
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.spec.containers import Engine
-from etcdpilot.model.state.installed import HostView
+from etcdpilot.model.state.installed import HostInspection
 from etcdpilot.planning.repair.classifier import with_wishes
 from etcdpilot.workflows.repair import foreign_members, volume_members
 from etcdpilot.workflows.repair.containers import ContainerMembers, rebuild_of
@@ -288,6 +288,6 @@ async def test_only_members_without_a_quorum_lose_their_grace_period():
 )
 async def test_a_member_with_unsaved_writes_is_not_killed(in_files, in_process, is_killed):
     third = installed(3, DOCKER, {"backend-batch-interval": in_files})
-    third = replace(third, seen=HostView(running={"backend-batch-interval": in_process}))
+    third = replace(third, seen=HostInspection(running={"backend-batch-interval": in_process}))
     platform = await containers(all_down(installed=(*three(DOCKER)[:2], third)))
     assert platform.may_be_killed is is_killed

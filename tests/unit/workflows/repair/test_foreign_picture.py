@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from etcdpilot.diagnosing.member_pictures import seen_members
+from etcdpilot.diagnosing.matched_members import matched_members
 from etcdpilot.model.edits import Rejoin, ServiceEdit
 from etcdpilot.model.repair_picture import Cure, HostState
 from etcdpilot.model.reports.copies import DataCopy
@@ -39,7 +39,7 @@ def classified(evidence, *findings, attempts=None):
     evidence = replace(evidence, installed=evidence.installed or three())
     diagnosis = diagnosed(evidence, *findings)
     return classify(
-        foreign_symptoms(diagnosis, seen_members(evidence), attempts or Attempts())
+        foreign_symptoms(diagnosis, matched_members(evidence), attempts or Attempts())
     ).member("m2")
 
 
@@ -136,6 +136,6 @@ def test_an_attempt_counts_only_if_it_has_touched_the_member(start, attempts, ex
 def test_the_members_of_another_history_are_in_the_picture():
     evidence = cluster_evidence(copies=(SERVING, DataCopy("rival", "c2")))
     members = classify(
-        foreign_symptoms(diagnosed(evidence), seen_members(evidence), Attempts())
+        foreign_symptoms(diagnosed(evidence), matched_members(evidence), Attempts())
     ).members
     assert members[3:] == (pictured("rival", "WORKS UNKNOWN OUT"),)

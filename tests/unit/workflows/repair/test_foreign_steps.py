@@ -15,8 +15,8 @@ from etcdpilot.model.findings import HealthQuestion
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.next_step import Means, Repair
 from etcdpilot.model.repair_picture import Cure, Move
+from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
 from etcdpilot.model.reports.raft_logs import Relation
-from etcdpilot.model.reports.sightings import Sightings
 from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.spec.embedded_etcd import K3s
 from etcdpilot.model.spec.managers import Kubeadm, Manager
@@ -57,7 +57,7 @@ NO_LOGIN = fault("AUTH-004", where="cluster")
 def probe(monkeypatch):
     """Accept each plan, and let no host reach a silent member."""
     monkeypatch.setattr(ForeignMembers, "would_help", AsyncMock(return_value=True))
-    probe = AsyncMock(return_value=Sightings())
+    probe = AsyncMock(return_value=LostMemberProbes())
     monkeypatch.setattr("etcdpilot.workflows.repair.lost_hosts.look_from", probe)
     return probe
 
@@ -168,7 +168,7 @@ async def test_nothing_is_repaired_while_a_member_serves_from_below_a_mount_poin
 
 
 async def test_no_option_gives_up_a_member_that_another_host_reaches(probe):
-    probe.return_value = Sightings({"m2": ("h1", entry(2).peer_urls[0])})
+    probe.return_value = LostMemberProbes({"m2": ("h1", entry(2).peer_urls[0])})
     assert outcome(await step_for(cluster_evidence(dead(2), installed=three()[::2]))) == "a person"
 
 

@@ -22,9 +22,9 @@ from etcdpilot.model.next_step import ManualTask, Repair
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.repair_picture import Cure, Move, Picture
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
+from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
 from etcdpilot.model.reports.raft_logs import RaftLog
 from etcdpilot.model.reports.room import COMPACT_ALL
-from etcdpilot.model.reports.sightings import Sightings
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.restore_record import Restore
@@ -370,7 +370,7 @@ async def test_the_table_is_followed_only_if_its_picture_can_be_trusted(
     monkeypatch, platform, alive, expected
 ):
     monkeypatch.setattr(
-        f"{own_step.__module__}.sightings_of", AsyncMock(return_value=Sightings(alive))
+        f"{own_step.__module__}.probe_lost_members", AsyncMock(return_value=LostMemberProbes(alive))
     )
     monkeypatch.setattr(
         "etcdpilot.workflows.repair.lost_hosts.ways_forward", AsyncMock(return_value=Remedy())

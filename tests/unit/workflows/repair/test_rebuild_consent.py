@@ -18,7 +18,7 @@ from etcdpilot.model.errors import HostFailed, Refused, StalePlanError
 from etcdpilot.model.etcd.revisions import BUMP, revision_by_clock
 from etcdpilot.model.next_step import Repair
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
-from etcdpilot.model.reports.sightings import Sightings
+from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
 from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import RestoreSource
@@ -82,7 +82,7 @@ class Disks:
 
 @pytest.fixture
 def probe(monkeypatch):
-    probe = AsyncMock(return_value=Sightings())
+    probe = AsyncMock(return_value=LostMemberProbes())
     monkeypatch.setattr("etcdpilot.workflows.repair.lost_hosts.look_from", probe)
     return probe
 
@@ -273,7 +273,9 @@ async def test_what_naming_a_member_gives_up(change_for, disks, options, questio
     },
 )
 async def test_what_no_option_allows(change_for, probe, disks, error, text):
-    probe.side_effect = lambda _, urls, _seconds: Sightings({x: ("h1", min(urls[x])) for x in urls})
+    probe.side_effect = lambda _, urls, _seconds: LostMemberProbes(
+        {x: ("h1", min(urls[x])) for x in urls}
+    )
     with pytest.raises(error, match=text):
         await change_for(disks, unattended(" ".join(EVERY_OPTION))).choose()
 

@@ -11,7 +11,7 @@ from etcdpilot.model.next_step import Means
 from etcdpilot.model.reports.clearance import open_topic
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.histories import strangers_among
-from etcdpilot.model.reports.sightings import Sightings
+from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.spec.other_managers import Supervisord, Unmanaged
 from etcdpilot.model.state.rebuild_record import RebuildRecord
@@ -42,7 +42,7 @@ TWO_LOST = (seen(1), seen(2, data=DAMAGED), seen(3, data=DAMAGED))
 @pytest.fixture(autouse=True)
 def probe(monkeypatch):
     monkeypatch.setattr(ForeignMembers, "would_help", AsyncMock(return_value=True))
-    probe = AsyncMock(return_value=Sightings())
+    probe = AsyncMock(return_value=LostMemberProbes())
     monkeypatch.setattr("etcdpilot.workflows.repair.lost_hosts.look_from", probe)
     return probe
 
@@ -98,7 +98,7 @@ async def test_unnamed_hosts_are_tried_and_probed_before_they_can_be_given_up(pr
     run.has_tried_other_hosts = True
     assert outcome((await look(evidence, fault(), run=run))[1]) == "--lost m2 --lost m3"
     assert probe.call_args.args[1] == {f"m{x}": entry(x).peer_urls for x in (2, 3)}
-    probe.return_value = Sightings({"m3": ("h1", entry(3).peer_urls[0])})
+    probe.return_value = LostMemberProbes({"m3": ("h1", entry(3).peer_urls[0])})
     assert outcome((await look(evidence, fault(), run=run))[1]) == "a person"
 
 

@@ -25,7 +25,7 @@ from etcdpilot.model.errors import (
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import Repair
 from etcdpilot.model.reports.copies import DataCopy
-from etcdpilot.model.reports.sightings import Sightings
+from etcdpilot.model.reports.lost_member_probes import LostMemberProbes
 from etcdpilot.model.reports.starts import LogReport
 from etcdpilot.model.spec.managers import PLAIN
 from etcdpilot.model.state.installed import InstalledMember, LogSource
@@ -84,7 +84,7 @@ def data(tmp_path):
 
 @pytest.fixture
 def probe(monkeypatch):
-    probe = AsyncMock(return_value=Sightings())
+    probe = AsyncMock(return_value=LostMemberProbes())
     monkeypatch.setattr("etcdpilot.workflows.repair.lost_hosts.look_from", probe)
     return probe
 
@@ -138,7 +138,7 @@ async def test_no_control_plane_starts_beside_unverified_data(change):
 
 async def test_a_lost_member_that_returns_in_time_calls_the_rebuild_off(change, data, probe):
     before = await data.look()
-    back = Sightings({"new": ("h1", "http://new:2380")})
+    back = LostMemberProbes({"new": ("h1", "http://new:2380")})
     with pytest.raises(Refused):
         await take_all(change, lambda: probe.configure_mock(return_value=back))
     assert change.supervisor.notes == DOWN_AND_UP and await data.look() == before
@@ -153,9 +153,9 @@ async def test_the_timeout_of_a_lost_host_passes_during_the_steps_and_a_late_ans
     async def answer_slowly(shells, urls, seconds):
         patience.append(seconds)
         if seconds < 1:
-            return Sightings()
+            return LostMemberProbes()
         await is_stopped.wait()
-        return Sightings({"new": ("h1", "http://new:2380")})
+        return LostMemberProbes({"new": ("h1", "http://new:2380")})
 
     probe.side_effect = answer_slowly
     await change.take(stop)

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from etcdpilot.diagnosing.member_pictures import SeenMember
+from etcdpilot.diagnosing.matched_members import MatchedMember
 from etcdpilot.diagnosing.start_faults import FailedMember
 from etcdpilot.model.etcd.answers import Alarm, AlarmType
 from etcdpilot.model.findings import Severity
@@ -32,7 +32,7 @@ STARTED = after(Cure.START)
 
 
 def classified(standing, diagnosis, attempts):
-    member = member_symptoms(SeenMember("m2", Seat.VOTER, standing), diagnosis, attempts)
+    member = member_symptoms(MatchedMember("m2", Seat.VOTER, standing), diagnosis, attempts)
     return classify(cluster_symptoms(diagnosis, [member])).member("m2")
 
 

@@ -14,7 +14,7 @@ STOP_THEM = instruct(
 
 
 @dataclass(frozen=True, slots=True)
-class Sightings:
+class LostMemberProbes:
     alive: dict[str, tuple[str, str]] = field(
         default_factory=dict
     )  # peer URL, host that reaches it

@@ -13,7 +13,7 @@ from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.member_state import Standing
 
 
-class SeenMember(NamedTuple):
+class MatchedMember(NamedTuple):
     name: str
     seat: Seat
     standing: Standing
@@ -29,7 +29,7 @@ class SeenMember(NamedTuple):
         return MemberPicture(self.name, HostState.UP, service, data, self.seat)
 
 
-def seen_members(evidence: ClusterEvidence) -> list[SeenMember]:
+def matched_members(evidence: ClusterEvidence) -> list[MatchedMember]:
     examined, members = failed_members(evidence), []
     listed = counted_members(evidence) or (() if examined else evidence.members)
     for member in listed:
@@ -38,15 +38,17 @@ def seen_members(evidence: ClusterEvidence) -> list[SeenMember]:
         installed = installed_as(failed.asked if failed else member.name, evidence)
         name = failed.name if failed else member.name
         urls = member.entry.peer_urls if member.entry else ()
-        members.append(SeenMember(name, seat, standing(member, evidence), installed, failed, urls))
+        members.append(
+            MatchedMember(name, seat, standing(member, evidence), installed, failed, urls)
+        )
     for failed in (each for each in examined if each.entry is None):
         is_out = failed.is_supported or is_outsider(failed, evidence) or not may_vote(failed)
         seat, installed = Seat.OUT if is_out else Seat.VOTER, installed_as(failed.asked, evidence)
-        members.append(SeenMember(failed.name, seat, Standing.DOWN, installed, failed))
+        members.append(MatchedMember(failed.name, seat, Standing.DOWN, installed, failed))
     return members if listed else [*members, *unread_voters(members)]
 
 
-def unread_voters(read: list[SeenMember]) -> Iterator[SeenMember]:
+def unread_voters(read: list[MatchedMember]) -> Iterator[MatchedMember]:
     """Count the voters that only the files of the others name, if nobody gives a member list.
 
     The first node of kubeadm names only itself in its options, so those count last.
@@ -56,7 +58,7 @@ def unread_voters(read: list[SeenMember]) -> Iterator[SeenMember]:
     named = iter(other_voters(voters).items())
     for number in range(len(voters), size):
         name, urls = next(named, (f"member {number + 1}", ()))
-        yield SeenMember(name, Seat.VOTER, Standing.UNSEEN, peer_urls=urls)
+        yield MatchedMember(name, Seat.VOTER, Standing.UNSEEN, peer_urls=urls)
 
 
 def other_voters(read: list[FailedMember]) -> dict[str, tuple[str, ...]]:
