@@ -135,7 +135,7 @@ def with_connections(member: MemberEvidence, way: Endpoint | None) -> MemberEvid
     return replace(member, connections=connections_at(way.host, way.port))
 
 
-def probe_lost_members(entrances: Sequence[Entrance]) -> dict[int, Sighting]:
+def sightings_by_member_id(entrances: Sequence[Entrance]) -> dict[int, Sighting]:
     return {
         each.status.member_id: each
         for entrance in entrances
@@ -158,7 +158,7 @@ async def with_sightings(
     within: float,
 ) -> list[MemberEvidence]:
     """Members get the status and the metrics that have come through a balancer or a proxy."""
-    seen = probe_lost_members(entrances)
+    seen = sightings_by_member_id(entrances)
     listless = next((each for each in entrances if each.hides_members), None)
     if listless is None and not any(is_only_sighted(each, seen) for each in members):
         return list(members)
