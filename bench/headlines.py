@@ -13,7 +13,7 @@ class Headline:
     title: str
     work: str  # as the benchmark reports it
     alternative: str = ""  # if the work is compared with several; by default the first one
-    is_in_readme: bool = False
+    readme_title: str = ""  # if the README shows it, where it must be clear without its neighbours
 
     def find(self, rows: Sequence[Row]) -> Row | None:
         for row in rows:
@@ -58,8 +58,13 @@ SECTIONS = {
             "apply.first",
             "--round-trip 0 --peers pyinfra",
             75,
-            Headline("first `apply` on three hosts", "first apply", "script", is_in_readme=True),
-            Headline("the same, beside pyinfra", "first apply", "pyinfra", is_in_readme=True),
+            Headline("first `apply` on three hosts", "first apply", "script"),
+            Headline(
+                "the same, beside pyinfra",
+                "first apply",
+                "pyinfra",
+                "build a cluster on three hosts",
+            ),
         ),
         job(
             "operator_start.new",
@@ -73,7 +78,9 @@ SECTIONS = {
             110,
             Headline("rolling restart on hosts", "restart"),
             Headline(
-                "pause of writes in a rolling restart", "restart, longest pause", is_in_readme=True
+                "pause of writes in a rolling restart",
+                "restart, longest pause",
+                readme_title="longest pause of writes in a rolling restart",
             ),
         ),
         job("replace.500", "", 85, Headline("`member replace`, 500 MB", "member replace, 500 MB")),
@@ -84,7 +91,7 @@ SECTIONS = {
             "restore.local",
             "--timelines",
             60,
-            Headline("`restore`, 150 MB", "restore", is_in_readme=True),
+            Headline("`restore`, 150 MB", "restore"),
             Headline("`recover quorum`, 150 MB", "recover quorum"),
         ),
     ),
@@ -119,7 +126,11 @@ SECTIONS = {
             "hosts",
             "lost-majority",
             85,
-            Headline("first write after a lost majority", "hosts, a lost majority, first write"),
+            Headline(
+                "first write after a lost majority",
+                "hosts, a lost majority, first write",
+                readme_title="accept writes again after two of three members lost their data",
+            ),
         ),
         emergency(
             "hosts",

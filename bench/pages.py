@@ -118,12 +118,27 @@ def tallies(published: Published, benchmarks: Sequence[str]) -> str:
 
 
 def readme_table(published: Published) -> str:
-    lines = [header(*COLUMNS)]
+    lines = [header("work", "etcdpilot", "alternative", "which is better")]
     for job in JOBS:
         for headline in job.headlines:
-            if headline.is_in_readme:
-                lines.append(line(headline.title, *cells(published.row(job, headline))))
+            if headline.readme_title:
+                row = published.row(job, headline)
+                ours, alternative, _, _ = cells(row)
+                lines.append(line(headline.readme_title, ours, alternative, comparison(row)))
     return "".join(lines)
+
+
+def comparison(row: Row | None) -> str:
+    """Say in words who is faster, so that a visitor need not know which way a ratio points."""
+    if row is None or row.value is None:
+        return ""
+    if not row.is_ratio:
+        return "the shorter one"
+    factor = round(max(row.value, 1 / row.value), 1)
+    if factor == 1:
+        return "they are equally fast"
+    faster = "etcdpilot" if row.value < 1 else row.alternative
+    return f"{faster} is {factor:g} times as fast"
 
 
 def listed(names: Sequence[str]) -> str:

@@ -22,7 +22,7 @@ from bench.harness import Report, Row
 from bench.headlines import JOBS
 from bench.outage_clusters import FAULTS
 from bench.outage_timeline import Timeline
-from bench.pages import BEGIN, CHART, END, README, SPEEDS, pages
+from bench.pages import BEGIN, CHART, END, README, SPEEDS, comparison, pages
 from bench.published import FILE, Published
 from bench.table import grouped
 from lab.support.paths import ROOT
@@ -75,10 +75,22 @@ def test_a_missed_budget_is_published_and_fails_the_run(project):
     assert "Missed: 1 of the 2 budgets" in speeds
     assert "- memory: 300 MB; budget 200\n" in speeds
     assert "| `status` | not measured |" in speeds
-    assert "| 4 s | a script: 2 s | 2 | 1.5, **missed** |\n" in readme
+    assert "| 4 s | pyinfra: 8 s | etcdpilot is 2 times as fast |\n" in readme
     assert ">2 × a script, missed<" in chart
     for old, new in zip(before[:2], (speeds, readme), strict=True):
         assert new.startswith(old.split(BEGIN)[0]) and new.endswith(old.split(END)[1])
+
+
+@pytest.mark.parametrize(
+    ("ratio", "words"),
+    [
+        (0.233, "etcdpilot is 4.3 times as fast"),
+        (3.28, "a script is 3.3 times as fast"),
+        (1.02, "they are equally fast"),
+    ],
+)
+def test_the_readme_says_who_is_faster(ratio, words):
+    assert comparison(Row("work", "4 s", ratio, "× a script")) == words
 
 
 def test_whole_benchmarks_go_to_build_and_the_page_counts_their_other_budgets(project, tmp_path):
