@@ -22,6 +22,10 @@ if TYPE_CHECKING:
     from etcdpilot.model.state.restore_record import Restore
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
+RESCUE_GAP = (
+    f"Deleted files are only in the copies named *{RESCUED}. Use the last one. "
+    "Writes between that copy and the stop were not kept."
+)
 
 LOST = click.option(
     "--lost",
@@ -72,14 +76,7 @@ def backup_text(name: str, manifest: Manifest, now: datetime) -> str:
 
 
 def after_text(wanted: ClusterSpec, restore: Restore | None) -> str:
-    """What to do with the programs that use the cluster."""
-    programs = restore.source.programs.after_restore if restore is not None else ()
-    others = "Restart clients that watch keys, so that they read them again."
-    if restore is not None and restore.bump:
-        others = (
-            f"The revision was raised to {restore.first_revision}, so that clients that watch keys notice the restore. "
-            "Restart those that do not notice it."
-        )
+    """Say how a restore has ended, where the old data is, and what the user must do now."""
     has_loss = restore is not None and restore.source.accepted_loss
     outcome = "restored, with the loss that you accepted" if has_loss else "restored and verified"
     lines = ["", f"{wanted.name} is {outcome}."]
@@ -90,19 +87,27 @@ def after_text(wanted: ClusterSpec, restore: Restore | None) -> str:
         lines.append(f"The data from before was kept {where}:")
         lines += [f"    {member}: {clean(path)}" for member, path in restore.kept]
         if any(path.endswith(RESCUED) for _, path in restore.kept):
-            gap = (
-                f"Deleted files are only in the copies named *{RESCUED}. Use the last one. "
-                "Writes between that copy and the stop were not kept."
-            )
-            lines.append(wrapped("! ", gap))
-    if wanted.abilities.follows_manager and restore is not None:
-        programs = kubernetes_text(wanted, restore)
-    lines += (wrapped("", Remedy(each)) for each in programs or (others,))
-    if restore is not None and (about_auth := auth_text(wanted, restore)):
-        lines.append(wrapped("", about_auth))
-    if restore is not None and (about_v2 := v2_text(wanted, restore)):
-        lines.append(wrapped("", about_v2))
+            lines.append(wrapped("! ", RESCUE_GAP))
+    lines += (wrapped("", task) for task in tasks_after_restore(wanted, restore))
     return "\n".join(lines)
+
+
+def tasks_after_restore(wanted: ClusterSpec, restore: Restore | None) -> list[Remedy]:
+    """List what the user must do about the cluster's clients, users and v2 keys."""
+    others = "Restart clients that watch keys, so that they read them again."
+    if restore is None:
+        return [Remedy(others)]
+    if restore.bump:
+        others = (
+            f"The revision was raised to {restore.first_revision}, so that clients that watch keys notice the restore. "
+            "Restart those that do not notice it."
+        )
+    programs = restore.source.programs.after_restore
+    if wanted.abilities.follows_manager:
+        programs = kubernetes_text(wanted, restore)
+    tasks = [Remedy(each) for each in programs or (others,)]
+    tasks += filter(None, (auth_text(wanted, restore), v2_text(wanted, restore)))
+    return tasks
 
 
 def v2_text(wanted: ClusterSpec, restore: Restore) -> Remedy:
