@@ -189,7 +189,7 @@ faults-sequences-hosts: $(STAMP) lab
 
 # ONLY="apply up" selects benchmarks, AGAIN=yes ignores their stored results, and OPTIONS are passed to each.
 BENCH = $(BIN)/python -m bench $(ONLY) $(if $(AGAIN),--again) --options="$(if $(ROUNDS),--rounds $(ROUNDS)) $(OPTIONS)"
-bench: bench-setup      ## measure the headline speeds into docs/guide/speeds.md; continues an interrupted run
+bench: bench-setup      ## measure the headline speeds into docs/reference/speeds.md; continues an interrupted run
 	@$(BENCH)
 
 bench-all: bench-setup  ## check every budget, into build/bench; takes hours. ROUNDS=1 is quicker

@@ -1,4 +1,4 @@
-"""Measures the headline rows, and writes them into docs/guide/speeds.md and the README.
+"""Measures the headline rows, and writes them into docs/reference/speeds.md and the README.
 
     python -m bench [NAME ...] [--all] [--again] [--options='--rounds 1'] [--list] [--pages]
 

@@ -1,4 +1,4 @@
-"""What `make bench` measures, and which of its results docs/guide/speeds.md shows."""
+"""What `make bench` measures, and which of its results docs/reference/speeds.md shows."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Turns the published figures into docs/guide/speeds.md, its chart, and the README's table."""
+"""Turns the published figures into docs/reference/speeds.md, its chart, and the README's table."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from bench.published import Published
 from bench.table import figures, header, line, number
 
 BEGIN, END = "<!-- make bench: begin -->\n", "<!-- make bench: end -->\n"
-SPEEDS, CHART, README = "docs/guide/speeds.md", "docs/images/speeds.svg", "README.md"
+SPEEDS, CHART, README = "docs/reference/speeds.md", "docs/images/speeds.svg", "README.md"
 COLUMNS = ("work", "etcdpilot", "alternative", "ratio", "budget")
 
 

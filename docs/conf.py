@@ -14,7 +14,7 @@ from etcdpilot import __version__  # noqa: E402
 project = "etcdpilot"
 version = release = __version__
 extensions = ["myst_parser", "sphinx_copybutton"]
-exclude_patterns = ["generate"]
+exclude_patterns = ["generate", "README.md"]  # index.md includes it
 html_theme = "furo"
 html_title = f"etcdpilot {__version__}"
 html_show_sphinx = False
@@ -27,7 +27,7 @@ html_theme_options = {
     "light_css_variables": {"color-brand-primary": "#0b6e99", "color-brand-content": "#0b6e99"},
     "dark_css_variables": {"color-brand-primary": "#5cc3ee", "color-brand-content": "#5cc3ee"},
 }
-myst_heading_anchors = 3
+myst_heading_anchors = 4
 myst_enable_extensions = ["deflist"]
 suppress_warnings = ["myst.strikethrough"]
 

@@ -22,7 +22,7 @@ FIRST = ("connect", "connect_sync", "Client", "SyncClient")
 def python_page() -> str:
     parts = [
         "# Python client",
-        "All names are in `etcdpilot`. For examples, see [Use etcd from Python](../guide/python.md).",
+        "All names are in `etcdpilot`. For examples, see [Use etcd from Python](../use/python.md).",
     ]
     for name in (*FIRST, *sorted(set(etcdpilot.__all__) - {*FIRST, "__version__"})):
         parts += section(name, getattr(etcdpilot, name))

@@ -4,7 +4,7 @@ variables, exit codes, and what the messages mean."""
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -38,16 +38,8 @@ def write_reference(folder: Path) -> None:
     """Write every page into `folder`. Pages that are up to date are not written again, so that
     Sphinx does not read them again."""
     folder.mkdir(exist_ok=True)
-    pages = {
-        "commands.md": commands_page(),
-        "cluster-file.md": cluster_file_page(json_schema()),
-        "environment.md": environment_page(),
-        "input-limits.md": input_limits_page(),
-        "python.md": python_page(),
-        "codes.md": codes_page(),
-        "troubleshooting.md": troubleshooting_page(),
-    }
-    for name, text in pages.items():
+    for name, write in PAGE_WRITERS.items():
+        text = write()
         path = folder / name
         if not path.exists() or path.read_text() != text:
             path.write_text(text)
@@ -142,7 +134,7 @@ def cluster_file_page(schema: Schema) -> str:
         "# Cluster file keys",
         "Only `name` and `members` are required. For a cluster that somebody else manages, write "
         "`name`, `hosts.kind` and `access` instead. How to write the file: "
-        "[The cluster file](../guide/cluster-file.md). `etcdpilot schema` prints the JSON schema, "
+        "[The cluster file](../deploy/hosts.md#the-cluster-file). `etcdpilot schema` prints the JSON schema, "
         "with which editors complete and check the file.",
     ]
     for name, path in places.items():
@@ -300,3 +292,15 @@ def troubleshooting_page() -> str:
 def message_line(entry: CatalogEntry) -> str:
     phrase = re.sub(r"\{…?\}", "…", entry.ranked_phrases[0][1]).strip("$: ")
     return f"{code(phrase)}: {escape(entry.meaning.format('…', '…'))}"
+
+
+# The generated pages of docs/reference. The others there are written by hand.
+PAGE_WRITERS: dict[str, Callable[[], str]] = {
+    "commands.md": commands_page,
+    "cluster-file.md": lambda: cluster_file_page(json_schema()),
+    "environment.md": environment_page,
+    "input-limits.md": input_limits_page,
+    "python.md": python_page,
+    "codes.md": codes_page,
+    "troubleshooting.md": troubleshooting_page,
+}

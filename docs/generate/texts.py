@@ -22,10 +22,10 @@ VARIABLES = {
     "ETCDPILOT_PROBE_SCALE": "A factor from 1 to 10 for the time that a member gets to answer a probe, such as "
     "0.7 s in `status`. Raise it if a slow link or a busy machine makes members seem `unreachable`.",
     "ETCDPILOT_SAFE_DIRECTORIES": "Directories in which files of other users are accepted, separated by "
-    "colons. See [Security](../guide/security.md).",
+    "colons. See [Security](../secure/security.md).",
     "ETCDPILOT_CLUSTER": (
         "The cluster's name. etcdpilot sets this variable for your command in "
-        "[`upkeep.notify.command`](../guide/upkeep.md#get-messages)."
+        "[`upkeep.notify.command`](../operate/upkeep.md#get-messages)."
     ),
     "ETCDPILOT_EVENT": (
         "The kind of message: `problem`, `proposal` (a change waits for your consent), `test` or `recovery` (a problem is "
@@ -86,7 +86,7 @@ EXIT_CODES = {
     "but the cluster is not healthy yet, for example because a member was down before. "
     "`recover data PATH`: the snapshot is written, but may lack something.",
     2: "The cluster file or the command line is wrong. Nothing was changed.",
-    3: "Refused: the change would break a [promise](../guide/promises.md), somebody declined it, or another "
+    3: "Refused: the change would break a [promise](promises.md), somebody declined it, or another "
     "command is changing the cluster.",
     4: "The cluster changed after the plan was made, or the command lost its lock on the cluster. Run the command "
     "again. If you saved the plan, save a new one first.",
@@ -100,7 +100,7 @@ EXIT_CODES = {
 
 TROUBLESHOOTING = """# Messages in etcd's log
 
-In an outage, [start with `doctor`](../guide/outage.md). For a code such as `[I2]`, see [Codes in messages](codes.md).
+In an outage, [start with `doctor`](../recover/outage.md). For a code such as `[I2]`, see [Codes in messages](codes.md).
 
 This page has one wording of each message. `etcdpilot explain "MESSAGE"` knows those of etcd 3.4 to 3.7, and also
 the internal and the harmless ones."""

@@ -1,4 +1,4 @@
-# Plans each pull request, and applies the plan of main after an approval. See docs/guide/team.md.
+# Plans each pull request, and applies the plan of main after an approval. See docs/deploy/state.md.
 # Copy it to .github/workflows/etcd.yml in the repository that has cluster.yaml.
 name: etcd
 

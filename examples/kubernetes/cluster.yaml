@@ -1,4 +1,4 @@
-# Three members with mutual TLS, for the operator (docs/guide/operator.md):
+# Three members with mutual TLS, for the operator (docs/deploy/operator.md):
 #     kubectl apply -f examples/kubernetes/cluster.yaml
 apiVersion: etcdpilot.invalid/v1alpha1
 kind: EtcdCluster

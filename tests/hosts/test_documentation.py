@@ -13,26 +13,16 @@ from lab.support.extent import only_long
 from lab.support.forking import ETCDPILOT
 from tests.hosts.other_systems import make_unusual
 from tests.support.command_blocks import (
-    PAGES_WITHOUT_HOSTS,
+    DOCS,
+    PAGES_ON_HOSTS,
+    TEAM_SECTIONS,
     TUTORIAL_ON_HOSTS,
-    blocks_of,
+    sections_of,
     type_page,
 )
 from tests.support.etcd_archive import Release
 
-DOCS = Path(__file__).parents[2] / "docs"
 NETWORK = "10.0.1"  # of the hosts in the documentation
-GUIDES = (
-    "hosts",
-    "state-directory",
-    "clients",
-    "changing-a-cluster",
-    "backups",
-    "restore",
-    "certificates",
-    "bootstrap",
-    "keys",
-)
 
 
 @pytest.fixture
@@ -95,10 +85,7 @@ def test_the_commands_of_the_guides_work_as_printed_on_one_cluster(
     documented_hosts: Lab, release: Release, tmp_path: Path
 ) -> None:
     make_unusual(documented_hosts.hosts)
-    for name in GUIDES:
-        typed(documented_hosts, release, DOCS / f"guide/{name}.md", tmp_path / "work", "prod")
-
-
-def test_no_page_with_commands_is_left_out() -> None:
-    pages = {page.stem for page in (DOCS / "guide").glob("*.md") if any(blocks_of(page))}
-    assert pages == {*GUIDES, *PAGES_WITHOUT_HOSTS, "outage", "team"}  # see test_team.py
+    for name in PAGES_ON_HOSTS:
+        page = DOCS / f"{name}.md"
+        sections = [title for title in sections_of(page) if title not in TEAM_SECTIONS]
+        typed(documented_hosts, release, page, tmp_path / "work", "prod", *sections)

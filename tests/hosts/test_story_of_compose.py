@@ -25,7 +25,7 @@ WITHOUT_PUBLISHED_PORTS = re.sub(r" +ports: .*\n", "", CLUSTER)
 def test_compose_keeps_every_write_through_the_loss_of_a_member_and_of_the_majority(site, tmp_path):
     site.compose(WITHOUT_PUBLISHED_PORTS, *THREE)
     controller = Site(site.lab, tmp_path)
-    guide = Guide("repairs", {"docker-host": site.host.address, "DIR": "etcd2"})
+    guide = Guide("recover/repair", {"docker-host": site.host.address, "DIR": "etcd2"})
     ledger = EtcdctlLedger({name: partial(etcdctl, site, name) for name in THREE})
 
     ledger.verify()
@@ -67,7 +67,7 @@ def lose_a_member(site, controller, guide, ledger):
     in_place = " ".join(guide.arguments("etcdpilot repair --data-dir DIR"))
     until(lambda: "docker stop etcd2" in site.pilot(f"{in_place} --yes", code=3).stderr, 120)
 
-    repaired = site.run(Guide("outage").command("etcdpilot repair") + " --yes")
+    repaired = site.run(Guide("recover/outage").command("etcdpilot repair") + " --yes")
 
     assert "DATA-016" in repaired.stdout
     assert site.run(processes).stdout == before

@@ -17,8 +17,8 @@ from tests.hosts.tutorial_cluster import Tutorial
 from tests.support.way_back import HEADING, WITH_LOSS, printed_way_back
 
 CLIENTS = ("Requires", "BindsTo")  # units that depend on etcd in these ways
-DOCTOR = ("existing-clusters", "etcdpilot doctor --host 10.0.1.10")
-REPAIR = ("repairs", "etcdpilot repair --host 10.0.1.10")
+DOCTOR = ("deploy/existing-clusters", "etcdpilot doctor --host 10.0.1.10")
+REPAIR = ("recover/repair", "etcdpilot repair --host 10.0.1.10")
 
 
 @pytest.mark.timeout(1200)
@@ -46,7 +46,7 @@ def examine_the_sound_cluster(reader: Reader, ledger: Ledger) -> None:
     before = [state_of(host) for host in ledger.hosts]
     reader.follow(*DOCTOR)
     assert rules_of_problems(reader) == []
-    reader.follow("existing-clusters", "etcdpilot backup save etcd.db --host")
+    reader.follow("deploy/existing-clusters", "etcdpilot backup save etcd.db --host")
     snapshot = reader.site.folder / "etcd.db"
     reader.site.lab.controller([ETCD.directory / "etcdutl", "snapshot", "status", snapshot])
     needless = "--rebuild --accept-data-loss --backup etcd.db"
@@ -120,5 +120,5 @@ def rules_of_problems(reader: Reader) -> list[str]:
 
 
 def adoptions(reader: Reader) -> list[Path]:
-    place = reader.guide("repairs").command("~/.local/state").removeprefix("~/")
+    place = reader.guide("recover/repair").command("~/.local/state").removeprefix("~/")
     return list((reader.site.lab.home / place).glob("*/cluster.yaml"))

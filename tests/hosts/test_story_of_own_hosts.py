@@ -72,39 +72,39 @@ def prepare_empty_hosts(lab: Lab, folder: Path) -> tuple[Reader, Ledger]:
 
 
 def build(reader: Reader, ledger: Ledger) -> None:
-    reader.follow("hosts", "etcdpilot init")
-    reader.follow("hosts", "etcdpilot check hosts")
-    reader.follow("hosts", "etcdpilot apply")
+    reader.follow("deploy/hosts", "etcdpilot init 10.0.1.10")
+    reader.follow("deploy/hosts", "etcdpilot check hosts")
+    reader.follow("deploy/hosts", "etcdpilot apply")
     assert running_releases(ledger) == {FIRST_RELEASE}
-    assert "no steps" in reader.follow("hosts", "etcdpilot apply --dry-run")
+    assert "no steps" in reader.follow("deploy/hosts", "etcdpilot apply --dry-run")
 
 
 def back_up_and_drill(reader: Reader, ledger: Ledger) -> None:
-    stores = reader.guide("backups").example("copy:")
+    stores = reader.guide("operate/backups").example("copy:")
     reader.site.set_sections(stores)
     with ledger.writing():
-        reader.follow("backups", "etcdpilot backup save")
+        reader.follow("operate/backups", "etcdpilot backup save")
     settings = yaml.safe_load(stores)["backup"]
     (backup,) = Path(settings["store"]).glob("prod/*.db")
     assert Path(settings["copy"]["store"], "prod", backup.name).read_bytes() == backup.read_bytes()
-    assert backup.stem in reader.follow("backups", "etcdpilot backup list")
+    assert backup.stem in reader.follow("operate/backups", "etcdpilot backup list")
     for verb in ("show", "verify", "drill"):
-        reader.follow("backups", f"etcdpilot backup {verb}")
+        reader.follow("operate/backups", f"etcdpilot backup {verb}")
     assert problems(reader.site.run("doctor", "-o", "json", code=None).stdout) == []
 
 
 def upgrade(reader: Reader, ledger: Ledger) -> None:
     with ledger.writing():
-        reader.follow("upgrading", "etcdpilot upgrade")
+        reader.follow("operate/changes", "etcdpilot upgrade")
     assert running_releases(ledger) == {next_release().version}
 
 
 def rotate_the_ca(reader: Reader, ledger: Ledger) -> None:
     with ledger.writing():
-        for phase in reader.guide("certificates").example("rotate-ca", "text").splitlines():
-            reader.follow("certificates", phase)
+        for phase in reader.guide("secure/certificates").example("rotate-ca", "text").splitlines():
+            reader.follow("secure/certificates", phase)
     assert_old_ca_refused(reader.site, ledger.hosts, reader.site.folder)
-    reader.follow("certificates", "etcdpilot pki status")
+    reader.follow("secure/certificates", "etcdpilot pki status")
 
 
 def lose_a_member(reader: Reader, ledger: Ledger) -> None:
@@ -132,16 +132,16 @@ def lose_the_majority(reader: Reader, ledger: Ledger) -> None:
 
 def restore(reader: Reader, ledger: Ledger) -> None:
     """The deleted keys return, and the write after the backup is lost. Then that is undone."""
-    reader.follow("backups", "etcdpilot backup save")
+    reader.follow("operate/backups", "etcdpilot backup save")
     backed_up = set(ledger.keys)
     ledger.etcdctl(ledger.hosts[0], "del", "/", "--prefix")
     ledger.keys.clear()
     ledger.check("deletion")
     ledger.etcdctl(ledger.hosts[0], "put", "/app/late", "1")  # the ledger has only test keys
-    restored = reader.follow("restore", "etcdpilot restore latest")
+    restored = reader.follow("recover/restore", "etcdpilot restore latest")
     given_up, ledger.keys = ledger.keys, backed_up
     assert all("etcd.aside-" in host.output_of("ls /var/lib") for host in ledger.hosts)
-    reader.follow("restore", "etcdpilot backup save")
+    reader.follow("recover/restore", "etcdpilot backup save")
     ledger.check("regret")
     undone = reader.site.run(*printed_way_back(restored).restore, "--yes-i-mean", reader.site.name)
     assert HEADING in undone.stdout
@@ -149,13 +149,13 @@ def restore(reader: Reader, ledger: Ledger) -> None:
 
 
 def repair_on_new_hosts(reader: Reader, new_hosts: dict[str, Host]) -> None:
-    diagnosis = reader.follow("outage", "etcdpilot doctor", code=1)
+    diagnosis = reader.follow("recover/outage", "etcdpilot doctor", code=1)
     assert "etcdpilot repair" in diagnosis
     answers = []
     for member, host in new_hosts.items():
-        answers.append(reader.option("outage", "--lost MEMBER", member))
-        answers.append(reader.option("outage", "--new-host HOST", host.address))
-    reader.follow("outage", "etcdpilot repair", *answers)
+        answers.append(reader.option("recover/outage", "--lost MEMBER", member))
+        answers.append(reader.option("recover/outage", "--new-host HOST", host.address))
+    reader.follow("recover/outage", "etcdpilot repair", *answers)
 
 
 def running_releases(ledger: Ledger) -> set[str]:
@@ -163,7 +163,7 @@ def running_releases(ledger: Ledger) -> set[str]:
 
 
 def next_release() -> Etcd:
-    return etcd_of(Guide("upgrading").arguments("etcdpilot upgrade")[-1])
+    return etcd_of(Guide("operate/changes").arguments("etcdpilot upgrade")[-1])
 
 
 def etcd_of(version: str) -> Etcd:

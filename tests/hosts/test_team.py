@@ -40,7 +40,7 @@ def as_in_the_guide(team: Team, *sections: str) -> str:
     }
     path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
     environment = team.lab.environment(**first.environment, **who, PATH=path)
-    page, where = ROOT / "docs/guide/team.md", team.lab.controller_argv([])
+    page, where = ROOT / "docs/deploy/state.md", team.lab.controller_argv([])
     return type_page(
         page, first.folder, environment, cluster="prod", sections=sections, where=where
     )

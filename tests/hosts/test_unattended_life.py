@@ -41,7 +41,7 @@ class Office:
         install_mailer(host)
         for name in ("id_ed25519", "known_hosts"):
             host.put(lab.home / ".ssh" / name, f"/home/admin/.ssh/{name}", 0o600)
-        script = re.search(r"#!/bin/sh\n[^`]*", (ROOT / "docs/guide/timer.md").read_text())[0]
+        script = re.search(r"#!/bin/sh\n[^`]*", (ROOT / "docs/operate/upkeep.md").read_text())[0]
         host.output_of(f"""set -e
             chmod 711 /root; mkdir {FOLDER} /srv/switch; touch /srv/switch/s3cret
             ln -s {ETCDPILOT} /usr/local/bin/etcdpilot

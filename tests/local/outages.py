@@ -1,4 +1,4 @@
-"""The outages of docs/guide/outage.md, in an order in which one cluster can go through them."""
+"""The outages of docs/recover/outage.md, in an order in which one cluster can go through them."""
 
 from __future__ import annotations
 

@@ -11,7 +11,22 @@ import time
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
-PAGES_WITHOUT_HOSTS = ("doctor", "upkeep", "lint")  # guides whose commands need only one machine
+from lab.support.paths import ROOT
+
+DOCS = ROOT / "docs"
+PAGES_WITHOUT_HOSTS = ("recover/doctor", "operate/upkeep")  # their commands need only one machine
+PAGES_ON_HOSTS = (  # in an order in which their commands work on one cluster
+    "deploy/hosts",
+    "deploy/state",
+    "use/clients",
+    "operate/changes",
+    "operate/backups",
+    "recover/restore",
+    "secure/certificates",
+    "use/keys",
+)
+# In deploy/state. They need a store and a git repository, so tests/hosts/test_team.py types them.
+TEAM_SECTIONS = ("Share the state", "Take turns", "Review, then apply")
 TUTORIAL_ON_HOSTS = "5. The same on three hosts"
 EXIT_CODE = re.compile(r"\s+# exit code (\d+)$")
 MEASURED = "etcdpilot check "  # exits with 1 on hosts that are too slow, as test hosts may be

@@ -15,13 +15,13 @@ COMMENT = re.compile(r"\s+# .*")
 
 
 class Guide:
-    """A page of docs/guide, such as "backups".
+    """A page of the manual, such as "operate/backups".
 
     `in_the_lab` has the lab's value for each address, store, image or placeholder of the page.
     Commands and examples are looked up as they are printed, and returned with these values."""
 
     def __init__(self, name: str, in_the_lab: Mapping[str, str] | None = None) -> None:
-        self.page = ROOT / "docs" / "guide" / f"{name}.md"
+        self.page = ROOT / "docs" / f"{name}.md"
         self.text = self.page.read_text()
         self.in_the_lab = dict(in_the_lab or {})
 

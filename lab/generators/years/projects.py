@@ -20,7 +20,7 @@ class Project(Happening):
 
 
 class Rehearsal(Project):
-    """As docs/guide/restore.md says, on the machine of the timer."""
+    """As docs/recover/restore.md says, on the machine of the timer."""
 
     name = "rehearsal"
 

@@ -1,4 +1,4 @@
-"""A team's cluster, built as docs/guide/production.md says, and what is true of it."""
+"""A team's cluster, built as docs/start/production.md says, and what is true of it."""
 
 import os
 import shlex

@@ -194,7 +194,7 @@ def guided_cluster(namespace: Namespace, folder: Path) -> Iterator[GuidedCluster
             "AWS_SECRET_ACCESS_KEY=…": f"AWS_SECRET_ACCESS_KEY={SECRET}",
         }
         try:
-            yield GuidedCluster(namespace, Guide("operator", in_the_lab))
+            yield GuidedCluster(namespace, Guide("deploy/operator", in_the_lab))
         finally:
             kinds = "deployment,clusterrole,clusterrolebinding"
             playground.kubectl("delete", kinds, "-n", HOME, "-l", OPERATOR)

@@ -1,4 +1,4 @@
-"""The example of docs/guide/operator.md survives the loss of its namespace, with kubectl alone."""
+"""The example of docs/deploy/operator.md survives the loss of its namespace, with kubectl alone."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""One cluster of the operator goes through its whole life, by docs/guide/operator.md.
+"""One cluster of the operator goes through its whole life, by docs/deploy/operator.md.
 
 The lab has its own namespace, images and stores, and shortens three waits. The namespaces
 enforce the level `restricted`, and the operator has only the rights of its manifests.

@@ -72,7 +72,7 @@ def test_the_tutorial_works_without_hosts_and_shows_real_output(folder: Folder) 
 @pytest.mark.timeout(600)
 @only_long
 def test_the_commands_of_the_outage_page_repair_each_outage(tmp_path: Path) -> None:
-    page = ROOT / "docs/guide/outage.md"
+    page = ROOT / "docs/recover/outage.md"
     with_commands = {heading for heading, text in sections_of(page).items() if blocks_in(text)}
     assert with_commands == {heading for outage in OUTAGES for heading in outage.sections}
     cluster = Certified.at(tmp_path)
@@ -151,13 +151,13 @@ def test_the_commands_about_cluster_health_and_files_work_as_printed(folder: Fol
     folder.run("up")
     (folder.path / "etcd.service").write_text(UNIT)
     for name in PAGES_WITHOUT_HOSTS:
-        page = ROOT / f"docs/guide/{name}.md"
+        page = ROOT / f"docs/{name}.md"
         type_page(page, folder.path, with_etcdpilot(folder), cluster="dev")
 
 
 def test_the_tests_on_the_page_about_pytest_pass(tmp_path: Path) -> None:
-    page = (ROOT / "docs/guide/testing.md").read_text()
-    blocks = re.findall(r"```python\n(.*?)```", page, re.DOTALL)
+    page = (ROOT / "docs/use/python.md").read_text()
+    blocks = [block for block in blocks_in(page, "python") if "def test_" in block]
     (tmp_path / "test_page.py").write_text("\n\n".join(blocks))
     done = subprocess.run(
         [*PYTEST, "test_page.py"],

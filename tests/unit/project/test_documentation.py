@@ -14,6 +14,7 @@ import yaml
 
 import etcdpilot
 from docs.generate.reference import (
+    PAGE_WRITERS,
     all_commands,
     codes_page,
     documented_options,
@@ -37,10 +38,8 @@ from tests.unit.project.command_parser import problem
 from tests.unit.project.documented_commands import commands_in
 
 SOURCE = Path(etcdpilot.__file__).parent
-PAGES = [
-    *ROOT.glob("*.md"),
-    *(page for page in (ROOT / "docs").rglob("*.md") if page.parent.name != "reference"),
-]
+GENERATED = [ROOT / "docs/reference" / name for name in PAGE_WRITERS]
+PAGES = [*ROOT.glob("*.md"), *sorted(set((ROOT / "docs").rglob("*.md")) - set(GENERATED))]
 FOR_USERS = [page for page in PAGES if page.parent.name not in ("contributing", "decisions")]
 
 
@@ -64,7 +63,7 @@ def anchors_of(page: Path) -> set[str]:
 def test_every_link_leads_to_a_file_and_a_heading_that_exist() -> None:
     dead = []
     readmes = [ROOT / folder / "README.md" for folder in ("bench", "lab", "tests")]
-    for page in [*PAGES, *(ROOT / "docs/reference").glob("*.md"), *readmes]:
+    for page in [*PAGES, *GENERATED, *readmes]:
         for path, anchor in re.findall(r"\]\((?!https?:)([^)#]*)#?([^)]*)\)", page.read_text()):
             target = page.parent / path if path else page
             if not target.exists() or (anchor and anchor not in anchors_of(target)):
@@ -80,23 +79,32 @@ def test_every_page_that_the_code_names_exists() -> None:
     assert named and [name for name in named if not (ROOT / name).exists()] == []
 
 
-def test_the_table_of_contents_has_every_guide() -> None:
-    contents = (ROOT / "docs/index.md").read_text().split()
-    guides = [f"guide/{page.stem}" for page in (ROOT / "docs/guide").glob("*.md")]
-    assert guides and [guide for guide in guides if guide not in contents] == []
+def test_the_index_and_the_sidebar_have_every_page() -> None:
+    index = (ROOT / "docs/README.md").read_text()
+    sidebar = (ROOT / "docs/index.md").read_text().split()
+    pages = [f"{page.parent.name}/{page.stem}" for page in (ROOT / "docs").glob("*/*.md")]
+    assert pages and [page for page in pages if page not in sidebar] == []
+    assert [page for page in pages if f"]({page}.md)" not in index] == []
+
+
+@pytest.mark.parametrize("page", [page for page in PAGES if page.parent != ROOT], ids=page_id)
+def test_no_heading_stands_twice_on_a_page(page: Path) -> None:
+    """A link, or a test that types a section, would reach only one of the two."""
+    headings = re.findall(r"^#+ (.*)$", page.read_text(), re.MULTILINE)
+    assert [title for title in headings if headings.count(title) > 1] == []
 
 
 def test_the_readme_installs_and_builds_as_the_tested_pages_do() -> None:
     install, _, build = blocks_of(ROOT / "README.md")
     assert install in blocks_of(ROOT / "docs/start/installation.md")
-    tested = next(blocks_of(ROOT / "docs/guide/hosts.md"))
+    tested = next(blocks_of(ROOT / "docs/deploy/hosts.md"))
     assert set(build.splitlines()) <= set(tested.splitlines())
 
 
 def test_the_python_page_shows_the_tested_examples() -> None:
     shown = re.findall(
         r"<!-- (\w+\.py) -->\n```python\n(.*?)```",
-        (ROOT / "docs/guide/python.md").read_text(),
+        (ROOT / "docs/use/python.md").read_text(),
         re.S,
     )
     assert dict(shown) == {
@@ -106,7 +114,7 @@ def test_the_python_page_shows_the_tested_examples() -> None:
 
 def test_every_method_on_the_page_about_python_etcd3_exists() -> None:
     """For each old method, the client either has a method of that name or suggests the new one."""
-    page = sections_of(ROOT / "docs/guide/python.md")["Coming from python-etcd3"]
+    page = sections_of(ROOT / "docs/use/python.md")["Coming from python-etcd3"]
     rows = re.findall(r"^\| (`.*?) \| (.*?) \|$", page, re.M)
     assert len(rows) > 10
     for old, new in rows:
@@ -232,7 +240,7 @@ def test_every_code_in_a_message_is_explained() -> None:
     assert explained == [name for name, each in EXPLANATIONS.items() if each.todo]
 
 
-@pytest.mark.parametrize("page", ["guide/promises.md", "contributing/promises.md"])
+@pytest.mark.parametrize("page", ["reference/promises.md", "contributing/promises.md"])
 def test_every_promise_is_documented(page: str) -> None:
     assert set(re.findall(r"\bI\d+\b", (ROOT / "docs" / page).read_text())) == set(PROMISES)
 

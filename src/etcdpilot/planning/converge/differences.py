@@ -21,7 +21,7 @@ from etcdpilot.planning.checks.certificates import due
 from etcdpilot.planning.checks.files import attributes_differ
 from etcdpilot.rendering.marker import is_marker, without_last_run
 
-# The cluster token is not a secret (docs/guide/security.md).
+# The cluster token is not a secret (docs/secure/security.md).
 SECRET = re.compile(
     r"((?:(?<!cluster[_-])token|password|secret|discovery|ctl_user)[\w-]*=\"?).+", re.IGNORECASE
 )  # to the end of the line, because a secret may contain spaces
