@@ -213,7 +213,7 @@ def test_a_host_that_fails_during_the_choice_of_a_repair_hides_no_finding(monkey
     async def failing(*_):
         raise HostFailed("h2", "h2 failed while reading /data.")
 
-    monkeypatch.setattr("etcdpilot.workflows.repair.external.foreign_step", failing)
+    monkeypatch.setattr("etcdpilot.workflows.repair.foreign_next_step.foreign_next_step", failing)
     before = diagnosis_of(cluster_evidence(dead(2)))
     after = asyncio.run(with_external_step(None, before))
     assert after.findings == before.findings and "h2 failed" in diagnosis_text(after)

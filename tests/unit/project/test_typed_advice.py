@@ -51,7 +51,7 @@ EXEMPT = {
         "model/next_step.py": "Remove the member",
         "model/steps/correction_steps.py": "correct and restart",
         "planning/checks/copies.py": "Stop the old members",
-        "workflows/repair/own_ways.py": "Stop the old members",
+        "workflows/repair/own_moves.py": "Stop the old members",
         "workflows/repair/services.py": "Stop the old members",
     },
     "It forbids or explains": {

@@ -17,7 +17,7 @@ from etcdpilot.model.reports.pods import PodCondition
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.observing.pods.pod_groups import PodGroup
 from etcdpilot.workflows.repair.chart_pods import ChartMembers
-from etcdpilot.workflows.repair.external import foreign_step
+from etcdpilot.workflows.repair.foreign_next_step import foreign_next_step
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
 from etcdpilot.workflows.repair.pod_rejoin import ChartRejoin
 from tests.unit.pod_evidence import (
@@ -53,7 +53,7 @@ async def test_a_repair_waits_only_for_a_rollout_that_goes_on(evidence, strategy
     group = PodGroup("", (), {"spec": {"updateStrategy": {"type": strategy}}, "status": status})
     cluster = replace(CLUSTER, pods=Mock(group=group, kubectl=KUBECTL, pods=[Mock(pod=pod(1))]))
     attempts = Attempts([(None, frozenset(), Mock())])
-    _, step = await foreign_step(cluster, diagnosis_of(evidence), attempts)
+    _, step = await foreign_next_step(cluster, diagnosis_of(evidence), attempts)
     assert isinstance(step, kind)
 
 
@@ -64,7 +64,7 @@ async def test_a_repair_does_not_give_up_on_a_pod_that_is_being_replaced(dry_run
     group = PodGroup("", (), {"status": {"currentRevision": "old", "updateRevision": "new"}})
     cluster = replace(CLUSTER, pods=Mock(group=group, kubectl=KUBECTL, pods=[Mock(pod=pod(1))]))
     run = RepairRun(Mock(), [], None, dry_run=dry_run)
-    _, step = await foreign_step(cluster, diagnosis, run.attempts, run)
+    _, step = await foreign_next_step(cluster, diagnosis, run.attempts, run)
     assert isinstance(step, kind)
 
 

@@ -19,7 +19,7 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.observing.pods.pod_groups import PodGroup
 from etcdpilot.workflows.repair import chart_pods
-from etcdpilot.workflows.repair.external import foreign_step
+from etcdpilot.workflows.repair.foreign_next_step import foreign_next_step
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairRun
 from etcdpilot.workflows.repair.loop import RepairLoop
 from etcdpilot.workflows.repair.rebuild_change import RebuildChange
@@ -48,7 +48,7 @@ async def step_with(volumes, copy, *options, dry_run=False, serving=SERVING):
     diagnosis = Diagnosis(EVIDENCE, quorum_of(EVIDENCE), findings)
     cluster = ForeignCluster(ClientConfig(()), pods=Mock(group=PodGroup("", ())))
     run = RepairRun(Mock(), [*options], None, dry_run=dry_run)
-    return (await foreign_step(cluster, diagnosis, run.attempts, run))[1]
+    return (await foreign_next_step(cluster, diagnosis, run.attempts, run))[1]
 
 
 async def test_a_dry_run_reads_no_volume(volumes):

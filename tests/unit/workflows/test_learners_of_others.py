@@ -7,7 +7,7 @@ import pytest
 
 from etcdpilot.model.next_step import ACCEPT_GUESS, ACCEPT_LOSS, REBUILD, Question, Repair
 from etcdpilot.model.repair_picture import Cure, Data, HostState, MemberPicture, Seat, ServiceState
-from etcdpilot.workflows.repair.own_ways import OwnWays
+from etcdpilot.workflows.repair.own_moves import OwnMoves
 from etcdpilot.workflows.repair.symptoms import INTERRUPTED
 from tests.unit.clusters import cluster, member
 from tests.unit.planning.checks.inputs import inputs, status
@@ -17,7 +17,7 @@ LEARNER = MemberPicture("etcd-3", HostState.UP, ServiceState.WORKS, Data.SOUND, 
 
 def way_to_remove(**known):
     seen = inputs(states="vvvl", answers=[status(0)], **known)
-    (way,) = OwnWays(Mock(), seen, (), (), {}).rejoining(INTERRUPTED, Cure.REMOVE, LEARNER)
+    (way,) = OwnMoves(Mock(), seen, (), (), {}).rejoining(INTERRUPTED, Cure.REMOVE, LEARNER)
     return way
 
 

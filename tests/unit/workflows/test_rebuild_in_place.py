@@ -19,10 +19,10 @@ from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.steps import RestartMember
 from etcdpilot.model.steps.volume_steps import VolumeAction
+from etcdpilot.workflows.repair.foreign_survivors import ForeignSurvivors
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild import Rebuild
 from etcdpilot.workflows.repair.rebuild_change import RebuildChange
-from etcdpilot.workflows.repair.remains import Remains
 from etcdpilot.workflows.repair.report import RepairReport
 from etcdpilot.workflows.repair.symptoms import INTERRUPTED
 from etcdpilot.workflows.repair.volume_change import volumes_locked
@@ -33,7 +33,9 @@ def test_unknown_options_do_not_match_the_member_with_the_default_peer_url(tmp_p
     data = MemberData(AsyncMock(), StartQuestion("b", {}, "/data", LogSource()))
     other = StoredMember(1, "a", ("http://localhost:2380",), (), False)
     own = StoredMember(2, "b", ("http://localhost:3380",), (), False)
-    assert Remains({"b": data}, tmp_path).entry_of(data, (other, own), is_alone=True) == own
+    assert (
+        ForeignSurvivors({"b": data}, tmp_path).entry_of(data, (other, own), is_alone=True) == own
+    )
 
 
 def test_pods_of_the_same_name_share_a_lock_only_in_one_namespace(tmp_path):

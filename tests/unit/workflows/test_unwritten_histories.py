@@ -12,7 +12,7 @@ from etcdpilot.model.errors import Refused
 from etcdpilot.model.next_step import ACCEPT_LOSS, REBUILD, Question, Repair, Topic
 from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.reports.copies import DataCopy
-from etcdpilot.workflows.repair.external import keeping_only_writes
+from etcdpilot.workflows.repair.foreign_next_step import keeping_only_writes
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild import Rebuild
 from etcdpilot.workflows.repair.rebuild_change import RebuildChange

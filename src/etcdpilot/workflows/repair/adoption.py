@@ -15,6 +15,7 @@ from etcdpilot.libs.durable_files import make_directory
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.advice import REPAIR_ON_HOSTS, Remedy
+from etcdpilot.model.codes.names import RELEASE_MISMATCH
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.facts import EXPIRED_CA, LOCKED_OUT
 from etcdpilot.model.findings import Finding
@@ -41,7 +42,6 @@ if TYPE_CHECKING:
     from etcdpilot.workflows.members.adopt import Adoption
 
 ONLY_DESCRIBED = "only-described"  # an empty file beside the cluster file
-OTHER_RELEASE = "DATA-019"
 ADOPTION = (
     "This repair needs an adoption. Under systemd, members that get new files run etcdpilot's unit "
     "and binaries from then on, with the same options. Replaced files are kept as "
@@ -60,7 +60,7 @@ def by_adoption(cause: Finding) -> Repair:
 
 def needs_cluster_file(fault: Finding) -> bool:
     """Tell whether its cure is another release, or new certificates."""
-    return fault.rule == OTHER_RELEASE or fault.facts.ailment in (LOCKED_OUT, EXPIRED_CA)
+    return fault.rule == RELEASE_MISMATCH or fault.facts.ailment in (LOCKED_OUT, EXPIRED_CA)
 
 
 def starts_after_adoption(idle: Sequence[MatchedMember], diagnosis: Diagnosis) -> bool:

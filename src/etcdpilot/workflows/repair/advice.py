@@ -53,11 +53,11 @@ async def with_external_step(config: ClientConfig, diagnosis: Diagnosis) -> Diag
         return diagnosis
     if waiting := during_change(diagnosis):
         return waiting
-    from etcdpilot.workflows.repair.external import foreign_step
+    from etcdpilot.workflows.repair.foreign_next_step import foreign_next_step
     from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster
 
     try:
-        _, step = await foreign_step(ForeignCluster(config), diagnosis, Attempts())
+        _, step = await foreign_next_step(ForeignCluster(config), diagnosis, Attempts())
     except HostFailed as error:  # the findings hold without this look
         again = Remedy("No repair could be chosen. Run this again:", Command("doctor"))
         step = ManualTask(diagnosis.findings[0], again)
@@ -86,7 +86,7 @@ async def advised_step(
     """Return what `repair` would do next. If it would do nothing, the first finding advises."""
     from etcdpilot.observing.members.silent_members import without_waiting_again
     from etcdpilot.planning.commands.apply import voters_given_up
-    from etcdpilot.workflows.repair.own_step import own_platform, own_step
+    from etcdpilot.workflows.repair.own_next_step import own_next_step, own_platform
     from etcdpilot.workflows.repair.symptoms import task_for
 
     if not diagnosis.is_bad:
@@ -96,7 +96,7 @@ async def advised_step(
         return ManualTask(cause, Remedy("Correct the cluster file. Then run:", REPAIR))
     if diagnosis.inputs is not None:
         async with own_platform(cluster, context, diagnosis) as platform:
-            if step := await own_step(platform):
+            if step := await own_next_step(platform):
                 with without_waiting_again(diagnosis.evidence.members):
                     return in_words_of_cause(await platform.as_advice(step))
     desired = diagnosis.evidence.desired

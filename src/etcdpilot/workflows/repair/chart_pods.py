@@ -17,6 +17,7 @@ from etcdpilot.diagnosing.pod_faults import (
 from etcdpilot.diagnosing.pod_rollouts import going_back
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.codes.names import NO_LOGIN
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import ManualTask, Means, NextStep, Repair
 from etcdpilot.model.repair_picture import Cure, MemberPicture, Move, Picture, Seat
@@ -35,7 +36,7 @@ from etcdpilot.workflows.repair.going_back import must_go_back
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
 from etcdpilot.workflows.repair.pod_rejoin import ChartRejoin, EmptyDirRejoin
 from etcdpilot.workflows.repair.pods import ChartRepair
-from etcdpilot.workflows.repair.symptoms import INTERRUPTED, NO_LOGIN, cluster_symptoms
+from etcdpilot.workflows.repair.symptoms import INTERRUPTED, cluster_symptoms
 from etcdpilot.workflows.repair.volume_members import VolumeMembers
 
 ROLLOUT = Finding.warning("POD-004", "cluster", "The rollout of its pods has not finished.")
@@ -174,14 +175,14 @@ class ChartMembers(VolumeMembers):
             may_have_own_writes=not all(may_set_aside(x, evidence.copies) for x in copies),
         )
 
-    def ways(self, move: Move, picture: Picture) -> Iterator[NextStep]:
+    def candidates_for(self, move: Move, picture: Picture) -> Iterator[NextStep]:
         if move.cure is Cure.PROMOTE and INTERRUPTED in self.faults:
             yield Repair.by(INTERRUPTED, Command("member promote"), "Finish it")
         elif move.cure is Cure.MEND and INTERRUPTED in self.faults:
             yield Repair.through(Means.DATA, INTERRUPTED, "Finish it")
         elif move.cure is Cure.CALL_PERSON and self.rollout:
             yield Repair.through(Means.DATA, self.rollout, "Wait for it")
-        yield from super().ways(move, picture)
+        yield from super().candidates_for(move, picture)
 
     def task(self, fault: Finding) -> ManualTask:
         """Say what the volumes have shown, so that no finding sends the user back to `repair`."""

@@ -32,11 +32,11 @@ from etcdpilot.workflows.backup.given_up import given_up_by
 from etcdpilot.workflows.change.failed_starts import question_about
 from etcdpilot.workflows.change.room import RoomRequest, room_refusals
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
+from etcdpilot.workflows.repair.foreign_survivors import ForeignSurvivors
 from etcdpilot.workflows.repair.going_back import SET_ASIDE_FOLDER, must_go_back
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
 from etcdpilot.workflows.repair.rebuild import NewCluster, Rebuild
 from etcdpilot.workflows.repair.rebuild_change import RebuildChange
-from etcdpilot.workflows.repair.remains import Remains
 from etcdpilot.workflows.repair.stopped_data import has_active_unit
 from etcdpilot.workflows.repair.symptoms import cause_of
 from etcdpilot.workflows.repair.volume_change import volumes_locked
@@ -67,12 +67,12 @@ class EmbeddedMembers(ForeignMembers):
         elif self.is_given_up:
             self.symptoms = replace(self.symptoms, is_given_up=True)
 
-    def ways(self, move: Move, picture: Picture) -> Iterator[NextStep]:
+    def candidates_for(self, move: Move, picture: Picture) -> Iterator[NextStep]:
         if move.cure is Cure.REBUILD and self.is_given_up:
             yield Repair.through(
                 Means.DATA, cause_of(self.diagnosis, move), "Build the best snapshot"
             )
-        yield from super().ways(move, picture)
+        yield from super().candidates_for(move, picture)
 
     async def stop(self, name: str, *, runs: bool = False) -> bool:
         member = self.hosts[name]
@@ -88,11 +88,11 @@ class EmbeddedMembers(ForeignMembers):
     async def start(self, name: str) -> None:
         """The user does that."""
 
-    async def is_still_stopped(self, remains: Remains) -> bool:
+    async def is_still_stopped(self, survivors: ForeignSurvivors) -> bool:
         """Refuse while an etcd runs: it can outlast the unit of RKE2 or k0s."""
-        salvaged = {survivor.name: survivor for survivor in remains.found}
+        salvaged = {survivor.name: survivor for survivor in survivors.found}
         for name in self.hosts:
-            runs = salvaged[name].running if name in salvaged else await remains.is_running(name)
+            runs = salvaged[name].running if name in salvaged else await survivors.is_running(name)
             await self.stop(name, runs=runs)
         return True
 
@@ -120,13 +120,13 @@ class EmbeddedMembers(ForeignMembers):
 
         The user's steps rename or delete the data and the members, so no name on a host would last.
         """
-        snapshots = {each.name: Path(each.source.path) for each in change.remains.found}
+        snapshots = {each.name: Path(each.source.path) for each in change.survivors.found}
         report, stamp = change.run.report, new_stamp()
         with volumes_locked(change.rebuild, None) as state:
             folder = state.root.absolute() / SET_ASIDE_FOLDER
             named = (
                 replace(each, name=str(folder / f"{quote(each.member, safe='')}.{stamp}.db"))
-                for each in given_up_by(change.decision, change.remains)
+                for each in given_up_by(change.decision, change.survivors)
             )
             for copy in best_of_each_side(named):
                 make_directory(folder)

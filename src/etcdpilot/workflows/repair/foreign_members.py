@@ -15,6 +15,14 @@ from etcdpilot.diagnosing.option_edits import edits_for_options, target_of
 from etcdpilot.diagnosing.unit_remedies import service_edits
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.codes.names import (
+    CERTIFICATE_NOT_LOADED,
+    NO_LEADER,
+    NO_QUORUM,
+    STUCK_LEARNER,
+    TLS_PREFIX,
+    UNKNOWN_CRASH,
+)
 from etcdpilot.model.edits import (
     AccessEdit,
     BinaryEdit,
@@ -78,12 +86,15 @@ from etcdpilot.workflows.repair.symptoms import (
     denials_in,
 )
 
-OF_CERTIFICATES = ("TLS-", "CLU-003", "CLU-026", "CLU-036")  # also members without a leader
+OF_CERTIFICATES = (
+    TLS_PREFIX,
+    NO_QUORUM,
+    NO_LEADER,
+    CERTIFICATE_NOT_LOADED,
+)  # also members without a leader
 WITH_CA_KEY = Remedy("To have them issued again:", Command("repair --ca-key FILE"))
 JOINING_OPTIONS = {"initial-cluster", "initial-cluster-state"}
 THROUGH_API = "Repair it through etcd's API"
-STUCK_LEARNER = "CLU-007"
-UNKNOWN_CRASH = "CLU-038"
 OWN_FILE = Remedy("If etcdpilot manages it, name its cluster file:", Command("repair -f FILE"))
 
 
@@ -145,7 +156,7 @@ class ForeignMembers:
         waiting = {each.where for each in rejoins} - self.attempts.treated(Cure.REJOIN)
         return [x for x in self.editable if not (is_start(x) or is_rejoin(x) or x.where in waiting)]
 
-    def ways(self, move: Move, picture: Picture) -> Iterator[NextStep]:
+    def candidates_for(self, move: Move, picture: Picture) -> Iterator[NextStep]:
         cause = cause_of(self.diagnosis, move)
         members = [each for each in self.members if each.name in move.members]
         match move.cure:
@@ -318,7 +329,7 @@ class ForeignMembers:
             url for x in self.strangers for each in x.members for url in each.peer_urls
         )
 
-    async def needs_rebuild(self, run: RepairRun, _remains: object) -> bool:
+    async def needs_rebuild(self, run: RepairRun, _survivors: object) -> bool:
         """Return False if a cluster that had no quorum serves now."""
         if not (self.diagnosis.quorum.holds or must_go_back(run)):
             with suppress(EtcdpilotError):

@@ -7,6 +7,7 @@ from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.diagnosing.data_remedies import is_dispensable
 from etcdpilot.diagnosing.matched_members import MatchedMember
 from etcdpilot.diagnosing.option_edits import target_of
+from etcdpilot.model.codes.names import OUTDATED_PEER_URL
 from etcdpilot.model.edits import EditTarget
 from etcdpilot.model.repair_picture import Seat
 from etcdpilot.model.reports.diagnosis import Diagnosis
@@ -15,7 +16,7 @@ from etcdpilot.planning.repair.symptoms import ClusterSymptoms, MemberSymptoms
 from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.symptoms import cluster_symptoms, member_symptoms
 
-MOVED = ("CLU-028", CLUSTER)  # their data has addresses at which they find no quorum
+MOVED = (OUTDATED_PEER_URL, CLUSTER)  # their data has addresses at which they find no quorum
 
 
 def foreign_symptoms(

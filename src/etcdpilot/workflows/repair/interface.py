@@ -42,7 +42,7 @@ class RepairPlatform(Protocol):
     def picture(self) -> Picture:
         """Return what the classifier makes of its symptoms."""
 
-    def ways(self, move: Move, picture: Picture) -> Iterable[NextStep]:
+    def candidates_for(self, move: Move, picture: Picture) -> Iterable[NextStep]:
         """Yield the ways to make a move, the gentlest first. `picture` includes the answers."""
 
     async def would_help(self, repair: Repair) -> bool:

@@ -66,7 +66,7 @@ from etcdpilot.workflows.repair.next_step import (
     is_about_loss,
     require_choice_honoured,
 )
-from etcdpilot.workflows.repair.own_step import own_platform, own_step, without_ca_key
+from etcdpilot.workflows.repair.own_next_step import own_next_step, own_platform, without_ca_key
 from etcdpilot.workflows.repair.report import MadeMove
 from etcdpilot.workflows.repair.space import can_be_measured, with_space_forecast
 from etcdpilot.workflows.repair.symptoms import task_for
@@ -200,7 +200,7 @@ class RepairLoop:
             run.report.continue_earlier(selection_of(cluster))
         if isinstance(cluster, ForeignCluster):
             from etcdpilot.workflows.doctor.external import diagnose_external_cluster
-            from etcdpilot.workflows.repair.external import foreign_step
+            from etcdpilot.workflows.repair.foreign_next_step import foreign_next_step
 
             cluster = replace(cluster, ca_key=run.adoption.ca_key)
             diagnosis = await diagnose_external_cluster(
@@ -212,7 +212,9 @@ class RepairLoop:
                 async with open_endpoints(cluster.config) as connection:
                     diagnosis = await with_space_forecast(diagnosis, connection, run)
             is_settled = time.monotonic() > self.settled_at
-            return await foreign_step(cluster, diagnosis, run.attempts, run, is_settled=is_settled)
+            return await foreign_next_step(
+                cluster, diagnosis, run.attempts, run, is_settled=is_settled
+            )
         try:
             async with cluster.open() as context:
                 run.user.log_in(context.connection)
@@ -223,10 +225,10 @@ class RepairLoop:
                 note_losses(diagnosis.evidence, context.state)
                 async with own_platform(cluster, context, diagnosis, run, effort) as platform:
                     run.report.edits = (*platform.goal.left, *platform.goal.inseparable)
-                    run.report.unfinished = list(platform.own_ways.unfinished())
+                    run.report.unfinished = list(platform.own_moves.unfinished())
                     gone = platform.picture.names(is_gone)
                     run.report.way_to = partial(by_restore, lost=gone)
-                    step = await own_step(platform, run)
+                    step = await own_next_step(platform, run)
                     if step is None:  # a change was killed in its last step
                         run.report.given_up += (x for x in context.state.read(GIVEN_UP) if x.name)
                     return platform, step
@@ -246,11 +248,13 @@ class RepairLoop:
         """
         answered, self.answered = self.answered, None
         if isinstance(step, ManualTask):
-            from etcdpilot.workflows.repair.losses import kept_for
+            from etcdpilot.workflows.repair.losses import report_of_kept_copies
 
             self.describe_if_rebuilt(platform.diagnosis)
             error = self.leaving_to_person(step, platform.diagnosis)
-            if not self.run.backup and (loss := asyncio.run(kept_for(platform, self.run))):
+            if not self.run.backup and (
+                loss := asyncio.run(report_of_kept_copies(platform, self.run))
+            ):
                 self.run.show_loss(loss)
                 offers = map(loss.offer_of, loss.offers)
                 error.advice, error.loss = Remedy(error.advice, *offers), loss
@@ -271,9 +275,9 @@ class RepairLoop:
         repair = question.answered_by(run.options)
         shows_loss_now = repair is None or repair.move.cure is not Cure.REBUILD or run.dry_run
         if shows_loss_now and is_about_loss(question):
-            from etcdpilot.workflows.repair.losses import explained
+            from etcdpilot.workflows.repair.losses import with_loss_report
 
-            question = asyncio.run(explained(question, platform, run))
+            question = asyncio.run(with_loss_report(question, platform, run))
         if repair is not None:
             run.show_loss(question.loss)
             self.attempt(repair, platform)
@@ -291,9 +295,9 @@ class RepairLoop:
             return False
         if self.accepted is None or question.topic is Topic.HISTORY:  # the gate checks that
             return True
-        from etcdpilot.workflows.repair.losses import explained
+        from etcdpilot.workflows.repair.losses import with_loss_report
 
-        now = asyncio.run(explained(question, platform, self.run, seconds=0.0)).loss
+        now = asyncio.run(with_loss_report(question, platform, self.run, seconds=0.0)).loss
         if now is None or self.accepted.covers(now):
             return True
         self.run.user.tell("More data was lost since the question, so your answer does not count.")
@@ -412,13 +416,13 @@ class RepairLoop:
                 raise refusal
             self.attempt(chosen, platform)
         elif topic is Topic.DATA_LOSS and not self.run.may_start_with_loss:
-            from etcdpilot.workflows.repair.losses import explained
+            from etcdpilot.workflows.repair.losses import with_loss_report
 
             answer = Repair(
                 repair.cause, Remedy(*refusal.advice.lines()[:-1]), options=(ACCEPT_LOSS,)
             )
             question = Question(repair.cause, topic, text, (answer,))
-            self.run.answer(asyncio.run(explained(question, platform, self.run)))
+            self.run.answer(asyncio.run(with_loss_report(question, platform, self.run)))
             self.run.has_allowed_lossy_start = True
         elif self.effort is not None and repair.consent.shown is None:
             raise refusal

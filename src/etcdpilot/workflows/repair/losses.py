@@ -37,7 +37,7 @@ from etcdpilot.workflows.repair.own_members import OwnMembers
 SurveyedPlatform = OwnMembers | ForeignMembers  # those that lead to the members' data
 
 
-async def explained(
+async def with_loss_report(
     question: Question, platform: RepairPlatform, run: RepairRun, seconds: float = QUESTION_SECONDS
 ) -> Question:
     """Add the loss to a question about one. `seconds`: for comparing keys."""
@@ -71,7 +71,7 @@ async def with_loss(
     return replace(question, loss=loss) if run.backup else offering_kept(question, loss)
 
 
-async def kept_for(platform: RepairPlatform, run: RepairRun) -> LossReport | None:
+async def report_of_kept_copies(platform: RepairPlatform, run: RepairRun) -> LossReport | None:
     """Describe a cluster that has no data to start with, if kept copies have some."""
     picture = platform.picture
     if picture.has_quorum or picture.histories or picture.is_rebuilding:

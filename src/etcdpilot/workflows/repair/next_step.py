@@ -6,6 +6,7 @@ from dataclasses import dataclass, replace
 from etcdpilot.diagnosing.data import comparing_sides, differences_in
 from etcdpilot.diagnosing.histories import sides_of, title_for, way_to_keep
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.codes.names import DIFFERENT_CLUSTERS, DIFFERENT_DATA, SPLIT_BRAIN
 from etcdpilot.model.consent import Consent
 from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.next_step import (
@@ -27,7 +28,7 @@ from etcdpilot.planning.repair.table import moves
 from etcdpilot.workflows.repair.interface import Attempts, RepairPlatform, RepairRun
 from etcdpilot.workflows.repair.symptoms import cause_of, task_for
 
-ABOUT_HISTORIES = ("CLU-001", "CLU-002", "DATA-002")
+ABOUT_HISTORIES = (DIFFERENT_CLUSTERS, SPLIT_BRAIN, DIFFERENT_DATA)
 REBUILDS = (Cure.REBUILD, Cure.FINISH_REBUILD)
 LOSS = "Keys that only the others have are lost."
 
@@ -56,7 +57,7 @@ class StepFinder:
                     return await self.about_loss(move, picture)
                 case Cure.CALL_PERSON if obstacles:
                     return obstacles[0]
-            for way in self.platform.ways(move, picture):
+            for way in self.platform.candidates_for(move, picture):
                 try:
                     if step := await self.accepted(way, move, picture):
                         return after_obstacles(step, obstacles)
@@ -106,7 +107,7 @@ class StepFinder:
         is_empty = all(each.has_no_write for history in histories for each in history)
         outliers = {x for each in differences_in(diagnosis.evidence) for x in each.outliers}
         answers: list[Repair | ManualTask] = []
-        if cause.rule == "DATA-002":
+        if cause.rule == DIFFERENT_DATA:
             answers.append(ManualTask(cause, comparing_sides([[x[0].name] for x in histories])))
         for names, kept in zip(picture.histories, histories, strict=True):
             shown = tuple(as_shown(each) for x in histories if x is not kept for each in x)

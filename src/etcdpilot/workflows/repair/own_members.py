@@ -45,7 +45,7 @@ from etcdpilot.workflows.repair.goal import OnlyCure, RepairGoal
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.next_step import answers_in
 from etcdpilot.workflows.repair.own_changes import is_narrow, open_cure
-from etcdpilot.workflows.repair.own_ways import OF_OTHER_COMMANDS, OwnWays, damaged_members
+from etcdpilot.workflows.repair.own_moves import OF_OTHER_COMMANDS, OwnMoves, damaged_members
 
 PASSING = (StartFault.KILLED, StartFault.UNKNOWN)  # another start may succeed
 ANY_TOKEN = "trial"
@@ -61,11 +61,11 @@ class OwnMembers:
     diagnosis: Diagnosis
     inputs: PlanningInput
     picture: Picture
-    own_ways: OwnWays
+    own_moves: OwnMoves
     machine: str
 
-    def ways(self, move: Move, picture: Picture) -> Iterable[NextStep]:
-        return self.own_ways.of(move, picture)
+    def candidates_for(self, move: Move, picture: Picture) -> Iterable[NextStep]:
+        return self.own_moves.candidates_for(move, picture)
 
     def require_routes(self, move: Move) -> None:
         """A member that runs, and that we have no way to ask, may well be healthy."""
@@ -122,7 +122,7 @@ class OwnMembers:
         is_changing = wanted.former or wanted.before or self.inputs.recorded.rollout
         if (
             is_changing
-            or self.own_ways.operations
+            or self.own_moves.operations
             or damaged_members(picture, self.inputs) - set(repair.move.members)
         ):
             return False

@@ -6,6 +6,7 @@ from dataclasses import replace
 from etcdpilot.diagnosing.matched_members import MatchedMember
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.libs.identifiers import as_hex
+from etcdpilot.model.codes.names import TLS_PREFIX
 from etcdpilot.model.member_refs import MemberRole, plain_name, retired, role_of
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.repair_picture import Seat
@@ -56,7 +57,7 @@ def own_symptoms(
         traits=PlatformTraits(has_records=True),
         can_spare_member=quorum.is_complete and quorum.tolerance > 0,
         put_back=tuple(with_former_id(inputs)),
-        has_bad_certificates=any(each.rule.startswith("TLS-") for each in faults_in(diagnosis)),
+        has_bad_certificates=any(each.rule.startswith(TLS_PREFIX) for each in faults_in(diagnosis)),
         is_rebuilding=restore is not None,
         lost=restore.lost if restore else (),
         is_rescuing=any(each.kind is OperationKind.RESCUE for each in operations),

@@ -43,11 +43,11 @@ from etcdpilot.workflows.context.cluster_context import ClusterContext, with_loc
 from etcdpilot.workflows.context.copy_sites import CopySite
 from etcdpilot.workflows.context.loss_survey import LossSurvey
 from etcdpilot.workflows.repair.earlier_reading import EarlierReading
+from etcdpilot.workflows.repair.foreign_survivors import ForeignSurvivors
 from etcdpilot.workflows.repair.going_back import must_go_back
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.lost_hosts import ALL_HOSTS, REJOIN_INSTEAD, require_left_out_lost
 from etcdpilot.workflows.repair.rebuild import NewCluster, Rebuild
-from etcdpilot.workflows.repair.remains import Remains
 from etcdpilot.workflows.repair.volume_change import context_for_files, follow, plan_for_files
 
 AGAIN = Command("repair", again=True)
@@ -63,7 +63,7 @@ class RebuildChange:
     run: RepairRun
     repair: Repair
     rebuild: Rebuild
-    is_needed: Callable[[Remains], Awaitable[bool]]  # still: reading and asking take long
+    is_needed: Callable[[ForeignSurvivors], Awaitable[bool]]  # still: reading and asking take long
     is_directory: bool = False  # the user has named the data, and stops and starts its member
     answering: tuple[str, ...] = ()  # members that run, although no lock of theirs can be seen
     left_out: tuple[str, ...] = ()
@@ -116,7 +116,7 @@ class RebuildChange:
 
     async def take(self, step: ChangeVolumes) -> None:
         is_first = step.action in (VolumeAction.STOP, VolumeAction.STOP_NODES)
-        if is_first and not await self.is_needed(self.remains):
+        if is_first and not await self.is_needed(self.survivors):
             raise StalePlanError("The cluster has a quorum again.")
         self.has_stopped = True
         await self.make(step.action)
@@ -127,7 +127,7 @@ class RebuildChange:
     async def take_and_record(self, step: ChangeVolumes) -> None:
         """Record what is given up once the stopped data is read, and its place after the swap."""
         if step.action is VolumeAction.STAGE:
-            given_up = given_up_by(self.decision, self.remains)
+            given_up = given_up_by(self.decision, self.survivors)
             note_given_up(self.state, given_up, datetime.now(UTC), judged=self.rebuild.members)
         try:
             await self.take(step)
@@ -155,21 +155,24 @@ class RebuildChange:
         await self.rebuild.take(action)
 
     async def choose(self) -> NewCluster | None:
-        remains = self.remains = await self.read()
-        if not (self.has_stopped or await self.is_needed(remains)):
+        survivors = self.survivors = await self.read()
+        if not (self.has_stopped or await self.is_needed(survivors)):
             return None
-        source = await self.source_from(remains)
+        source = await self.source_from(survivors)
         best = self.decision.member.name if self.decision.member else ""
         lost = self.decision.lost
-        peer_urls = self.peer_urls(remains, best, source)
-        self.stored = remains.member_list(best)
+        peer_urls = self.peer_urls(survivors, best, source)
+        self.stored = survivors.member_list(best)
         await self.probe_left_out()
         self.ask(
-            f"{listed(tuple(remains.members))} will be rebuilt from {source.name} at revision {source.revision}. "
+            f"{listed(tuple(survivors.members))} will be rebuilt from {source.name} at revision {source.revision}. "
             "Old revisions and alarms are dropped. The revision is raised, so clients must restart their watches.",
-            self.consent_needed(remains),
+            self.consent_needed(survivors),
         )
-        seen = [source.revision, *(x.source.revision for x in (*remains.found, *remains.backups))]
+        seen = [
+            source.revision,
+            *(x.source.revision for x in (*survivors.found, *survivors.backups)),
+        ]
         seen.append(revision_by_clock(datetime.now(UTC)) if lost else 0)
         return NewCluster(Path(source.path), self.work / "db", max(seen) + BUMP, peer_urls)
 
@@ -178,8 +181,8 @@ class RebuildChange:
         if caution := await require_left_out_lost(self.rebuild, self.left_out, self.stored, ways):
             self.run.user.tell(caution)
 
-    def new_remains(self) -> Remains:
-        return Remains(self.mirrored_members(), self.work)
+    def new_survivors(self) -> ForeignSurvivors:
+        return ForeignSurvivors(self.mirrored_members(), self.work)
 
     def mirrored_members(self) -> dict[str, MemberData]:
         members = {}
@@ -196,22 +199,22 @@ class RebuildChange:
                 reading.forget_process()
         return self.readings
 
-    async def read(self) -> Remains:
-        run, remains = self.run, self.new_remains()
+    async def read(self) -> ForeignSurvivors:
+        run, survivors = self.run, self.new_survivors()
         options = (*run.options, *self.repair.options)
-        remains.named = next((str(x[1]) for x in options if x[0] == "--member"), None)
+        survivors.named = next((str(x[1]) for x in options if x[0] == "--member"), None)
         if run.backup and self.backup is None:  # only once: its pod may be stopped later
             self.backup = await self.stack.enter_async_context(run.user.open_backup(run.backup))
-        remains.base, remains.earlier = self.backup, self.earlier_readings()
-        async for doing in remains.gather():
+        survivors.base, survivors.earlier = self.backup, self.earlier_readings()
+        async for doing in survivors.gather():
             run.user.tell(Remedy(doing), "… ")
-        for error in remains.uncopied.values():
+        for error in survivors.uncopied.values():
             raise error
-        for at, each in enumerate(remains.found):
-            remains.found[at] = replace(each, running=each.running or each.name in self.answering)
-        return remains
+        for at, each in enumerate(survivors.found):
+            survivors.found[at] = replace(each, running=each.running or each.name in self.answering)
+        return survivors
 
-    def consent_needed(self, remains: Remains) -> dict[Option, str]:
+    def consent_needed(self, survivors: ForeignSurvivors) -> dict[Option, str]:
         """Say for each option which loss it allows. Every rebuild drops the old revisions, but only
         with sound data would the user not expect that."""
         needs: dict[Option, str] = {}
@@ -221,12 +224,14 @@ class RebuildChange:
                 f"The new cluster leaves out {listed(self.left_out)}. Writes that only they have are "
                 "lost, and they must be stopped, and rejoin. If they can be started again, do that instead."
             )
-        if len(remains.members) > 1:
+        if len(survivors.members) > 1:
             needs[REBUILD] = "This makes a new cluster."
             if not self.insists_on_backup:
                 needs[REBUILD] += " Writes that were only on the lost disks are gone."
         lost = self.decision.lost
-        if not (needs or lost or remains.damage or self.run.backup or REBUILD in self.run.options):
+        if not (
+            needs or lost or survivors.damage or self.run.backup or REBUILD in self.run.options
+        ):
             needs[DELETE_HISTORY] = "The data is sound, but its history cannot be kept."
         if dropped := self.decision.loss.writes:
             needs[ACCEPT_LOSS] = " ".join(dropped)
@@ -237,31 +242,31 @@ class RebuildChange:
         """Tell whether `--backup` is the source, whatever the members have."""
         return must_go_back(self.run)
 
-    def candidates(self, remains: Remains) -> SourceCandidates:
-        return remains.candidates()
+    def candidates(self, survivors: ForeignSurvivors) -> SourceCandidates:
+        return survivors.candidates()
 
-    def wish(self, remains: Remains) -> SourceWish:
+    def wish(self, survivors: ForeignSurvivors) -> SourceWish:
         """A name that leaves no choice only says which member the data belongs to."""
-        keeps, named = self.repair.consent.keeps, remains.named
-        if self.is_directory or [*remains.members] == [named]:
+        keeps, named = self.repair.consent.keeps, survivors.named
+        if self.is_directory or [*survivors.members] == [named]:
             named = None
-        written = [each for each in remains.found if not each.copy.has_no_write]
+        written = [each for each in survivors.found if not each.copy.has_no_write]
         return SourceWish(
             named,
             keeps if named in keeps else (),
             is_split=len(written) > 1 and bool(keeps),
-            file=remains.base.name if remains.base else "",
+            file=survivors.base.name if survivors.base else "",
             prefers_file=self.is_directory,
             insists=self.insists_on_backup,
         )
 
-    async def described(self, remains: Remains, decision: SourceDecision) -> LossReport:
+    async def described(self, survivors: ForeignSurvivors, decision: SourceDecision) -> LossReport:
         members, sites = self.rebuild.members, []
         for name, member in members.items():
             beside = (x.place.data for x in members.values() if x.place.host == member.place.host)
             sites.append(CopySite.at(member.run_script, replace(member.place, name=name), beside))
         survey = LossSurvey(datetime.now(UTC), sites)
-        await add_survivors(survey, remains)
+        await add_survivors(survey, survivors)
         for name in () if self.has_stopped else survey.copies.keys() & self.answering:
             # Members that answer may have a quorum only if they are apart, or if all is well.
             may_serve = bool(decision.rivals or decision.given_up) or self.insists_on_backup
@@ -269,64 +274,66 @@ class RebuildChange:
         await survey.add_kept(None)
         if self.is_directory:
             survey.refer_by_paths()
-        loss = await loss_by_decision(survey, remains, decision, way_to_rebuild)
+        loss = await loss_by_decision(survey, survivors, decision, way_to_rebuild)
         is_limited = self.repair.consent.shown is not None and not decision.rivals
         return replace(loss, asks_again=is_limited)
 
-    def ask_history(self, remains: Remains) -> None:
+    def ask_history(self, survivors: ForeignSurvivors) -> None:
         """Let a person name the member to keep, who then knows of all writes of the others."""
-        self.run.user.show_copies(remains, None)
-        written = [each.copy for each in remains.found if not each.copy.has_no_write]
+        self.run.user.show_copies(survivors, None)
+        written = [each.copy for each in survivors.found if not each.copy.has_no_write]
         cause, shown = self.repair.cause, tuple(map(as_shown, written))
         answers = []
-        for name in (each.name for each in written or [x.copy for x in remains.found]):
+        for name in (each.name for each in written or [x.copy for x in survivors.found]):
             answer = Repair(
                 cause, Remedy(f"To keep the data of {name}:"), options=(("--member", name),)
             )
             answers.append(replace(answer, consent=Consent((name,), shown)))
         text = "The members have separate histories. Whose data is kept?"
         self.repair = self.run.answer(
-            Question(cause, Topic.HISTORY, text, tuple(answers), code="CLU-002", loss=remains.loss)
+            Question(
+                cause, Topic.HISTORY, text, tuple(answers), code="CLU-002", loss=survivors.loss
+            )
         )
-        remains.named = self.repair.consent.keeps[0]
+        survivors.named = self.repair.consent.keeps[0]
 
-    async def source_from(self, remains: Remains) -> RestoreSource:
+    async def source_from(self, survivors: ForeignSurvivors) -> RestoreSource:
         """Make the decision, and return the snapshot to use."""
-        candidates = self.candidates(remains)
-        decision = decide(candidates, self.wish(remains))
+        candidates = self.candidates(survivors)
+        decision = decide(candidates, self.wish(survivors))
         if open_topic(decision.loss, self.repair.consent) is Topic.HISTORY:
-            choice = SourceDecision(rivals=decision.rivals or tuple(remains.found))
-            remains.loss = await self.described(remains, choice)
-            self.ask_history(remains)
-            decision = decide(candidates, self.wish(remains))
-        remains.keep_only(decision)
-        remains.given_up = {}  # their data is set aside where it is
-        if decision.takes_file and (file := remains.base):
+            choice = SourceDecision(rivals=decision.rivals or tuple(survivors.found))
+            survivors.loss = await self.described(survivors, choice)
+            self.ask_history(survivors)
+            decision = decide(candidates, self.wish(survivors))
+        survivors.keep_only(decision)
+        survivors.given_up = {}  # their data is set aside where it is
+        if decision.takes_file and (file := survivors.base):
             terms = Terms(manifest=file.manifest, without_checksum=True)
-            source = await judged_source(file.path, file.name, terms, remains.floor)
+            source = await judged_source(file.path, file.name, terms, survivors.floor)
             decision = decision.with_file(source)
             if self.insists_on_backup:  # each write until the stop would make it a new question
                 decision = replace(decision, lost=decision.lost[:1])
         is_new_loss = decision.loss.writes != self.decision.loss.writes
         self.decision = decision
         if is_new_loss or not self.shown or decision.source is None:
-            remains.loss = await self.described(remains, decision)
-            self.decision = with_kept_losses(decision, remains.loss)
-            self.run.user.show_copies(remains, None if decision.takes_file else decision.chosen)
+            survivors.loss = await self.described(survivors, decision)
+            self.decision = with_kept_losses(decision, survivors.loss)
+            self.run.user.show_copies(survivors, None if decision.takes_file else decision.chosen)
         if decision.source is None:
             remedy = Remedy("If its disk is mounted, name a snapshot:", AGAIN.plus("--backup FILE"))
             refusal = Refused("No data of etcd can be salvaged.", remedy=remedy, code="REF-042")
-            assert remains.loss is not None
-            raise with_offers(refusal, remains.loss)
-        self.run.show_loss(remains.loss)
+            assert survivors.loss is not None
+            raise with_offers(refusal, survivors.loss)
+        self.run.show_loss(survivors.loss)
         return decision.source
 
     def peer_urls(
-        self, remains: Remains, best: str, source: RestoreSource
+        self, survivors: ForeignSurvivors, best: str, source: RestoreSource
     ) -> dict[str, tuple[str, ...]]:
         """Also note who is left out. A backup counts last: it may be of another cluster."""
         members = self.rebuild.members
-        stored = remains.member_list(best)
+        stored = survivors.member_list(best)
         if not stored and not any(each.place.where for each in members.values()):
             with BoltFile.open(Path(source.path)) as database:
                 stored = read_tables(database).members
@@ -334,7 +341,7 @@ class RebuildChange:
         peer_urls = {}
         for name in sorted(members, key=lambda each: each != best):
             is_alone = len(members) == 1 or (name == best and len(stored) == 1)
-            entry = remains.entry_of(members[name], stored, is_alone=is_alone)
+            entry = survivors.entry_of(members[name], stored, is_alone=is_alone)
             if entry is None and not members[name].place.where:
                 ways = (AGAIN.option("--member", each.name) for each in stored)
                 remedy = Remedy("Name the member, or pass a snapshot of it with --backup.", *ways)
@@ -362,5 +369,5 @@ class RebuildChange:
             question = Question(answer.cause, self.topic, "This needs your consent.", (answer,))
             if ACCEPT_LOSS in missing:
                 question = replace(question, topic=Topic.DATA_LOSS, code="REF-043")
-            self.run.answer(replace(question, loss=self.remains.loss))
+            self.run.answer(replace(question, loss=self.survivors.loss))
             self.answered += missing

@@ -39,11 +39,11 @@ from etcdpilot.planning.repair.source import SourceCandidates
 from etcdpilot.state.directory import LockedState
 from etcdpilot.workflows.context.external import open_endpoints, open_members
 from etcdpilot.workflows.members.correction_plans import fit_of
+from etcdpilot.workflows.repair.foreign_survivors import ForeignSurvivors
 from etcdpilot.workflows.repair.host_rebuild import HostRebuild
 from etcdpilot.workflows.repair.machine_locks import machines_locked
 from etcdpilot.workflows.repair.rebuild import NewCluster
 from etcdpilot.workflows.repair.rebuild_change import DELETE_HISTORY
-from etcdpilot.workflows.repair.remains import Remains
 
 START_SECONDS = 300
 LOOK_SECONDS = 0.25
@@ -68,9 +68,9 @@ class ServiceRebuild(HostRebuild):
 
     # What is rebuilt.
 
-    def new_remains(self) -> Remains:
+    def new_survivors(self) -> ForeignSurvivors:
         serving = [name for name in self.rebuild.members if name in self.answering]
-        return Remains(self.mirrored_members(), self.work, serving, self.snapshot_of)
+        return ForeignSurvivors(self.mirrored_members(), self.work, serving, self.snapshot_of)
 
     async def snapshot_of(self, name: str) -> Path:
         """Ask a running member whose files lack something. After its stop, the last one counts."""
@@ -83,12 +83,12 @@ class ServiceRebuild(HostRebuild):
             self.snapshots[name] = folder / saved.manifest.snapshot_name
         return self.snapshots[name]
 
-    def candidates(self, remains: Remains) -> SourceCandidates:
-        own = (each for each in answering_copies(self.evidence) if each.name in remains.members)
-        return replace(remains.candidates(), served={x.name: x.revision or 0 for x in own})
+    def candidates(self, survivors: ForeignSurvivors) -> SourceCandidates:
+        own = (each for each in answering_copies(self.evidence) if each.name in survivors.members)
+        return replace(survivors.candidates(), served={x.name: x.revision or 0 for x in own})
 
-    async def source_from(self, remains: Remains) -> RestoreSource:
-        source = await super().source_from(remains)
+    async def source_from(self, survivors: ForeignSurvivors) -> RestoreSource:
+        source = await super().source_from(survivors)
         if self.run.backup:
             require_readable(source, self.evidence)
         if self.programs is None:
@@ -102,11 +102,11 @@ class ServiceRebuild(HostRebuild):
         return source
 
     def peer_urls(
-        self, remains: Remains, best: str, source: RestoreSource
+        self, survivors: ForeignSurvivors, best: str, source: RestoreSource
     ) -> dict[str, tuple[str, ...]]:
         """A member's options count, because its host may have a new address. But etcd ignores them
         after its first start, so the member list counts if only that leads to the member."""
-        peer_urls = super().peer_urls(remains, best, source)
+        peer_urls = super().peer_urls(survivors, best, source)
         for member in self.evidence.installed:
             if member.name in peer_urls and PEER_URLS in member.options:
                 own = self.rebuild.members[member.name].place.peer_urls
@@ -116,9 +116,9 @@ class ServiceRebuild(HostRebuild):
         require_distinct(peer_urls, {x.place.host for x in self.rebuild.members.values()})
         return peer_urls
 
-    def consent_needed(self, remains: Remains) -> dict[Option, str]:
+    def consent_needed(self, survivors: ForeignSurvivors) -> dict[Option, str]:
         """Also a single member needs it. Who accepts the loss of a backup expects a new cluster."""
-        needs = super().consent_needed(remains)
+        needs = super().consent_needed(survivors)
         needs.pop(DELETE_HISTORY, None)
         needs.setdefault(REBUILD, "This makes a new cluster.")
         if self.run.backup and ACCEPT_LOSS in needs:
@@ -128,7 +128,7 @@ class ServiceRebuild(HostRebuild):
     async def choose(self) -> NewCluster | None:
         if (new := await super().choose()) is None:
             return None
-        former = {report.cluster_id for _, report in self.remains.reports.values()}
+        former = {report.cluster_id for _, report in self.survivors.reports.values()}
         former |= {
             x.cluster_id for x in answering_copies(self.evidence) if x.name in self.rebuild.members
         }
@@ -189,7 +189,7 @@ class ServiceRebuild(HostRebuild):
 
     async def keep_v2_keys(self) -> None:
         """Export them while a member still serves clients."""
-        if not (self.answering and any(self.remains.v2_keys.values())):
+        if not (self.answering and any(self.survivors.v2_keys.values())):
             return
         with suppress(ClusterFailed):  # their loss has the user's consent
             async with open_members(self.config) as (_, connection):

@@ -13,6 +13,7 @@ from etcdpilot.diagnosing.histories import answering_copies
 from etcdpilot.diagnosing.option_edits import target_of
 from etcdpilot.hosts.member_data import STAGING, MemberData
 from etcdpilot.model.advice import Remedy
+from etcdpilot.model.codes.names import DISK_FAULT, NO_LOGIN
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import NEW_HOST, ManualTask, Means, NextStep, Question, Repair
 from etcdpilot.model.repair_picture import Cure, Move, Picture, Seat
@@ -41,7 +42,7 @@ from etcdpilot.workflows.repair.other_hosts import add_hosts, logins_for
 from etcdpilot.workflows.repair.rebuild import Rebuild
 from etcdpilot.workflows.repair.service_rebuild import ServiceRebuild
 from etcdpilot.workflows.repair.service_supervisor import ServiceSupervisor
-from etcdpilot.workflows.repair.symptoms import DISK_FAULT, INTERRUPTED, NO_LOGIN, cause_of
+from etcdpilot.workflows.repair.symptoms import INTERRUPTED, cause_of
 from etcdpilot.workflows.repair.volume_change import volumes_locked
 from etcdpilot.workflows.repair.without_manager import steps_around_data_dir
 
@@ -167,7 +168,7 @@ class ServiceMembers(ForeignMembers):
         missing = {name for x in records for name in x.left_out} - {x.name for x in self.members}
         return dict(zip(sorted(missing), self.new_hosts, strict=False))
 
-    def ways(self, move: Move, picture: Picture) -> Iterator[NextStep]:
+    def candidates_for(self, move: Move, picture: Picture) -> Iterator[NextStep]:
         cause = cause_of(self.diagnosis, move)
         match move.cure:
             case Cure.FINISH_REBUILD:
@@ -182,7 +183,7 @@ class ServiceMembers(ForeignMembers):
                     Means.DATA, cause, "Stop the old members, and rename their data"
                 )
             case _:
-                yield from super().ways(move, picture)
+                yield from super().candidates_for(move, picture)
 
     @property
     def needs_adoption(self) -> bool:

@@ -25,10 +25,10 @@ from etcdpilot.planning.repair.classifier import classify
 from etcdpilot.planning.repair.symptoms import ClusterSymptoms, MemberSymptoms
 from etcdpilot.planning.repair.table import moves
 from etcdpilot.workflows.backup.salvage import not_in_use
+from etcdpilot.workflows.repair.foreign_survivors import ForeignSurvivors
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild import Rebuild
 from etcdpilot.workflows.repair.rebuild_change import RebuildChange
-from etcdpilot.workflows.repair.remains import Remains
 from etcdpilot.workflows.repair.volume_change import volumes_locked
 
 QUIET_SECONDS = 20  # longer than the usual pauses between restarts
@@ -88,8 +88,8 @@ async def repair_stopped(user: StoppedByUser, run: RepairRun, home: Path | None)
     """Make the table's move unless it is the start. Return the members that are left out."""
     name = user.data.place.name
 
-    async def needs_rebuild(remains: Remains) -> bool:
-        is_sound = any(not each.source.alarms for each in remains.found) and not remains.damage
+    async def needs_rebuild(survivors: ForeignSurvivors) -> bool:
+        is_sound = any(not each.source.alarms for each in survivors.found) and not survivors.damage
         member = MemberSymptoms(name, Seat.VOTER, is_spoiled=not is_sound)
         is_given_up = bool(run.backup) or REBUILD in run.options
         picture = classify(ClusterSymptoms((member,), has_quorum=False, is_given_up=is_given_up))

@@ -8,6 +8,20 @@ from etcdpilot.diagnosing.histories import sides_of
 from etcdpilot.diagnosing.matched_members import MatchedMember
 from etcdpilot.diagnosing.start_faults import FailedMember, failed_members, is_full
 from etcdpilot.model.advice import Remedy
+from etcdpilot.model.codes.names import (
+    CORRUPT_ALARM,
+    CRASH_LOOP,
+    DATABASE_FULL,
+    DATABASE_NEARLY_FULL,
+    DISK_FAULT,
+    MEMBER_DOWN,
+    NEVER_STARTED,
+    NO_LEADER,
+    OLD_MEMBERS_RETURNED,
+    POD_CRASH_LOOP,
+    STUCK_LEARNER,
+    UNKNOWN_CRASH,
+)
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.findings import Finding, Severity
@@ -20,13 +34,22 @@ from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.planning.repair.symptoms import ClusterSymptoms, MemberSymptoms
 from etcdpilot.workflows.repair.interface import Attempts
 
-FULL = ("DATA-005", "DATA-006")
-CORRUPT = "DATA-004"
-NO_LOGIN = "AUTH-004"
-DISK_FAULT = "DATA-021"
+FULL = (DATABASE_FULL, DATABASE_NEARLY_FULL)
 # These say that a member fails, and not why.
-WITHOUT_CAUSE = ("CLU-004", "CLU-006", "CLU-007", "CLU-026", "CLU-038", "HOST-003", "POD-004")
-CAUSES = {Cure.FREE_SPACE: FULL, Cure.DISARM: (CORRUPT,), Cure.SET_ASIDE: ("CLU-027",)}
+WITHOUT_CAUSE = (
+    MEMBER_DOWN,
+    NEVER_STARTED,
+    STUCK_LEARNER,
+    NO_LEADER,
+    UNKNOWN_CRASH,
+    CRASH_LOOP,
+    POD_CRASH_LOOP,
+)
+CAUSES = {
+    Cure.FREE_SPACE: FULL,
+    Cure.DISARM: (CORRUPT_ALARM,),
+    Cure.SET_ASIDE: (OLD_MEMBERS_RETURNED,),
+}
 INTERRUPTED = Finding("TOOL-001", Severity.ERROR, "cluster", "A repair was interrupted.")
 
 

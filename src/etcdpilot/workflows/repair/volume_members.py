@@ -45,8 +45,8 @@ class VolumeMembers(ForeignMembers, ABC):
     @abstractmethod
     def rejoin_of(self, name: str, client: CoreClient) -> VolumeRejoin: ...
 
-    def ways(self, move: Move, picture: Picture) -> Iterator[NextStep]:
-        yield from super().ways(move, picture)
+    def candidates_for(self, move: Move, picture: Picture) -> Iterator[NextStep]:
+        yield from super().candidates_for(move, picture)
         cause = cause_of(self.diagnosis, move)
         match move.cure:
             case Cure.FINISH_REBUILD:

@@ -108,7 +108,7 @@ def test_a_volume_is_unusable_only_if_it_explains_the_failure(evidence, volume, 
 def test_a_pod_with_a_usable_volume_is_left_to_kubernetes(evidence, expected):
     chart = chart_with(evidence)
     assert second_pod(chart) == pictured("m2", expected)
-    assert not any(chart.ways(Move(Cure.REJOIN, ("m2",)), picture(m2="FAILS UNUSABLE")))
+    assert not any(chart.candidates_for(Move(Cure.REJOIN, ("m2",)), picture(m2="FAILS UNUSABLE")))
 
 
 @cases(
@@ -141,7 +141,7 @@ def test_all_pods_stop_only_for_bad_data_on_claims(unusable, clusters, has_claim
     copies = tuple(DataCopy(f"m{number}", each) for number, each in enumerate(clusters, 1))
     evidence = replace(outage(CRASHED), copies=copies)
     chart = chart_with(evidence, unusable=unusable, has_claims=has_claims)
-    assert any(chart.ways(Move(Cure.REBUILD), chart.picture)) is is_offered
+    assert any(chart.candidates_for(Move(Cure.REBUILD), chart.picture)) is is_offered
 
 
 @cases("rule, is_read", {"logged in": ("POD-004", True), "no login": ("AUTH-004", False)})

@@ -54,7 +54,7 @@ async def containers(evidence, *findings, attempts=None, stamp=""):
 
 
 def ways_of(platform, move, seen_as=None):
-    ways = platform.ways(move, seen_as or platform.picture)
+    ways = platform.candidates_for(move, seen_as or platform.picture)
     return ["unasked" if isinstance(each, Repair) else outcome(each) for each in ways]
 
 

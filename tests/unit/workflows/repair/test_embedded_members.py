@@ -13,7 +13,7 @@ from etcdpilot.model.repair_picture import Cure, Move
 from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rke2
 from etcdpilot.workflows.repair.embedded import EmbeddedMembers
-from etcdpilot.workflows.repair.external import foreign_step
+from etcdpilot.workflows.repair.foreign_next_step import foreign_next_step
 from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.rebuild_change import RebuildChange
 from tests.unit.start_evidence import all_down, one_down, seen
@@ -56,12 +56,12 @@ def servers(last_unit):
 async def test_a_server_is_stopped_only_if_neither_its_unit_nor_its_etcd_runs(
     unit, etcd_runs, is_refused, has_usable_data
 ):
-    remains = Mock(found=[Survivor("m1", False, 2, 9, None)])
-    remains.is_running = AsyncMock(side_effect={"m2": False, "m3": etcd_runs}.get)
+    survivors = Mock(found=[Survivor("m1", False, 2, 9, None)])
+    survivors.is_running = AsyncMock(side_effect={"m2": False, "m3": etcd_runs}.get)
     if has_usable_data:
-        remains.found.append(Survivor("m3", etcd_runs, 2, 9, None))
+        survivors.found.append(Survivor("m3", etcd_runs, 2, 9, None))
     with refused_if(is_refused):
-        assert await servers(unit).is_still_stopped(remains)
+        assert await servers(unit).is_still_stopped(survivors)
 
 
 @pytest.mark.parametrize("manager", [K3s(), Rke2(), K0s()], ids=["k3s", "RKE2", "k0s"])
@@ -80,7 +80,9 @@ async def test_only_the_user_gives_up_a_cluster_and_only_without_a_quorum(
 ):
     evidence = replace(evidence, installed=three(manager))
     diagnosis = diagnosed(evidence, fault())
-    _, step = await foreign_step(cluster_of(evidence), diagnosis, Attempts(), unattended(options))
+    _, step = await foreign_next_step(
+        cluster_of(evidence), diagnosis, Attempts(), unattended(options)
+    )
     assert outcome(step) == expected
 
 

@@ -23,8 +23,8 @@ from etcdpilot.model.spec.managers import Kubeadm, Manager
 from etcdpilot.planning.repair.table import correcting
 from etcdpilot.workflows.doctor.diagnose import diagnosis_of
 from etcdpilot.workflows.repair import foreign_members
-from etcdpilot.workflows.repair.external import foreign_step
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
+from etcdpilot.workflows.repair.foreign_next_step import foreign_next_step
 from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.next_step import answers_in
 from tests.unit.doctor_evidence import cluster_evidence, dead, entry
@@ -66,7 +66,7 @@ async def step_for(evidence, *findings):
     """Return the next step for these findings, or else for those of `doctor`."""
     evidence = replace(evidence, installed=evidence.installed or three())
     diagnosis = diagnosed(evidence, *findings) if findings else diagnosis_of(evidence)
-    return (await foreign_step(cluster_of(evidence), diagnosis, Attempts()))[1]
+    return (await foreign_next_step(cluster_of(evidence), diagnosis, Attempts()))[1]
 
 
 def platform_for(evidence, *findings, attempts=None, **cluster):
@@ -220,7 +220,7 @@ async def test_yes_neither_corrects_nor_starts_a_member_with_another_history(clu
 )
 def test_a_member_is_emptied_only_once_that_is_decided(evidence, seen_as, attempts, edits):
     platform = platform_for(evidence, fault("CLU-004", START), attempts=attempts)
-    ways = platform.ways(Move(Cure.REJOIN, ("m2",)), seen_as)
+    ways = platform.candidates_for(Move(Cure.REJOIN, ("m2",)), seen_as)
     assert [edit for way in ways for edit in way.remedy.edits] == edits
 
 
@@ -235,7 +235,7 @@ def test_a_member_is_emptied_only_once_that_is_decided(evidence, seen_as, attemp
 )
 def test_no_member_is_removed_that_could_not_be_brought_back(hosts, commands):
     platform = platform_for(one_down(EMPTIED, installed=hosts), fault())
-    ways = platform.ways(Move(Cure.REMOVE, ("m2",)), platform.picture)
+    ways = platform.candidates_for(Move(Cure.REMOVE, ("m2",)), platform.picture)
     assert [each.command for each in ways] == commands
 
 
@@ -265,7 +265,7 @@ def test_what_a_manager_owns_is_not_edited(manager, edits, is_made):
 def test_somebody_elses_learner_is_promoted_only_if_it_is_ready(evidence, ailment, is_run):
     finding = fault("CLU-007", Command("member promote"), facts=FindingFacts(ailment))
     platform = platform_for(evidence, finding)
-    assert any(platform.ways(Move(Cure.PROMOTE, ("m2",)), platform.picture)) is is_run
+    assert any(platform.candidates_for(Move(Cure.PROMOTE, ("m2",)), platform.picture)) is is_run
 
 
 @cases(
@@ -283,7 +283,7 @@ def test_no_renewal_restarts_a_member_that_could_not_reconnect(
 ):
     platform = platform_for(evidence, fault("TLS-001", stops=has_expired), ca_key=ca_key)
     platform.leaves = [Mock(member=installed(each)) for each in names]
-    ways = platform.ways(Move(Cure.RENEW), platform.picture)
+    ways = platform.candidates_for(Move(Cure.RENEW), platform.picture)
     assert ["adoption" if each.means is Means.ADOPTION else "in place" for each in ways] == expected
 
 
@@ -303,7 +303,7 @@ def test_no_renewal_restarts_a_member_that_could_not_reconnect(
 def test_a_correction_also_starts_only_members_that_can_help(seen_as, start, is_started):
     platform = platform_for(all_down(STOPPED), fault("CLU-004", start))
     (move,) = correcting(replace(seen_as, mistaken=("m1",)))
-    assert any(platform.ways(move, seen_as)) is is_started
+    assert any(platform.candidates_for(move, seen_as)) is is_started
 
 
 @cases(
@@ -323,7 +323,7 @@ def test_a_correction_also_starts_only_members_that_can_help(seen_as, start, is_
 )
 def test_a_start_does_nothing_but_start_its_members(evidence, finding, is_started):
     platform = platform_for(evidence, finding)
-    assert any(platform.ways(Move(Cure.START, ("m2",)), platform.picture)) is is_started
+    assert any(platform.candidates_for(Move(Cure.START, ("m2",)), platform.picture)) is is_started
 
 
 @cases(

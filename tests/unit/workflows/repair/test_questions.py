@@ -47,7 +47,7 @@ class WillingPlatform:
         self.picture, self.errors, self.made = seen_as or picture(), list(errors), []
         self.diagnosis = diagnosed(cluster_evidence(*members, copies=copies), fault())
 
-    def ways(self, move, picture):
+    def candidates_for(self, move, picture):
         repair = Repair(fault(), Remedy("Repair it."))
         if move.cure is Cure.CALL_PERSON:
             yield ManualTask(fault(), Remedy())

@@ -25,9 +25,9 @@ from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
 from etcdpilot.workflows.context.stored_copies import StoredCopies
 from etcdpilot.workflows.repair import rebuild_change
+from etcdpilot.workflows.repair.foreign_survivors import ForeignSurvivors
 from etcdpilot.workflows.repair.rebuild import Rebuild
 from etcdpilot.workflows.repair.rebuild_change import RebuildChange
-from etcdpilot.workflows.repair.remains import Remains
 from tests.unit.doctor_evidence import ENTRIES, entry
 from tests.unit.start_evidence import seen
 from tests.unit.tables import cases, refused_if
@@ -66,17 +66,17 @@ class Disks:
     has_backup: bool = False
     is_directory: bool = False
 
-    async def read_into(self, remains):
+    async def read_into(self, survivors):
         entries = ENTRIES[: self.listed or self.members]
         listed = tuple(StoredMember(x.id, x.name, x.peer_urls, (), False) for x in entries)
         for each in self.found:
-            remains.found.append(each)
-            remains.logs[each.name] = LogEnd(each.term, each.index, is_certain=True)
-            remains.results[each.name] = Mock(members=listed)
-        remains.logs |= self.logs
-        remains.damage = {"m1": ("its WAL",)} if self.is_damaged else {}
-        remains.v2_keys, remains.uncopied = {"m1": self.v2_keys}, self.uncopied
-        remains.stored = StoredCopies(copies={each.name: each for each in self.stored})
+            survivors.found.append(each)
+            survivors.logs[each.name] = LogEnd(each.term, each.index, is_certain=True)
+            survivors.results[each.name] = Mock(members=listed)
+        survivors.logs |= self.logs
+        survivors.damage = {"m1": ("its WAL",)} if self.is_damaged else {}
+        survivors.v2_keys, survivors.uncopied = {"m1": self.v2_keys}, self.uncopied
+        survivors.stored = StoredCopies(copies={each.name: each for each in self.stored})
         yield "reading"
 
 
@@ -92,7 +92,9 @@ def change_for(monkeypatch, tmp_path, probe):
     monkeypatch.setattr(rebuild_change, "judged_source", AsyncMock(return_value=BACKUP))
 
     def build(disks, run, **answer):
-        monkeypatch.setattr(Remains, "gather", lambda remains: disks.read_into(remains))
+        monkeypatch.setattr(
+            ForeignSurvivors, "gather", lambda survivors: disks.read_into(survivors)
+        )
         run.backup = BACKUP.name if disks.has_backup else None
         run.user.open_backup = lambda name: nullcontext(BackupInput(Path(name), name))
         places = [seen(number + 1).asked for number in range(disks.members)]
@@ -327,8 +329,8 @@ async def test_a_rebuild_can_become_needless_only_before_its_stop(
 @cases("is_alone, name", {"rebuilt alone": (True, "other"), "beside others": (False, None)})
 def test_a_wal_that_may_be_a_copy_identifies_only_a_single_member(tmp_path, is_alone, name):
     data = MemberData(None, seen(1).asked)
-    remains = Remains({"m1": data}, tmp_path)
-    remains.results["m1"] = Mock(member_id=8)
+    survivors = ForeignSurvivors({"m1": data}, tmp_path)
+    survivors.results["m1"] = Mock(member_id=8)
     stored = (StoredMember(7, "one", (), (), False), StoredMember(8, "other", (), (), False))
-    listed = remains.entry_of(data, stored, is_alone=is_alone)
+    listed = survivors.entry_of(data, stored, is_alone=is_alone)
     assert (listed and listed.name) == name

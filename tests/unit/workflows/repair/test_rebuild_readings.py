@@ -22,9 +22,9 @@ from etcdpilot.observing.starts.data_copies import files_in, read_piece
 from etcdpilot.observing.starts.data_damage import data_report
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.workflows.backup import survivors
+from etcdpilot.workflows.repair.foreign_survivors import ForeignSurvivors
 from etcdpilot.workflows.repair.rebuild import Rebuild
 from etcdpilot.workflows.repair.rebuild_change import RebuildChange
-from etcdpilot.workflows.repair.remains import Remains
 from etcdpilot.workflows.repair.symptoms import INTERRUPTED
 from tests.unit.tables import cases
 from tests.unit.workflows.repair.runs import unattended
@@ -114,11 +114,11 @@ async def test_a_read_error_fails_only_its_member(reader, tmp_path, monkeypatch)
 
     monkeypatch.setattr(survivors, reader, read)
     members = {x: stopped_member(tmp_path, x, 2, WRITES) for x in MEMBERS}
-    remains = Remains(members, tmp_path / "work")
-    async for _ in remains.gather():
+    collector = ForeignSurvivors(members, tmp_path / "work")
+    async for _ in collector.gather():
         pass
-    assert [each.name for each in remains.found] == ["new"]
-    assert remains.uncopied["old"].why == "Input/output error."
+    assert [each.name for each in collector.found] == ["new"]
+    assert collector.uncopied["old"].why == "Input/output error."
 
 
 def test_a_zeroed_block_in_a_wal_is_not_taken_for_a_missing_snapshot(tmp_path):

@@ -17,8 +17,8 @@ from etcdpilot.model.spec.other_managers import Supervisord, Unmanaged
 from etcdpilot.model.state.rebuild_record import RebuildRecord
 from etcdpilot.workflows.doctor import earlier_repairs
 from etcdpilot.workflows.doctor.diagnose import diagnosis_of
-from etcdpilot.workflows.repair.external import foreign_step
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
+from etcdpilot.workflows.repair.foreign_next_step import foreign_next_step
 from etcdpilot.workflows.repair.interface import Attempts
 from etcdpilot.workflows.repair.other_hosts import were_founded_together
 from etcdpilot.workflows.repair.rebuild import Rebuild
@@ -49,7 +49,7 @@ def probe(monkeypatch):
 
 async def look(evidence, *findings, run=None):
     diagnosis = diagnosed(evidence, *findings) if findings else diagnosis_of(evidence)
-    return await foreign_step(cluster_of(evidence), diagnosis, Attempts(), run)
+    return await foreign_next_step(cluster_of(evidence), diagnosis, Attempts(), run)
 
 
 @cases(

@@ -96,7 +96,7 @@ def salvaged(*alarms, damage=()):
 
 
 @cases(
-    "remains, options, backup, is_rebuilt",
+    "survivors, options, backup, is_rebuilt",
     {
         "sound": (salvaged(), "", None, False),
         "sound, with other options": (
@@ -113,12 +113,12 @@ def salvaged(*alarms, damage=()):
     },
 )
 async def test_sound_data_is_rebuilt_only_on_request(
-    monkeypatch, tmp_path, data, remains, options, backup, is_rebuilt
+    monkeypatch, tmp_path, data, survivors, options, backup, is_rebuilt
 ):
     decisions = []
 
     async def decide(change, state):
-        decisions.append(await change.is_needed(remains))
+        decisions.append(await change.is_needed(survivors))
 
     monkeypatch.setattr(RebuildChange, "carry_out", decide)
     await repair_stopped(StoppedByUser(data, None), unattended(options, backup=backup), tmp_path)

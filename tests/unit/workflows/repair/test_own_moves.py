@@ -30,16 +30,16 @@ from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.model.steps.steps import StopMembers
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
-from etcdpilot.workflows.repair import own_changes, own_ways
+from etcdpilot.workflows.repair import own_changes, own_moves
 from etcdpilot.workflows.repair.own_changes import CurePlanner, open_cure
 from etcdpilot.workflows.repair.own_members import ANY_DATA, OwnMembers
-from etcdpilot.workflows.repair.own_step import (
+from etcdpilot.workflows.repair.own_moves import OwnMoves
+from etcdpilot.workflows.repair.own_next_step import (
     entry_step,
     obstacle_before_goal,
-    own_step,
+    own_next_step,
     without_ca_key,
 )
-from etcdpilot.workflows.repair.own_ways import OwnWays
 from tests.unit.doctor_evidence import NOW, SERVICE, SILENT, cluster_evidence, desired, member
 from tests.unit.planning.checks.inputs import NAMES, A, B, inputs, running, status, stopped
 from tests.unit.start_evidence import seen
@@ -64,8 +64,8 @@ def seen_as(*texts, **changes):
 def ways_of(move, picture, *findings, observed=None, operations=(), new_hosts=(), **evidence):
     """List the commands that would run, each with the options that it needs."""
     diagnosis = diagnosed(cluster_evidence(**evidence), *findings)
-    ways = OwnWays(diagnosis, observed or inputs(), operations, new_hosts, {})
-    return [described(each) for each in ways.of(move, picture)]
+    ways = OwnMoves(diagnosis, observed or inputs(), operations, new_hosts, {})
+    return [described(each) for each in ways.candidates_for(move, picture)]
 
 
 def described(way):
@@ -146,7 +146,7 @@ RESCUE = [OpenOperation(OperationKind.RESCUE, ())]
     },
 )
 def test_yes_begins_no_new_ca(monkeypatch, states, operations, stops, expected):
-    monkeypatch.setattr(own_ways, "rescue_steps", Mock(return_value=[StopMembers(stops, "")]))
+    monkeypatch.setattr(own_moves, "rescue_steps", Mock(return_value=[StopMembers(stops, "")]))
     observed = inputs(states=states)
     assert (
         ways_of(Move(Cure.RENEW), seen_as(), observed=observed, operations=operations) == expected
@@ -161,7 +161,7 @@ def test_yes_begins_no_new_ca(monkeypatch, states, operations, stops, expected):
     },
 )
 def test_yes_finishes_no_change_of_tls_for_a_rejoin(monkeypatch, is_changing, expected):
-    monkeypatch.setattr(own_ways, "needs_tls_migration", lambda _: is_changing)
+    monkeypatch.setattr(own_moves, "needs_tls_migration", lambda _: is_changing)
     assert ways_of(Move(Cure.REJOIN, (A,)), seen_as("DOWN UNUSABLE")) == [expected]
 
 
@@ -257,7 +257,7 @@ def test_a_repair_needs_a_cluster_and_its_current_state(evidence, expected):
 def test_yes_resets_no_password(monkeypatch, is_in_state, expected):
     monkeypatch.setattr(EtcdObservation, "refusing", {A: Mock(remedy="")})
     platform = Mock(inputs=inputs(), picture=seen_as(), diagnosis=diagnosed(cluster_evidence()))
-    platform.own_ways.operations = ()
+    platform.own_moves.operations = ()
     platform.context.connection.can_reset_password = is_in_state
     assert outcome(entry_step(platform)) == expected
 
@@ -313,7 +313,7 @@ async def test_the_alarm_corrupt_ends_only_if_all_voters_agree(monkeypatch, seco
 
 def own_platform_with(picture, observed, operations=(), exists=True):
     diagnosis = diagnosed(cluster_evidence(**desired(exists=exists)), fault())
-    ways = OwnWays(diagnosis, observed, operations, (), {})
+    ways = OwnMoves(diagnosis, observed, operations, (), {})
     context = Mock(wanted=observed.wanted)
     platform = OwnMembers(None, context, diagnosis, observed, picture, ways, "host")
     platform.would_help = AsyncMock(return_value=True)
@@ -370,12 +370,13 @@ async def test_the_table_is_followed_only_if_its_picture_can_be_trusted(
     monkeypatch, platform, alive, expected
 ):
     monkeypatch.setattr(
-        f"{own_step.__module__}.probe_lost_members", AsyncMock(return_value=LostMemberProbes(alive))
+        f"{own_next_step.__module__}.probe_lost_members",
+        AsyncMock(return_value=LostMemberProbes(alive)),
     )
     monkeypatch.setattr(
         "etcdpilot.workflows.repair.lost_hosts.ways_forward", AsyncMock(return_value=Remedy())
     )
-    assert outcome(await own_step(platform)) == expected
+    assert outcome(await own_next_step(platform)) == expected
 
 
 @cases("states, expected", {"a quorum serves": ("dvv", []), "it is needed": ("ddv", ["a person"])})

@@ -21,7 +21,7 @@ from etcdpilot.workflows.context.stored_copies import StoredCopies
 from etcdpilot.workflows.repair.earlier_reading import EarlierReading
 
 
-class Remains(SurvivorCollector):
+class ForeignSurvivors(SurvivorCollector):
     """Reads files, without a cluster file. Members that are `serving` can also give a snapshot."""
 
     def __init__(

@@ -7,6 +7,14 @@ from etcdpilot.diagnosing.histories import sides_of
 from etcdpilot.diagnosing.pod_faults import chart_advice
 from etcdpilot.diagnosing.quota import way_to_larger_quota
 from etcdpilot.model.advice import Remedy
+from etcdpilot.model.codes.names import (
+    DATA_DELETED_WITH_POD,
+    DIFFERENT_DATA,
+    NO_LOGIN,
+    NO_PERSISTENT_VOLUME,
+    SPLIT_BRAIN,
+    WOULD_LOSE_WRITES,
+)
 from etcdpilot.model.next_step import ManualTask, Means, NextStep, Option, Question, Repair, Topic
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.diagnosis import Diagnosis
@@ -22,14 +30,14 @@ from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, Repai
 from etcdpilot.workflows.repair.lost_hosts import probed_external
 from etcdpilot.workflows.repair.next_step import answers_in, next_step
 from etcdpilot.workflows.repair.services import ServiceMembers
-from etcdpilot.workflows.repair.symptoms import FULL, INTERRUPTED, NO_LOGIN, unmounted_under_member
+from etcdpilot.workflows.repair.symptoms import FULL, INTERRUPTED, unmounted_under_member
 from etcdpilot.workflows.repair.volume_members import VolumeMembers
 
-UNKEPT_DATA = ("POD-009", "DATA-022")
-VOLUME_CODES = {Topic.HISTORY: "CLU-002", Topic.DATA_LOSS: "REF-043"}
+UNKEPT_DATA = (DATA_DELETED_WITH_POD, NO_PERSISTENT_VOLUME)
+VOLUME_CODES = {Topic.HISTORY: SPLIT_BRAIN, Topic.DATA_LOSS: WOULD_LOSE_WRITES}
 
 
-async def foreign_step(
+async def foreign_next_step(
     cluster: ForeignCluster,
     diagnosis: Diagnosis,
     attempts: Attempts,
@@ -89,7 +97,7 @@ def keeping_only_writes(
 def worded_for_volumes(step: NextStep | None, platform: VolumeMembers) -> NextStep | None:
     """Give questions their own error codes, and tasks the settings that only the user changes."""
     if isinstance(step, Question) and step.topic in VOLUME_CODES:
-        is_difference = step.cause.rule == "DATA-002"
+        is_difference = step.cause.rule == DIFFERENT_DATA
         return replace(step, code=step.cause.rule if is_difference else VOLUME_CODES[step.topic])
     if isinstance(step, ManualTask):
         evidence, is_full = platform.diagnosis.evidence, step.cause.rule in FULL

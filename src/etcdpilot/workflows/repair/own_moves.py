@@ -6,6 +6,13 @@ from itertools import chain
 
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
+from etcdpilot.model.codes.names import (
+    APPLY_BLOCKED,
+    CRASH_LOOP,
+    DISK_FAULT,
+    DRIFTED,
+    INTERRUPTED_CHANGE,
+)
 from etcdpilot.model.consent import Consent
 from etcdpilot.model.facts import AilmentKind
 from etcdpilot.model.findings import Finding
@@ -43,7 +50,7 @@ from etcdpilot.planning.converge.members import voting
 from etcdpilot.planning.converge.membership import is_added_by_others
 from etcdpilot.workflows.repair.advice_in_run import unless_circular
 from etcdpilot.workflows.repair.space import ways_to_free_space
-from etcdpilot.workflows.repair.symptoms import DISK_FAULT, FULL, cause_of, denials_in, faults_in
+from etcdpilot.workflows.repair.symptoms import FULL, cause_of, denials_in, faults_in
 
 LOSSES = {
     "recover quorum": "Writes that no remaining member has are lost.",
@@ -60,20 +67,19 @@ MENDABLE = (
     AilmentKind.OLD_PEER_URL,
     AilmentKind.BAD_CERTIFICATE,
 )
-RESTARTED = "HOST-003"
 # What `apply` has left undone, or cannot do. A repair only names these.
-OF_OTHER_COMMANDS = ("TOOL-001", "TOOL-002", "TOOL-003")
+OF_OTHER_COMMANDS = (INTERRUPTED_CHANGE, DRIFTED, APPLY_BLOCKED)
 
 
 @dataclass(frozen=True)
-class OwnWays:
+class OwnMoves:
     diagnosis: Diagnosis
     inputs: PlanningInput
     operations: Sequence[OpenOperation]
     new_hosts: Sequence[str]
     hosts_in_file: Mapping[str, str]
 
-    def of(self, move: Move, picture: Picture) -> Iterator[NextStep]:
+    def candidates_for(self, move: Move, picture: Picture) -> Iterator[NextStep]:
         cause, name = cause_of(self.diagnosis, move), next(iter(move.members), "")
         match move.cure:
             case Cure.START:
@@ -293,7 +299,7 @@ class OwnWays:
             if ailment and ailment.kind is AilmentKind.FRAGMENTED:
                 yield Repair.by(fault, ailment.command)
             yield from ways_to_free_space(fault, self.diagnosis.evidence)
-        elif fault.rule == RESTARTED:
+        elif fault.rule == CRASH_LOOP:
             restart = Command("restart --member {}", fault.where)
             reset = Repair.by(fault, restart, "If so, a restart resets the count")
             answers = (

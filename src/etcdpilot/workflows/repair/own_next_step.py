@@ -11,6 +11,7 @@ from dataclasses import replace
 from etcdpilot.clusterfile.loaded import FilePlace
 from etcdpilot.files.user_files import folder_of, read_text
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.codes.names import SHARED_STATE_UNUSABLE
 from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.comparison import Effort
@@ -46,8 +47,8 @@ from etcdpilot.workflows.repair.interface import Attempts, RepairRun
 from etcdpilot.workflows.repair.lost_hosts import probed
 from etcdpilot.workflows.repair.next_step import next_step
 from etcdpilot.workflows.repair.own_members import OwnMembers
+from etcdpilot.workflows.repair.own_moves import NEW_CA, OwnMoves
 from etcdpilot.workflows.repair.own_symptoms import own_symptoms
-from etcdpilot.workflows.repair.own_ways import NEW_CA, OwnWays
 from etcdpilot.workflows.repair.space import with_space_forecast
 from etcdpilot.workflows.repair.symptoms import (
     INTERRUPTED,
@@ -92,7 +93,7 @@ async def own_platform(
         symptoms = own_symptoms(diagnosis, inputs, operations, run.attempts if run else Attempts())
         picture = classify(replace(symptoms, named=run.named if run else ()))
         hosts = [str(each[1]) for each in (run.options if run else ()) if each[0] == NEW_HOST[0]]
-        ways = OwnWays(
+        ways = OwnMoves(
             diagnosis, inputs, operations, hosts, {x.name: x.host for x in cluster.wanted.members}
         )
         machine = inputs.wanted.abilities.machine
@@ -109,7 +110,7 @@ async def input_for_plans(context: ClusterContext, diagnosis: Diagnosis) -> Plan
     return inputs
 
 
-async def own_step(platform: OwnMembers, run: RepairRun | None = None) -> NextStep | None:
+async def own_next_step(platform: OwnMembers, run: RepairRun | None = None) -> NextStep | None:
     """Return None if nothing needs a repair."""
     context, inputs, diagnosis = platform.context, platform.inputs, platform.diagnosis
     if not diagnosis.is_bad and is_healthy(platform.picture):
@@ -148,7 +149,9 @@ def obstacle_before_goal(context: ClusterContext, diagnosis: Diagnosis) -> Manua
         return ManualTask(cause, Remedy(refusal.what, refusal.remedy))
     if desired.state_problem:
         what, _, advice = desired.state_problem
-        cause = next((each for each in diagnosis.findings if each.rule == "TOOL-006"), cause)
+        cause = next(
+            (each for each in diagnosis.findings if each.rule == SHARED_STATE_UNUSABLE), cause
+        )
         return ManualTask(cause, Remedy(what, advice))
     if (shared := context.wanted.state) and not shared.signed_by:
         return task_for(cause, not_shared_yet(shared.place.store))
@@ -173,7 +176,7 @@ def entry_step(platform: OwnMembers) -> NextStep | None:
     names = sorted(inputs.wanted.names)
     if strangers := tuple(name for name in names if is_of_another_state(name, inputs)):
         return task_for(cause, of_another_state(inputs, strangers).error)
-    for operation in platform.own_ways.operations:
+    for operation in platform.own_moves.operations:
         if operation.kind in (OperationKind.FIRST_START, OperationKind.MOVE_IN):
             return task_for(cause, refusal_by(operation, inputs.wanted.name).error)
     for denial in inputs.observed.etcd.refusing.values():
@@ -196,7 +199,7 @@ async def without_any_host(question: Question, platform: OwnMembers) -> Question
         )
     if len(inputs.observed.hosts) > 1 or inputs.recorded.is_between_clusters:
         return question
-    if platform.own_ways.hosts_in_file.keys() > inputs.wanted.names:
+    if platform.own_moves.hosts_in_file.keys() > inputs.wanted.names:
         restore = Command("restore latest").option("--lost", *inputs.wanted.names)
         remedy = Remedy("Yes: Restore a backup on the new members of the cluster file:", restore)
         return replace(question, answers=(question.answers[0], ManualTask(question.cause, remedy)))
