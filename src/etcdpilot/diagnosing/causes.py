@@ -4,18 +4,38 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import quorum_of, standings_of_voters
-from etcdpilot.diagnosing.peers import APART
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.codes.names import (
+    DATA_PREFIX,
+    DISK_FAULT,
+    MEMBER_CRASHES,
+    MEMBER_DOWN,
+    NEVER_STARTED,
+    NO_LEADER,
+    NO_MEMBER_ANSWERS,
+    NO_QUORUM,
+    NO_SHARED_CA,
+    PEER_OF_OTHER_CA,
+    PEERS_BLOCKED,
+    UNREACHABLE_FROM_HERE,
+    UNTRUSTED_CERTIFICATE,
+)
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.certificate_rows import is_blocking, is_of_expiry
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.member_state import Standing
 
-NO_QUORUM, NO_LEADER, NEVER_STARTED = "CLU-003", "CLU-026", "CLU-006"
-OTHER_CA = "TLS-021"
-OF_REJECTION = ("CLU-004", "CLU-018", "CLU-037", "TLS-010", "TLS-020", NO_LEADER, NEVER_STARTED)
-OUTAGES = (NO_QUORUM, "CLU-022")
+OF_REJECTION = (
+    MEMBER_DOWN,
+    UNREACHABLE_FROM_HERE,
+    MEMBER_CRASHES,
+    UNTRUSTED_CERTIFICATE,
+    PEER_OF_OTHER_CA,
+    NO_LEADER,
+    NEVER_STARTED,
+)
+OUTAGES = (NO_QUORUM, NO_MEMBER_ANSWERS)
 
 
 def with_certificates(certificates: Sequence[Finding], others: Sequence[Finding]) -> list[Finding]:
@@ -35,8 +55,8 @@ def after_renewal(finding: Finding) -> Finding:
 def with_causes_first(found: Sequence[Finding], evidence: ClusterEvidence) -> list[Finding]:
     """A finding that isolates a member explains why that member has no leader. It takes the place
     and the severity of the finding that says so."""
-    known = {name for each in found if each.rule != APART for name in each.isolates}
-    rest = [x for x in found if x.rule != APART or not known.intersection(x.isolates)]
+    known = {name for each in found if each.rule != PEERS_BLOCKED for name in each.isolates}
+    rest = [x for x in found if x.rule != PEERS_BLOCKED or not known.intersection(x.isolates)]
     for consequence in [
         each for each in rest if each.rule in (NO_QUORUM, NO_LEADER, NEVER_STARTED)
     ]:
@@ -56,16 +76,18 @@ def with_causes_first(found: Sequence[Finding], evidence: ClusterEvidence) -> li
 
 def with_other_ca_first(found: list[Finding]) -> list[Finding]:
     """Members that reject each other log that nobody answers, and seem to be down."""
-    causes = [each for each in found if each.rule == OTHER_CA]
+    causes = [each for each in found if each.rule == NO_SHARED_CA]
     if not causes:
         return found
     places = {each.where for each in causes}
     rest = []
-    for each in (x for x in found if x.rule != OTHER_CA):
+    for each in (x for x in found if x.rule != NO_SHARED_CA):
         is_there = each.where.partition(" ")[0] in places
         if each.rule in OUTAGES or (is_there and each.rule in OF_REJECTION):
             causes = [as_severe_as(each, cause) for cause in causes]
-            rest.append(each.because_of(causes[0], f"Correct the cause, shown above: {OTHER_CA}."))
+            rest.append(
+                each.because_of(causes[0], f"Correct the cause, shown above: {NO_SHARED_CA}.")
+            )
         else:
             rest.append(each)
     return [*causes, *rest]
@@ -81,7 +103,7 @@ def without_accusing_others(found: list[Finding], evidence: ClusterEvidence) -> 
     others = {each.name for each in evidence.members if is_doubtful and each not in named}
     for finding in found:
         member = finding.where.partition(" ")[0]
-        if finding.rule != "TLS-010" or member not in others:
+        if finding.rule != UNTRUSTED_CERTIFICATE or member not in others:
             yield finding
             continue
         compare = Remedy("Change nothing yet. Compare all hosts:", Command("doctor --host HOST…"))
@@ -134,13 +156,17 @@ def with_cause(cause: Finding, found: list[Finding]) -> list[Finding]:
 
     Findings about data keep their advice, which may be to save it before any restart.
     """
-    own = [x for x in found if cause.where in x.where.split() or x.rule in ("CLU-003", "CLU-022")]
+    own = [
+        x
+        for x in found
+        if cause.where in x.where.split() or x.rule in (NO_QUORUM, NO_MEMBER_ANSWERS)
+    ]
     errors = [each for each in own if each.severity.is_bad]
     worst = min((each.severity for each in (cause, *errors)), key=lambda each: each.rank)
-    urgent = [each for each in errors if each.rule == "DATA-021"]
+    urgent = [each for each in errors if each.rule == DISK_FAULT]
     wait = f"First correct {cause.rule}. Then run: " + Command("doctor")
     rest = []
     for each in (x for x in found if x not in urgent):
-        is_waiting = each in errors and not each.rule.startswith("DATA-")
+        is_waiting = each in errors and not each.rule.startswith(DATA_PREFIX)
         rest.append(each.because_of(cause, wait) if is_waiting else each)
     return [*urgent, replace(cause, severity=worst), *rest]

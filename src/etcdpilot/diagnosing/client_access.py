@@ -6,16 +6,21 @@ from dataclasses import replace
 from etcdpilot.diagnosing.cluster_state import standing
 from etcdpilot.diagnosing.machines import opening
 from etcdpilot.diagnosing.option_edits import installed_as, with_places
-from etcdpilot.diagnosing.peers import APART
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
+from etcdpilot.model.codes.names import (
+    BAD_CONTAINER_SETTING,
+    CONTRADICTING_OPTION,
+    DEAD_CLIENT_ADDRESS,
+    LINT_PREFIX,
+    PEERS_BLOCKED,
+)
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.port_access import PortAccess, PortReach
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.member_state import Standing
 
-DEAD_ADDRESS = "CONS-015"
-OF_OPTIONS = ("CLU-070", "CLU-080", "LINT-")
+OF_OPTIONS = (CONTRADICTING_OPTION, BAD_CONTAINER_SETTING, LINT_PREFIX)
 
 
 def with_closed_ports(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
@@ -48,7 +53,7 @@ def blocked(port: PortAccess, side: str, why: str) -> Finding:
     what += f"but not from {listed(port.refused)}."
     if port.rule:
         why += f" Its host has the rule: {port.rule}"
-    return Finding.error(APART, port.member, what, why, opening_of(port))
+    return Finding.error(PEERS_BLOCKED, port.member, what, why, opening_of(port))
 
 
 def opening_of(port: PortAccess) -> Remedy:
@@ -66,7 +71,7 @@ def dead_address(port: PortAccess, evidence: ClusterEvidence) -> Finding:
     task = instruct("If the address is wrong, correct it, and restart the member.", Act.RESTART)
     correction = with_places(task, {"advertise-client-urls": "URL"}, evidence, port.member)
     remedy = Remedy(correction, "If it is right:", opening_of(port))
-    return for_clients(Finding.error(DEAD_ADDRESS, port.member, what, why, remedy), port)
+    return for_clients(Finding.error(DEAD_CLIENT_ADDRESS, port.member, what, why, remedy), port)
 
 
 def for_clients(finding: Finding, port: PortAccess) -> Finding:

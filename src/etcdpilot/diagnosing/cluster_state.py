@@ -7,6 +7,20 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
+from etcdpilot.model.codes.names import (
+    BROKEN_CLIENT_URL,
+    DIFFERENT_TIMEOUTS,
+    FORCE_NEW_CLUSTER,
+    NO_CLIENT_CERTIFICATES,
+    NO_FSYNC,
+    NO_RECONFIG_CHECK,
+    NOT_COMPACTED,
+    PRE_VOTE_OFF,
+    RELEASE_HAS_BUGS,
+    RELEASE_UNMAINTAINED,
+    UNFINISHED_UPGRADE,
+    WOULD_START_OWN_CLUSTER,
+)
 from etcdpilot.model.etcd.answers import MemberStatus
 from etcdpilot.model.etcd.learners import without_learners
 from etcdpilot.model.facts import DRIFT, FindingFacts
@@ -26,12 +40,21 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
 
 CLUSTER = "cluster"  # where a finding is that concerns no single member
 STARTING_SECONDS = 2.0  # until a new process with a small database listens and is connected
-WOULD_FAIL, LOSES_DATA = "CLU-081", "DATA-023"  # at the next start of a member that works
+
 # Their remedy is another release of etcd, or another option.
-ABOUT_RELEASES = frozenset({"VER-001", "VER-002", "VER-005"})
+ABOUT_RELEASES = frozenset({RELEASE_HAS_BUGS, UNFINISHED_UPGRADE, RELEASE_UNMAINTAINED})
 ABOUT_OPTIONS = frozenset(
-    {"AUTH-002", "CLU-014", "CLU-015", "CLU-016", "CLU-021", "CLU-029", "DATA-008", "DATA-009"}
-    | {"HOST-006"}
+    {
+        NO_CLIENT_CERTIFICATES,
+        FORCE_NEW_CLUSTER,
+        PRE_VOTE_OFF,
+        WOULD_START_OWN_CLUSTER,
+        DIFFERENT_TIMEOUTS,
+        BROKEN_CLIENT_URL,
+        NOT_COMPACTED,
+        NO_FSYNC,
+    }
+    | {NO_RECONFIG_CHECK}
 )
 
 

@@ -8,17 +8,35 @@ from etcdpilot.diagnosing.option_edits import recreation
 from etcdpilot.diagnosing.unkept_data import with_unkept_data
 from etcdpilot.lint.compose_service import ServiceKey
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.codes.names import (
+    BAD_CONTAINER_SETTING,
+    DAMAGED_DATABASE,
+    DAMAGED_WAL,
+    MEMBER_DOWN,
+    MEMBER_LOST_DATA,
+    NO_LEADER,
+    NO_MEMBER_ANSWERS,
+    NO_QUORUM,
+)
 from etcdpilot.model.edits import FileEdit
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.containers import OF_CONTAINER, Engine
+from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.state.installed import InstalledMember
 
 # The name that etcd gives a member without one, but not the word, or a part of a path or option.
 UNNAMED = re.compile(r"(?<![^\s(])(?<![Tt]he )(?<![Bb]y )(?<!s )(?<!\ba )default(?![\w=-]|\.\w)")
-ABOUT_MEMBERS = ("CLU-003", "CLU-004", "CLU-022", "CLU-026", "DATA-001", "DATA-016", "DATA-017")
+ABOUT_MEMBERS = (
+    NO_QUORUM,
+    MEMBER_DOWN,
+    NO_MEMBER_ANSWERS,
+    NO_LEADER,
+    MEMBER_LOST_DATA,
+    DAMAGED_DATABASE,
+    DAMAGED_WAL,
+)
 
 
 def for_containers(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
@@ -41,7 +59,7 @@ def with_removed_containers(found: list[Finding], evidence: ClusterEvidence) -> 
     if engine is None or hosts.get(other.name) not in engine.aliases:
         return found
     present = {name for x in evidence.installed for name in (x.name, *x.seen.addresses)}
-    silent = (each for each in found if each.rule == "CLU-004" and each.where in hosts)
+    silent = (each for each in found if each.rule == MEMBER_DOWN and each.where in hosts)
     removed = [each for each in silent if present.isdisjoint((each.where, hosts[each.where]))]
     names = tuple(hosts[each.where] for each in removed)
     if not removed:
@@ -76,7 +94,7 @@ def blocked_by_members(evidence: ClusterEvidence) -> Iterator[Finding]:
         for name, port in member.seen.blocked_containers.items():
             if any(url.port == port for url in urls):
                 yield Finding.warning(
-                    OF_CONTAINER,
+                    BAD_CONTAINER_SETTING,
                     f"container {name}",
                     f"It did not start: its published port {port} was in use on {member.machine.name}.",
                     f"{member.name} ({member.where}) has that port. This report is about that member, not the container.",

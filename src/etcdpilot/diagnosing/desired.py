@@ -16,6 +16,16 @@ from etcdpilot.diagnosing.cluster_state import (
 from etcdpilot.diagnosing.data import raised
 from etcdpilot.diagnosing.membership import obstacle
 from etcdpilot.model.advice import Command, Remedy, mention
+from etcdpilot.model.codes.names import (
+    ALARM_COMES_FIRST,
+    LEADER_MUST_HAND_OVER,
+    LEARNER_NOT_CAUGHT_UP,
+    NEEDED_HOST_UNREACHABLE,
+    REMOVAL_WHILE_MEMBER_DOWN,
+    START_WITHOUT_OWN_DATA,
+    STOPPED_FOR_MAINTENANCE,
+    WOULD_LOSE_QUORUM,
+)
 from etcdpilot.model.facts import DRIFT
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
@@ -25,7 +35,16 @@ from etcdpilot.model.steps.steps import StartMembers
 from etcdpilot.model.units import plural, roughly, time_text
 
 # Promises that a plan breaks only because something else is wrong.
-FOLLOWING = ("I2", "I5", "I7", "I8", "I9", "I18", "I22", "REF-060")
+FOLLOWING = (
+    WOULD_LOSE_QUORUM,
+    LEARNER_NOT_CAUGHT_UP,
+    START_WITHOUT_OWN_DATA,
+    REMOVAL_WHILE_MEMBER_DOWN,
+    LEADER_MUST_HAND_OVER,
+    NEEDED_HOST_UNREACHABLE,
+    ALARM_COMES_FIRST,
+    STOPPED_FOR_MAINTENANCE,
+)
 
 
 def not_built(evidence: ClusterEvidence) -> Iterator[Finding]:

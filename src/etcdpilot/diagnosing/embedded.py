@@ -8,6 +8,14 @@ from etcdpilot.diagnosing.start_faults import FailedMember, entries_of, failed_m
 from etcdpilot.diagnosing.thresholds import MANY_RESTARTS
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.codes.names import (
+    DATABASE_FULL,
+    MEMBER_CRASHES,
+    MEMBER_DOWN,
+    NO_MEMBER_ANSWERS,
+    NO_QUORUM,
+    UNKNOWN_CRASH,
+)
 from etcdpilot.model.etcd.space import quota_in
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
@@ -17,9 +25,9 @@ from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.embedded_etcd import Embedded, K0s, K3s
 
-OF_CLUSTER = ("CLU-003", "CLU-022")
+OF_CLUSTER = (NO_QUORUM, NO_MEMBER_ANSWERS)
 # k3s exits without a quorum, with a line that is not etcd's.
-OF_MEMBER = ("CLU-004", "CLU-037", "CLU-038")
+OF_MEMBER = (MEMBER_DOWN, MEMBER_CRASHES, UNKNOWN_CRASH)
 FIRST_SNAPSHOT = 10_000  # their `snapshot-count`; until then, the raft log has every write
 RESTARTING = ("activating", "failed")
 STILL_CLOSED = Remedy(
@@ -114,7 +122,7 @@ def blocked_starts(
     there. The client port stays closed, so nobody can disarm the alarm. k0s does start etcd, but
     exits when its own first write fails. It recovers once the others have disarmed the alarm."""
     manager, has_quorum = evidence.manager, quorum_of(evidence).holds
-    is_disarmed = has_quorum and all(each.rule != "DATA-005" for each in found)
+    is_disarmed = has_quorum and all(each.rule != DATABASE_FULL for each in found)
     blocked = [each for each in idle if each.data.is_full and is_closed(each, evidence)]
     if not blocked or (isinstance(manager, K0s) and is_disarmed):
         return

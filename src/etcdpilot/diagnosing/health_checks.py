@@ -9,13 +9,13 @@ from etcdpilot.diagnosing.cluster_state import standings_of_voters
 from etcdpilot.diagnosing.data import raised
 from etcdpilot.diagnosing.option_edits import file_edits
 from etcdpilot.model.advice import Remedy
+from etcdpilot.model.codes.names import FAILING_HEALTH_CHECK
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS, urls_in
 from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.spec.containers import Engine, EngineCheck
 from etcdpilot.model.state.installed import InstalledMember
 
-FAILING_CHECK = "CONS-016"
 LOGIN = re.compile(r"(?i)user|pass|token|authorization|-\w*u\b|@")
 
 
@@ -53,7 +53,7 @@ def unhealthy_container(
         files = ServiceKey(files, "healthcheck").substituted(r"^( +)test:.*(\n\1[ -].*)*", test)
     edits = file_edits(member, files, is_guess=True)
     remedy = Remedy(task, *edits, "Then, one member at a time:", engine.with_changes)
-    return Finding.error(FAILING_CHECK, member.name, what, why, remedy)
+    return Finding.error(FAILING_HEALTH_CHECK, member.name, what, why, remedy)
 
 
 def health_command(member: InstalledMember, engine: Engine) -> list[str]:

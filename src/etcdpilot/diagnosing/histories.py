@@ -8,9 +8,24 @@ from functools import partial
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.diagnosing.data import differences_in
 from etcdpilot.diagnosing.option_edits import target_of
-from etcdpilot.diagnosing.returned import RULE as RETURNED
 from etcdpilot.libs.identifiers import as_hex, cluster_id
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
+from etcdpilot.model.codes.names import (
+    CLUSTER_ID_MISMATCH,
+    DIFFERENT_DATA,
+    DIFFERENT_REVISIONS,
+    DISK_FAULT,
+    FOREIGN_DATA,
+    INDIRECT_ENDPOINT,
+    MEMBER_DOWN,
+    MEMBER_LIST_MISMATCH,
+    NOT_A_MEMBER,
+    OLD_MEMBERS_RETURNED,
+    POOR_VOTER_COUNT,
+    REMOVED_MEMBER_RUNS,
+    REMOVED_MEMBER_STARTS,
+    SPLIT_BRAIN,
+)
 from etcdpilot.model.edits import AccessEdit, FileEdit, Rejoin
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
@@ -32,8 +47,16 @@ from etcdpilot.model.spec.managers import setting_aside
 
 # These findings take the members for one cluster.
 MISLED = frozenset(
-    {"CLU-005", "CLU-009", "CLU-023", "CLU-030", "CLU-031", "CLU-032", "CLU-033"}
-    | {"DATA-002", "DATA-003", "DATA-018"}
+    {
+        POOR_VOTER_COUNT,
+        REMOVED_MEMBER_RUNS,
+        NOT_A_MEMBER,
+        INDIRECT_ENDPOINT,
+        REMOVED_MEMBER_STARTS,
+        MEMBER_LIST_MISMATCH,
+        CLUSTER_ID_MISMATCH,
+    }
+    | {DIFFERENT_DATA, DIFFERENT_REVISIONS, FOREIGN_DATA}
 )
 CHOOSING = ("member", "recover quorum", "recover data", "restore", "apply")
 
@@ -67,7 +90,7 @@ def with_histories(found: list[Finding], evidence: ClusterEvidence) -> list[Find
     """Put separate histories first, and withhold all advice that would choose one of them."""
     histories = histories_of(evidence.copies or answering_copies(evidence))
     if evidence.rebuilt and evidence.returned:  # the other rules may have asked the old cluster
-        found = [each for each in found if each.rule == RETURNED]
+        found = [each for each in found if each.rule == OLD_MEMBERS_RETURNED]
         return [*found, split_finding(histories, evidence)] if histories[1:] else found
     if len(histories) < 2:
         return [*found, *alone_by_mistake(evidence)]
@@ -94,7 +117,7 @@ def with_histories(found: list[Finding], evidence: ClusterEvidence) -> list[Find
 
 def is_about_deleted_files(finding: Finding, evidence: ClusterEvidence) -> bool:
     holders = {each.asked.name for each in evidence.starts if each.is_detached}
-    return finding.rule == "DATA-021" and finding.where in holders
+    return finding.rule == DISK_FAULT and finding.where in holders
 
 
 def unwritten_strays(histories: Sequence[History]) -> Iterator[Rejoin]:
@@ -135,7 +158,7 @@ def chooses(finding: Finding, *, by_hand_too: bool) -> bool:
     if by_hand_too and any(not each.ours for each in commands) and not finding.facts.edits:
         return True
     verbs = (each.verb for each in commands)
-    return finding.rule == "CLU-004" or any(each.startswith(CHOOSING) for each in verbs)
+    return finding.rule == MEMBER_DOWN or any(each.startswith(CHOOSING) for each in verbs)
 
 
 def alone_by_mistake(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -244,7 +267,7 @@ def keeping(kept: History, histories: Sequence[History], evidence: ClusterEviden
     if has_returned or in_containers(evidence):
         return way_to_keep(kept, histories)
     refusals = evidence.desired.plan.refusals if evidence.desired else ()
-    can_replace = kept[0].leader and all(each.code != "CLU-002" for each in refusals)
+    can_replace = kept[0].leader and all(each.code != SPLIT_BRAIN for each in refusals)
     if evidence.managed and not (can_replace and len(kept) > len(others)):
         return Remedy(choice, Command("recover quorum --member {}", kept[0].name))
     steps = Remedy(choice, *(giving_up(each, evidence).on(each.name) for each in others))

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 
 from etcdpilot.diagnosing.causes import with_cause
 from etcdpilot.model.advice import Act, Command, Remedy
+from etcdpilot.model.codes.names import SECOND_MANIFEST
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -12,8 +13,6 @@ from etcdpilot.model.sentences import clean, listed
 from etcdpilot.model.spec.kubeadm import READS_ALL, choosing_manifest, moving_out
 from etcdpilot.model.spec.managers import MANIFEST, EtcdManifest, Kubeadm
 from etcdpilot.model.state.installed import InstalledMember
-
-SECOND_MANIFEST = "CLU-073"
 
 
 def with_node_faults(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:

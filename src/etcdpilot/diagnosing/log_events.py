@@ -10,6 +10,17 @@ from etcdpilot.diagnosing.cluster_state import CLUSTER, metrics_of, quorum_of, s
 from etcdpilot.diagnosing.start_faults import entries_of, failed_members
 from etcdpilot.libs.log_times import parse_time
 from etcdpilot.model.advice import Command
+from etcdpilot.model.codes.names import (
+    CLIENT_REQUESTS_FAIL,
+    FAULT_IN_LOG,
+    FREQUENT_ELECTIONS,
+    MEMBER_DOWN,
+    NEVER_STARTED,
+    NO_LEADER,
+    NO_MEMBER_ANSWERS,
+    NO_QUORUM,
+    SLOW_DISK,
+)
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -17,17 +28,16 @@ from etcdpilot.model.reports.log_events import LogEvent
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.units import plural, time_text
 
-IN_LOG, SLOW_DISK, REFUSED_CLIENT = "CLU-072", "DISK-002", "CONS-012"
 # Entries and groups of the catalogue. One line of these is enough.
 SEVERE = {"slow-disk", "overloaded", "stores-differ"}
 # A crash for these reasons passes without anybody's help, so nobody may have noticed it.
 PASSING = {"limits", "unit-ended", "systemd-oom-kill", "disk-fails", "disk-full", "report-bug"}
 # These can keep members that run from finding each other.
 SEPARATING = {"certificates", "handshakes", "dns", "other-clusters"}
-ELECTIONS = "CLU-012"
+
 UNREACHABLE = "peer-unreachable"
 # These findings say that members do not work, and not why.
-SYMPTOMS = ("CLU-003", "CLU-004", "CLU-006", "CLU-022", "CLU-026")
+SYMPTOMS = (NO_QUORUM, MEMBER_DOWN, NEVER_STARTED, NO_MEMBER_ANSWERS, NO_LEADER)
 REPEATED, RETURNING = 10, 3  # lines, and episodes
 SETTLED = timedelta(seconds=30)  # after a start, until its peers have noticed
 LATELY = timedelta(minutes=15)
@@ -62,8 +72,8 @@ def with_log_events(found: Sequence[Finding], evidence: ClusterEvidence) -> list
         else:
             found.append(own)
         if explains_elections(events, evidence):
-            elections = [x.because_of(own, x.remedy) for x in found if x.rule == ELECTIONS]
-            found = [x for x in found if x.rule != ELECTIONS] + elections
+            elections = [x.because_of(own, x.remedy) for x in found if x.rule == FREQUENT_ELECTIONS]
+            found = [x for x in found if x.rule != FREQUENT_ELECTIONS] + elections
     return found
 
 
@@ -166,7 +176,7 @@ def side_notes(findings: Sequence[Finding], evidence: ClusterEvidence) -> Iterat
 
 
 def finding_for(events: Sequence[LogEvent], evidence: ClusterEvidence) -> Finding:
-    event, rule = events[0], IN_LOG
+    event, rule = events[0], FAULT_IN_LOG
     what, remedy = f"Its log shows that {event.meaning}.", event.todo
     if event.entry == "slow-disk":
         rule, what = SLOW_DISK, f"The disk stalled: {event.meaning}."
@@ -181,7 +191,7 @@ def finding_for(events: Sequence[LogEvent], evidence: ClusterEvidence) -> Findin
     elif event.refused and not is_of_peers(event, evidence):
         callers = tuple(sorted({host for each in events for host in each.hosts}))[:3]
         client = f"a client at {listed(callers)}" if callers else "a client"
-        rule, what = REFUSED_CLIENT, f"The member refuses {client}: {event.meaning}."
+        rule, what = CLIENT_REQUESTS_FAIL, f"The member refuses {client}: {event.meaning}."
     keeps_returning = any(
         is_among(x, SEVERE) and x.episodes >= RETURNING and evidence.now - x.last < LATELY
         for x in events

@@ -5,8 +5,6 @@ from etcdpilot.model.losses import DataTrouble, LossCause
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import DAMAGES
 
-NO_QUORUM = "CLU-003"
-
 
 def data_faults(evidence: ClusterEvidence) -> list[LossCause]:
     causes = []

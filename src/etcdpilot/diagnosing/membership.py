@@ -25,6 +25,7 @@ from etcdpilot.diagnosing.thresholds import LAGGING, LEARNER_MINUTES
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct, mention
+from etcdpilot.model.codes.names import BAD_TLS_FILE, INDIRECT_ENDPOINT
 from etcdpilot.model.edits import ServiceEdit
 from etcdpilot.model.facts import DRIFT, READY_LEARNER
 from etcdpilot.model.findings import Finding, Severity
@@ -39,7 +40,7 @@ from etcdpilot.model.unreachable import NoAnswer
 if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.plans.plans import Refusal
 
-ENTRANCE = "CLU-030"
+
 GONE = (Standing.DOWN, Standing.SILENT)
 RESTARTS = "This restarts {}, unless it loads or defragments its database: "
 
@@ -132,7 +133,7 @@ def why_down(member: MemberEvidence, evidence: ClusterEvidence) -> tuple[str, Ad
         return f". {refusal.what}".removesuffix("."), refusal.remedy
     if isinstance(member.status, Unknown) and member.status.kind is NoAnswer.WITHOUT_CERTIFICATE:
         for found in evidence.findings:
-            if found.rule == "TLS-009" and found.where == member.name:
+            if found.rule == BAD_TLS_FILE and found.where == member.name:
                 return f": {found.what.removesuffix('.')}", found.remedy
     host = evidence.host(member.name)
     if host is not None and host.cause:
@@ -287,7 +288,7 @@ def entrances(evidence: ClusterEvidence) -> Iterator[Finding]:
     for entrance in evidence.entrances:
         hides = bool(apart) or entrance.hides_members
         yield Finding(
-            ENTRANCE,
+            INDIRECT_ENDPOINT,
             Severity.INFO,
             CLUSTER,
             entrance.sentence + (f" {described(apart)}." if apart else ""),

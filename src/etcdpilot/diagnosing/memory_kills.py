@@ -10,6 +10,7 @@ from etcdpilot.diagnosing.option_edits import file_edits
 from etcdpilot.diagnosing.thresholds import GIB, MIB
 from etcdpilot.lint.compose_service import ServiceKey
 from etcdpilot.model.advice import Remedy
+from etcdpilot.model.codes.names import MEMBER_CRASHES, UNKNOWN_CRASH
 from etcdpilot.model.edits import FileEdit
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -18,7 +19,6 @@ from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.units import plural
 
-KILLED, UNKNOWN_CRASH = "CLU-037", "CLU-038"
 LATELY = 15 * 60  # seconds
 # In a command of the engine, or in a quadlet.
 LIMIT = re.compile(
@@ -36,7 +36,7 @@ def with_memory_kills(found: list[Finding], evidence: ClusterEvidence) -> list[F
         works = any(x.name == member.name and standing(x, evidence).works for x in evidence.members)
         is_cause = kills.is_last_exit and (is_repeated or not (works or engine.is_up))
         own = Finding(
-            KILLED,
+            MEMBER_CRASHES,
             Severity.ERROR if is_cause else Severity.WARNING,
             member.name,
             description(kills, engine),
@@ -44,7 +44,11 @@ def with_memory_kills(found: list[Finding], evidence: ClusterEvidence) -> list[F
             raising_limit(kills, member, engine),
         )
         if is_cause:
-            vague = [x for x in found if x.where == own.where and x.rule in (KILLED, UNKNOWN_CRASH)]
+            vague = [
+                x
+                for x in found
+                if x.where == own.where and x.rule in (MEMBER_CRASHES, UNKNOWN_CRASH)
+            ]
             found = with_cause(own, [each for each in found if each not in vague])
         else:
             found = [*found, own]

@@ -3,11 +3,12 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from etcdpilot.diagnosing.cluster_state import WOULD_FAIL, statuses_of
+from etcdpilot.diagnosing.cluster_state import statuses_of
 from etcdpilot.diagnosing.options import options_of
 from etcdpilot.lint.member_files import MemberFiles
 from etcdpilot.lint.start_rules import service_findings
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.codes.names import NEXT_START_FAILS
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.reports.evidence import ClusterEvidence, EditedStart
@@ -20,7 +21,7 @@ def failing_next_starts(evidence: ClusterEvidence) -> Iterator[Finding]:
             what = clean(" ".join(("Its next start would fail.", *faults)))
             why = "Its files have changed since it started."
             remedy = Remedy("Put back what the cluster file says:", Command("apply"))
-            finding = Finding.error(WOULD_FAIL, edited.member, what, why, remedy)
+            finding = Finding.error(NEXT_START_FAILS, edited.member, what, why, remedy)
             yield replace(finding, denies=HealthQuestion.RESTART)
 
 

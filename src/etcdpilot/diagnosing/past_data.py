@@ -7,9 +7,20 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from etcdpilot.diagnosing.cluster_state import CLUSTER, LOSES_DATA, quorum_of, statuses_of
+from etcdpilot.diagnosing.cluster_state import CLUSTER, quorum_of, statuses_of
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
+from etcdpilot.model.codes.names import (
+    BEHIND_BACKUP,
+    DIFFERENT_CLUSTERS,
+    DIFFERENT_DATA,
+    DIFFERENT_REVISIONS,
+    EMPTY_CONTAINER,
+    NEXT_START_LOSES_DATA,
+    OLD_MEMBERS_RETURNED,
+    SPLIT_BRAIN,
+    STARTED_EMPTY,
+)
 from etcdpilot.model.facts import FindingFacts
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.reports.health_answers import HealthAnswer, against
@@ -23,9 +34,15 @@ if TYPE_CHECKING:
     from etcdpilot.model.reports.past_data import DataStart, NearbyCopy, PastData
     from etcdpilot.model.spec.backups import BackupMark
 
-BEHIND_BACKUP, STARTED_EMPTY, EMPTY_CONTAINER = "BAK-016", "DATA-031", "DATA-030"
+
 # Until a person has chosen one history, nobody can say what the cluster lacks.
-OF_HISTORIES = ("CLU-001", "CLU-002", "CLU-027", "DATA-002", "DATA-003")
+OF_HISTORIES = (
+    DIFFERENT_CLUSTERS,
+    SPLIT_BRAIN,
+    OLD_MEMBERS_RETURNED,
+    DIFFERENT_DATA,
+    DIFFERENT_REVISIONS,
+)
 ACCEPT = Remedy(
     "To go on without them. This deletes nothing:", Command("repair --accept-data-loss")
 )
@@ -257,7 +274,7 @@ def answer_for_other_data(
 ) -> HealthAnswer:
     """The search has read a directory that this member does not use. A static pod outside its
     volumes has started empty, and only other voters could have given it the keys."""
-    outside = [x for x in findings if (x.rule, x.where) == (LOSES_DATA, member.name)]
+    outside = [x for x in findings if (x.rule, x.where) == (NEXT_START_LOSES_DATA, member.name)]
     is_alone = quorum_of(evidence).voters == 1
     if outside and member.is_static_pod and is_alone and member.seen.data_folders:
         return HealthAnswer.no("it has started empty beside older data", outside)

@@ -7,6 +7,7 @@ from etcdpilot.diagnosing.options import options_in_effect
 from etcdpilot.diagnosing.start_faults import entries_of, failed_members
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.advice import REPAIR_ON_HOSTS, Act, Advice, Command, Remedy, instruct
+from etcdpilot.model.codes.names import MEMBER_DOWN, NO_MEMBER_ANSWERS, NO_QUORUM, NOT_A_MEMBER
 from etcdpilot.model.etcd.peer_urls import options_contradict, other_peer_url, urls_in
 from etcdpilot.model.facts import DRIFT, Ailment, AilmentKind
 from etcdpilot.model.findings import Finding, Severity
@@ -118,7 +119,11 @@ def with_moved_members(found: list[Finding], evidence: ClusterEvidence) -> list[
     remedy = Remedy("Rebuild the cluster from their data:", repair)
     if isinstance(evidence.manager, Embedded):
         remedy = Remedy("Give them their old addresses, or rebuild it.", evidence.manager.recovery)
-    rest = (each for each in found if each.rule not in ("CLU-003", "CLU-004", "CLU-022", "CLU-023"))
+    rest = (
+        each
+        for each in found
+        if each.rule not in (NO_QUORUM, MEMBER_DOWN, NO_MEMBER_ANSWERS, NOT_A_MEMBER)
+    )
     return [Finding.critical("CLU-028", CLUSTER, what, why, remedy), *rest]
 
 

@@ -18,6 +18,7 @@ from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import is_address
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
+from etcdpilot.model.codes.names import PEERS_BLOCKED
 from etcdpilot.model.facts import DRIFT, Ailment, AilmentKind
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
@@ -25,7 +26,6 @@ from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.sentences import listed, quoted
 from etcdpilot.model.state.member_state import Port, Standing
 
-APART = "CLU-011"
 ANNOUNCED = ("initial-advertise-peer-urls", "initial-cluster")
 
 
@@ -167,7 +167,7 @@ def peers_apart(evidence: ClusterEvidence) -> Iterator[Finding]:
         names = tuple(each.name for each in members)
         links = "; ".join(f"{one.name} and {other.name}" for one, other in pairs)
         yield Finding(
-            APART,
+            PEERS_BLOCKED,
             Severity.ERROR,
             CLUSTER,
             f"Members run, but cannot connect to each other: {links}.",
@@ -179,7 +179,7 @@ def peers_apart(evidence: ClusterEvidence) -> Iterator[Finding]:
         return
     for one, other in pairs:
         yield Finding(
-            APART,
+            PEERS_BLOCKED,
             Severity.ERROR,
             one.name,
             f"{one.name} and {other.name} both run, but have no connection to each other.",

@@ -14,6 +14,13 @@ from etcdpilot.diagnosing.start_faults import has_run_less
 from etcdpilot.diagnosing.starts import OF_CLUSTER, OF_MEMBER, following
 from etcdpilot.diagnosing.thresholds import LAST_HOUR, MANY_RESTARTS
 from etcdpilot.model.advice import Act, Advice, Command, Placeholder, Remedy
+from etcdpilot.model.codes.names import (
+    NO_QUORUM,
+    NOT_A_MEMBER,
+    POD_CRASH_LOOP,
+    POD_OUT_OF_MEMORY,
+    UNREACHABLE_FROM_HERE,
+)
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -42,7 +49,7 @@ OF_TEMPLATE_OR_DISK = (
 BLOCKED = "blocked-by-repair"  # in the catalogue
 HAS_VOLUME = (PodCondition.RUNNING, PodCondition.ENDED)
 DATA_DENIED = re.compile(r"(data directory|etcd/data|/member\b).*permission denied", re.IGNORECASE)
-FROM_HERE, NOT_A_MEMBER = "CLU-018", "CLU-023"
+
 LACKING_CREDENTIALS = (
     HandshakeOutcome.WRONG_AUTHORITY,
     HandshakeOutcome.CLIENT_MISSING,
@@ -59,7 +66,7 @@ def with_pod_faults(
     advisers = sorted(advisers_of(evidence), key=lambda each: each.hides_cause)
     faults = [(each, fault) for each in advisers if (fault := each.fault())]
     if evidence.managed:
-        return [*found, *(fault for _, fault in faults if fault.rule == "POD-005")]
+        return [*found, *(fault for _, fault in faults if fault.rule == POD_OUT_OF_MEMORY)]
     waiting = {each.name for each in advisers if each.awaited}
     causes = {fault.where: fault for x, fault in faults if not (x.works or x.name in waiting)}
     rest = (
@@ -125,10 +132,10 @@ def with_kubectl(
     pod, kubectl = pods.of(found.where), pods.kubectl.command
     if found.rule in OF_CLUSTER and causes:
         first = f"First follow the findings of {', '.join(causes)}."
-        return found.instead(Remedy(first, found.remedy if found.rule == "CLU-003" else ""))
+        return found.instead(Remedy(first, found.remedy if found.rule == NO_QUORUM else ""))
     if pod is None or found.where in causes:
         return found
-    if found.rule == FROM_HERE and not needs_credentials(found.where, evidence):
+    if found.rule == UNREACHABLE_FROM_HERE and not needs_credentials(found.where, evidence):
         forward = kubectl.plus("port-forward pod/{} :2379", pod.name)
         way = "The API server must reach the kubelet of its node. To see why it does not:"
         return found.instead(Remedy(way, forward))
@@ -189,7 +196,7 @@ class PodAdviser:
         has_margin = quorum_of(self.evidence).tolerance > 0
         severity = Severity.ERROR if has_margin else Severity.CRITICAL
         why = why or f"Kubernetes says: {self.pod.message}."
-        is_fine = self.works and not (code == "POD-004" and self.loop)
+        is_fine = self.works and not (code == POD_CRASH_LOOP and self.loop)
         return Finding(
             code, Severity.WARNING if is_fine else severity, self.name, what, why, remedy
         )

@@ -3,14 +3,13 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from etcdpilot.diagnosing.health_checks import FAILING_CHECK, members_to_pass
+from etcdpilot.diagnosing.health_checks import members_to_pass
 from etcdpilot.model.advice import Act, Remedy
+from etcdpilot.model.codes.names import AUTH_WITHOUT_PASSWORD, FAILING_HEALTH_CHECK, NO_LOGIN
 from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.pods import PodReport, PodsEvidence, Unreadiness
 from etcdpilot.model.spec.pod_manager import InPods, helm_values
-
-LEFT_AUTH, NO_LOGIN = "AUTH-007", "AUTH-004"
 
 
 def with_unready_pods(
@@ -19,10 +18,10 @@ def with_unready_pods(
     """Append them. But a release without its password also explains why we are refused."""
     unready = unready_pods(pods, members_to_pass(evidence), evidence)
     faults = [replace(each, denies=HealthQuestion.CLIENTS) for each in unready]
-    cause = next((each for each in faults if each.rule == LEFT_AUTH), None)
+    cause = next((each for each in faults if each.rule == AUTH_WITHOUT_PASSWORD), None)
     if cause is None:
         return [*found, *faults]
-    follow = f"Follow the finding {LEFT_AUTH}."
+    follow = f"Follow the finding {AUTH_WITHOUT_PASSWORD}."
     return [*faults, *(x.because_of(cause, follow) if x.rule == NO_LOGIN else x for x in found)]
 
 
@@ -52,7 +51,7 @@ def unready_pod(pod: PodReport, unready: Unreadiness, pods: PodsEvidence) -> Fin
         "Correct the readiness probe, or the other container that is not ready. To see which fails:",
         pods.kubectl.command.plus("describe pod {}", pod.name),
     )
-    return Finding.error(FAILING_CHECK, pod.member, what, why, remedy)
+    return Finding.error(FAILING_HEALTH_CHECK, pod.member, what, why, remedy)
 
 
 def left_authentication(pod: PodReport, unready: Unreadiness, pods: PodsEvidence) -> Finding:
@@ -71,4 +70,4 @@ def left_authentication(pod: PodReport, unready: Unreadiness, pods: PodsEvidence
         "Then:",
         kubectl.plus("delete pod {}", pod.name).doing(Act.RESTART),
     )
-    return Finding.error(LEFT_AUTH, pod.member, what, why, remedy)
+    return Finding.error(AUTH_WITHOUT_PASSWORD, pod.member, what, why, remedy)

@@ -4,8 +4,9 @@ import json
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
-from etcdpilot.diagnosing.cluster_state import CLUSTER, WOULD_FAIL
+from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.model.advice import Act, Command, Remedy
+from etcdpilot.model.codes.names import NEXT_START_FAILS
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -74,7 +75,7 @@ def short_lived_data(evidence: ClusterEvidence, pods: PodsEvidence) -> Iterator[
 def lacking_values(evidence: ClusterEvidence, pods: PodsEvidence) -> Iterator[Finding]:
     if affected := [each for each in pods.pods if each.lacking and each.condition.has_process]:
         yield Finding(
-            WOULD_FAIL,
+            NEXT_START_FAILS,
             Severity.ERROR,
             CLUSTER,
             f"The next start of {names(affected)} would fail for lack of {listed(affected[0].lacking)}.",

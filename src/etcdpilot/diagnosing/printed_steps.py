@@ -4,7 +4,7 @@ import re
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from etcdpilot.diagnosing.cluster_state import LOSES_DATA, WOULD_FAIL, membership_of
+from etcdpilot.diagnosing.cluster_state import membership_of
 from etcdpilot.diagnosing.membership import is_left_behind, unlisted_members
 from etcdpilot.diagnosing.options import with_files
 from etcdpilot.diagnosing.pod_rules import with_pod_volumes
@@ -12,6 +12,11 @@ from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.diagnosing.versions import versions_of
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.codes.names import (
+    CONTRADICTING_OPTION,
+    NEXT_START_FAILS,
+    NEXT_START_LOSES_DATA,
+)
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -22,7 +27,7 @@ LEAVE_RUNNING = Remedy(
     "Leave it running, and keep its data. Compare the hosts of all members:",
     Command("doctor --host HOST…", selects=False),
 )
-CURE_THE_RISK = (LOSES_DATA, "CLU-070")
+CURE_THE_RISK = (NEXT_START_LOSES_DATA, CONTRADICTING_OPTION)
 SAVE_DELETED = "First follow the finding DATA-021."
 
 
@@ -31,13 +36,15 @@ def with_judged_steps(findings: Sequence[Finding], evidence: ClusterEvidence) ->
     names = {*cluster.aliases, *cluster.aliases.values()}
     names.update(each.name for each in evidence.members)
     names.update(each.name for each in evidence.installed)
-    guarded = replace(cluster, fragile={**waiting_for(LOSES_DATA, findings), **cluster.fragile})
-    unstartable = waiting_for(WOULD_FAIL, findings)
+    guarded = replace(
+        cluster, fragile={**waiting_for(NEXT_START_LOSES_DATA, findings), **cluster.fragile}
+    )
+    unstartable = waiting_for(NEXT_START_FAILS, findings)
     judged = []
     for finding in findings:
         about = [each for each in subjects(finding) if each in names]
         known = cluster if finding.severity.is_bad and finding.rule in CURE_THE_RISK else guarded
-        if finding.rule != WOULD_FAIL:
+        if finding.rule != NEXT_START_FAILS:
             known = replace(known, unstartable=unstartable)
         judged.append(finding.reworded(judged_advice(finding.remedy, known, about)))
     return judged

@@ -13,6 +13,15 @@ from etcdpilot.diagnosing.cluster_state import (
 from etcdpilot.diagnosing.data import digests_in, raised
 from etcdpilot.diagnosing.past_data import data_answer
 from etcdpilot.diagnosing.reach_answers import clients_answer, restart_answer
+from etcdpilot.model.codes.names import (
+    CORRUPT_ALARM,
+    DATABASE_FULL,
+    DIFFERENT_CLUSTERS,
+    DIFFERENT_DATA,
+    DIFFERENT_REVISIONS,
+    FAILED_WRITE,
+    SPLIT_BRAIN,
+)
 from etcdpilot.model.etcd.comparison import TOO_LARGE, comparable
 from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.knowledge import Unknown
@@ -23,9 +32,8 @@ from etcdpilot.model.state.member_state import described
 from etcdpilot.model.units import roughly
 from etcdpilot.model.unreachable import NoAnswer
 
-OF_DIFFERENT_DATA = ("CLU-001", "CLU-002", "DATA-002", "DATA-003")
-OF_ALARMS = ("DATA-004", "DATA-005")
-FAILED_WRITE = "DATA-015"
+OF_DIFFERENT_DATA = (DIFFERENT_CLUSTERS, SPLIT_BRAIN, DIFFERENT_DATA, DIFFERENT_REVISIONS)
+OF_ALARMS = (CORRUPT_ALARM, DATABASE_FULL)
 
 
 def health_answers(evidence: ClusterEvidence, findings: Sequence[Finding]) -> HealthAnswers:

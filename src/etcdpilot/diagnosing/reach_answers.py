@@ -6,10 +6,36 @@ Each voter gets an answer, and the cluster gets the weakest of them.
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from etcdpilot.diagnosing.cluster_state import LOSES_DATA, WOULD_FAIL, examination_of, standing
+from etcdpilot.diagnosing.cluster_state import examination_of, standing
 from etcdpilot.diagnosing.option_edits import installed_as
 from etcdpilot.diagnosing.pod_rules import with_pod_claim, with_pod_readiness
 from etcdpilot.model.addresses import is_own_machine
+from etcdpilot.model.codes.names import (
+    ADVERTISES_LOCALHOST,
+    API_NOT_SERVED,
+    AUTH_WITHOUT_PASSWORD,
+    BAD_CONTAINER_SETTING,
+    CERTIFICATE_NOT_LOADED,
+    CONTRADICTING_OPTION,
+    DATA_DELETED_WITH_POD,
+    DISK_FAULT,
+    FAILING_HEALTH_CHECK,
+    FILE_PERMISSION_DENIED,
+    FORCE_NEW_CLUSTER,
+    GATEWAY_BROKEN,
+    GATEWAY_NOT_SERVED,
+    LINT_PREFIX,
+    NEXT_START_FAILS,
+    NEXT_START_LOSES_DATA,
+    NO_PERSISTENT_VOLUME,
+    OPTIONS_REJECTED,
+    PEERS_BLOCKED,
+    PODS_CANNOT_ALL_STOP,
+    SECOND_MANIFEST,
+    SERVICE_NOT_ENABLED,
+    TLS_PREFIX,
+    UNSUITABLE_FILE_SYSTEM,
+)
 from etcdpilot.model.etcd.peer_urls import urls_in
 from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.knowledge import Known
@@ -21,15 +47,23 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.state.installed import InstalledMember, NextStart
 
-OF_ADDRESSES = ("CLU-024", "CONS-003", "CONS-004", "CONS-006")
+OF_ADDRESSES = (ADVERTISES_LOCALHOST, GATEWAY_NOT_SERVED, GATEWAY_BROKEN, API_NOT_SERVED)
 IN_THE_WAY = {
-    "CLU-011": "a firewall blocks a client port",
-    "CONS-016": "a health check or readiness probe fails",
-    "AUTH-007": "etcd wants a password that its release does not have",
+    PEERS_BLOCKED: "a firewall blocks a client port",
+    FAILING_HEALTH_CHECK: "a health check or readiness probe fails",
+    AUTH_WITHOUT_PASSWORD: "etcd wants a password that its release does not have",
 }
-OF_LOSS = (LOSES_DATA, "DATA-021", "DATA-022", "DISK-003", "POD-009", "POD-011", "CLU-014")
-OF_START = (WOULD_FAIL, "DATA-020", "CLU-035", "CLU-036")
-OF_FILES = ("CLU-070", "CLU-073", "CLU-080", "LINT-", "TLS-")
+OF_LOSS = (
+    NEXT_START_LOSES_DATA,
+    DISK_FAULT,
+    NO_PERSISTENT_VOLUME,
+    UNSUITABLE_FILE_SYSTEM,
+    DATA_DELETED_WITH_POD,
+    PODS_CANNOT_ALL_STOP,
+    FORCE_NEW_CLUSTER,
+)
+OF_START = (NEXT_START_FAILS, FILE_PERMISSION_DENIED, OPTIONS_REJECTED, CERTIFICATE_NOT_LOADED)
+OF_FILES = (CONTRADICTING_OPTION, SECOND_MANIFEST, BAD_CONTAINER_SETTING, LINT_PREFIX, TLS_PREFIX)
 
 
 def weakest(answers: Mapping[str, HealthAnswer]) -> HealthAnswer:
@@ -132,7 +166,7 @@ def restart_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
     if faults := against(HealthQuestion.RESTART, findings, (*OF_LOSS, *OF_START)):
         is_loss = any(each.rule in OF_LOSS for each in faults)
         return HealthAnswer.no(f"a restart would {'risk the data' if is_loss else 'fail'}", faults)
-    if disabled := [each for each in findings if each.rule == "HOST-004"]:
+    if disabled := [each for each in findings if each.rule == SERVICE_NOT_ENABLED]:
         return HealthAnswer.no("a service is not enabled, so a reboot leaves it down", disabled)
     if not (evidence.hosts or evidence.installed):
         return HealthAnswer.not_checked("files and volumes cannot be read through endpoints")

@@ -5,6 +5,7 @@ from urllib.parse import urlsplit
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.codes.names import OLD_MEMBERS_RETURNED
 from etcdpilot.model.facts import DRIFT
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.member_refs import MemberRole, role_of
@@ -12,8 +13,6 @@ from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.returned import BEFORE
-
-RULE = "CLU-027"
 
 
 def returned_members(evidence: ClusterEvidence) -> Iterator[Finding]:
@@ -27,7 +26,7 @@ def returned_members(evidence: ClusterEvidence) -> Iterator[Finding]:
     if accepts_writes:
         why = "The old cluster has a quorum. It accepts writes that this cluster never gets."
     yield Finding(
-        RULE,
+        OLD_MEMBERS_RETURNED,
         Severity.CRITICAL if accepts_writes else Severity.ERROR,
         CLUSTER,
         f"{listed(names)} {'is' if len(names) == 1 else 'are'} back with the data {BEFORE} (old cluster ID {ids}).",

@@ -3,14 +3,14 @@
 from collections.abc import Iterator, Sequence
 
 from etcdpilot.diagnosing.causes import OUTAGES
+from etcdpilot.model.codes.names import MEMBER_DOWN, NO_ROUTE, UNREACHABLE_FROM_HERE
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.routes import OPEN_A_ROUTE, NeededTunnel, describe_tunnels
 from etcdpilot.model.sentences import listed
 
-NO_ROUTE = "HOST-013"
-OF_SILENCE = ("CLU-004", "CLU-018")
+OF_SILENCE = (MEMBER_DOWN, UNREACHABLE_FROM_HERE)
 
 
 def refused_forwarding(tunnels: Sequence[NeededTunnel]) -> Iterator[Finding]:

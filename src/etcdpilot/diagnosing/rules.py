@@ -32,6 +32,13 @@ from etcdpilot.diagnosing.cluster_state import CLUSTER, has_steps_to_judge, with
 from etcdpilot.diagnosing.histories import with_histories, without_choosing_starts
 from etcdpilot.diagnosing.past_data import with_lost_writes
 from etcdpilot.diagnosing.pod_rules import with_pod_findings
+from etcdpilot.model.codes.names import (
+    FORCE_NEW_CLUSTER,
+    MEMBER_DOWN,
+    MEMBER_LOST_DATA,
+    SERVES_OTHER_CERTIFICATE,
+    WRONG_PEER_SCHEME,
+)
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
@@ -40,9 +47,6 @@ from etcdpilot.model.state.generations import Outdatedness
 
 Rule = Callable[[ClusterEvidence], Iterator[Finding]]
 
-NOT_SHOWN = (
-    "TLS-011"  # a member that is down shows nothing; if something is shown, it is not its own
-)
 
 # Of two findings of the same severity, the one whose rule comes first is shown first: causes before
 # their consequences.
@@ -153,8 +157,10 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
     if evidence.desired is None or not evidence.desired.restoring:
         found = with_histories(found, evidence)
     found = with_other_ca_first(list(without_accusing_others(found, evidence)))
-    found.sort(key=lambda each: each.rule != "CLU-050")  # it keeps started members apart
-    found.sort(key=lambda each: each.rule != "CLU-014")  # `force-new-cluster` separates histories
+    found.sort(key=lambda each: each.rule != WRONG_PEER_SCHEME)  # it keeps started members apart
+    found.sort(
+        key=lambda each: each.rule != FORCE_NEW_CLUSTER
+    )  # `force-new-cluster` separates histories
     found = with_causes_on_hosts(found, evidence)
     found = list(without_choosing_starts(found, evidence))
     found = peer_urls.with_moved_members(found, evidence)
@@ -165,8 +171,12 @@ def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
         from etcdpilot.diagnosing.routes import with_missing_routes
 
         found = with_missing_routes(found, evidence)
-    down = {finding.where for finding in found if finding.rule in ("CLU-004", "DATA-001")}
-    shown = (finding for finding in found if finding.rule != NOT_SHOWN or finding.where not in down)
+    down = {finding.where for finding in found if finding.rule in (MEMBER_DOWN, MEMBER_LOST_DATA)}
+    shown = (
+        finding
+        for finding in found
+        if finding.rule != SERVES_OTHER_CERTIFICATE or finding.where not in down
+    )
     found = merged(with_workable_advice(shown, evidence), evidence)
     if any(each.engine or each.seen.container for each in evidence.installed):
         from etcdpilot.diagnosing.containers import for_containers

@@ -3,14 +3,36 @@
 from collections.abc import Collection, Sequence
 
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.codes.names import (
+    CHANGE_IN_PROGRESS,
+    CLUSTER_MISSING,
+    INTERRUPTED_CHANGE,
+    MEMBER_DOWN,
+    NEVER_STARTED,
+    NO_LEADER,
+    NO_MEMBER_ANSWERS,
+    NO_QUORUM,
+    NOT_EXAMINED,
+    REMOVED_MEMBER_RUNS,
+    SERVES_OTHER_CERTIFICATE,
+    STUCK_LEARNER,
+    UNREACHABLE_FROM_HERE,
+)
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.locks import RunningChange
 
-CHANGING = "TOOL-008"
 # What any member shows that is stopped, starts, joins or leaves.
-OF_MEMBER = ("CLU-004", "CLU-006", "CLU-007", "CLU-009", "CLU-018", "CLU-026", "TLS-011")
-OF_CLUSTER = ("CLU-003", "CLU-022", "CLU-039", "TOOL-001", "TOOL-004")
+OF_MEMBER = (
+    MEMBER_DOWN,
+    NEVER_STARTED,
+    STUCK_LEARNER,
+    REMOVED_MEMBER_RUNS,
+    UNREACHABLE_FROM_HERE,
+    NO_LEADER,
+    SERVES_OTHER_CERTIFICATE,
+)
+OF_CLUSTER = (NO_QUORUM, NO_MEMBER_ANSWERS, NOT_EXAMINED, INTERRUPTED_CHANGE, CLUSTER_MISSING)
 WAIT = Remedy("Wait until the running change has ended. Then check again:", Command("doctor"))
 
 
@@ -38,9 +60,9 @@ def during(
     if symptoms:
         severity = min((each.severity for each in symptoms), key=lambda each: each.rank)
         what = f"Out of service as planned: {change}."
-        others.append(Finding(CHANGING, severity, listed(stopped), what, "", WAIT))
+        others.append(Finding(CHANGE_IN_PROGRESS, severity, listed(stopped), what, "", WAIT))
     return tuple(sorted(others, key=lambda each: each.severity.rank))
 
 
 def other_faults(findings: Sequence[Finding]) -> list[Finding]:
-    return [each for each in findings if each.severity.is_bad and each.rule != CHANGING]
+    return [each for each in findings if each.severity.is_bad and each.rule != CHANGE_IN_PROGRESS]

@@ -30,6 +30,16 @@ from etcdpilot.diagnosing.start_remedies import (
 from etcdpilot.diagnosing.unit_remedies import service_edits
 from etcdpilot.libs.systemd_failures import failures
 from etcdpilot.model.advice import Act, Advice, Command, Remedy
+from etcdpilot.model.codes.names import (
+    CRASH_LOOP,
+    DISK_NEARLY_FULL,
+    MEMBER_DOWN,
+    NEVER_STARTED,
+    NO_LEADER,
+    NO_MEMBER_ANSWERS,
+    NO_QUORUM,
+    STUCK_LEARNER,
+)
 from etcdpilot.model.edits import ServiceEdit
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known, Unknown
@@ -40,7 +50,6 @@ from etcdpilot.model.sentences import clean, listed
 from etcdpilot.model.spec.embedded_etcd import K0s
 from etcdpilot.model.spec.managers import Kubeadm
 
-DOWN, NO_ANSWER = "CLU-004", "CLU-022"
 CODE_OF = {
     StartFault.LOST_DATA: "DATA-001",
     StartFault.DATABASE: "DATA-016",
@@ -65,8 +74,8 @@ CODE_OF = {
     StartFault.UNKNOWN: "CLU-038",
 }
 # These would advise to start a member that cannot start.
-OF_MEMBER = (DOWN, "CLU-006", "CLU-007", "CLU-026", "HOST-003")
-OF_CLUSTER = ("CLU-003", NO_ANSWER)
+OF_MEMBER = (MEMBER_DOWN, NEVER_STARTED, STUCK_LEARNER, NO_LEADER, CRASH_LOOP)
+OF_CLUSTER = (NO_QUORUM, NO_MEMBER_ANSWERS)
 
 
 def with_failed_starts(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
@@ -93,7 +102,10 @@ def with_failed_starts(found: list[Finding], evidence: ClusterEvidence) -> list[
     own = {each.where: each for each in reversed((*causes, *stopped))}
     own |= {f"{x.entry.id:x}": own[x.name] for x in failed if x.entry and x.name in own}
     # That a member is stopped explains no more than the finding that it does not answer.
-    at = next((i for i, each in enumerate(found) if each.rule in (DOWN, NO_ANSWER)), len(found))
+    at = next(
+        (i for i, each in enumerate(found) if each.rule in (MEMBER_DOWN, NO_MEMBER_ANSWERS)),
+        len(found),
+    )
     # Mending a failed join may be impossible, so the way back to a quorum stays.
     has_fault = bool(causes) and not (
         faults and all(is_failed_join(x, evidence) for x, _ in faults)
@@ -107,15 +119,15 @@ def with_failed_starts(found: list[Finding], evidence: ClusterEvidence) -> list[
 def following(found: Finding, own: dict[str, Finding], *, has_fault: bool) -> Finding | None:
     cause = own.get(found.where)
     if cause and (found.rule, cause.rule) in (
-        (DOWN, DOWN),
-        ("DATA-012", CODE_OF[StartFault.DISK_FULL]),
+        (MEMBER_DOWN, MEMBER_DOWN),
+        (DISK_NEARLY_FULL, CODE_OF[StartFault.DISK_FULL]),
     ):
         return None
-    if cause and found.rule in OF_MEMBER and cause.rule != DOWN:
+    if cause and found.rule in OF_MEMBER and cause.rule != MEMBER_DOWN:
         return found.because_of(cause, f"Follow the finding {cause.rule} of {cause.where}.")
-    if found.rule in OF_CLUSTER and (has_fault or found.rule == NO_ANSWER):
+    if found.rule in OF_CLUSTER and (has_fault or found.rule == NO_MEMBER_ANSWERS):
         names = listed(tuple(sorted({each.where for each in own.values()})))
-        keep = " Do not restart members that run." if found.rule == "CLU-003" else ""
+        keep = " Do not restart members that run." if found.rule == NO_QUORUM else ""
         return found.because_of([*own.values()][-1], f"Follow the findings of {names}.{keep}")
     return found
 
@@ -232,7 +244,7 @@ def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
         removal = change_options(installed_as(member.asked, evidence), {"force-new-cluster": None})
         remedy = Remedy(warning, removal, reloading(member), remedy)
     what = f"The member is down: {member.asked.obstacle or how}."
-    return Finding(DOWN, severity_of(member, evidence), member.name, what, data, remedy)
+    return Finding(MEMBER_DOWN, severity_of(member, evidence), member.name, what, data, remedy)
 
 
 def suspended(member: FailedMember, evidence: ClusterEvidence) -> Finding:
@@ -253,7 +265,7 @@ def suspended(member: FailedMember, evidence: ClusterEvidence) -> Finding:
     task = f"{on_host(member)}, {todo}, unless its data is being copied:"
     remedy = Remedy(caution, task, resume, edits=edits)
     what, why = f"The member hangs: its {how}.", "It neither votes nor answers."
-    return Finding(DOWN, severity_of(member, evidence), member.name, what, why, remedy)
+    return Finding(MEMBER_DOWN, severity_of(member, evidence), member.name, what, why, remedy)
 
 
 def start_gaps(evidence: ClusterEvidence) -> Iterator[str]:

@@ -9,15 +9,19 @@ from etcdpilot.diagnosing.option_edits import file_edits, recreation
 from etcdpilot.diagnosing.start_faults import FailedMember, denied_path, failed_members
 from etcdpilot.lint.compose_service import ServiceKey
 from etcdpilot.model.advice import Act, Command, Remedy
+from etcdpilot.model.codes.names import (
+    DISK_FAULT,
+    EMPTY_CONTAINER,
+    NO_PERSISTENT_VOLUME,
+    RELEASE_HAS_BUGS,
+)
 from etcdpilot.model.etcd.releases import flaws_of, without_flaws
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.containers import NO_VOLUME, UNUSED_DATA, Engine, Storage
+from etcdpilot.model.spec.containers import Engine, Storage
 from etcdpilot.model.state.installed import InstalledMember
-
-DETACHED = "DATA-021"
 
 
 def with_unkept_data(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
@@ -28,7 +32,7 @@ def with_unkept_data(found: list[Finding], evidence: ClusterEvidence) -> list[Fi
     absent = (name for name, each in standings_of_voters(evidence).items() if not each.works)
     awaited = tuple(dict.fromkeys((*failed, *absent)))  # some have no container on these hosts
     misplaced = {
-        x for each in found if each.rule == UNUSED_DATA for x in re.split("[ ,]", each.where)
+        x for each in found if each.rule == EMPTY_CONTAINER for x in re.split("[ ,]", each.where)
     }
     detached = {x.asked.name for x in failed_members(evidence) if x.must_keep_running}
     urgent: list[Finding] = []
@@ -48,7 +52,7 @@ def with_unkept_data(found: list[Finding], evidence: ClusterEvidence) -> list[Fi
         why = (
             f"It is lost if you {'stop' if engine.stop_deletes_data else 'recreate'} the container."
         )
-        finding = Finding(NO_VOLUME, worst, member.name, what, why)
+        finding = Finding(NO_PERSISTENT_VOLUME, worst, member.name, what, why)
         if awaited and member.name not in awaited:
             wait = f"Leave it running. First bring back {listed(awaited)}. Then run: "
             waiting.append(finding.instead(wait + Command("doctor")))
@@ -86,18 +90,18 @@ def restarts(remedy: Remedy) -> bool:
 def without_restart(finding: Finding, name: str) -> Finding:
     """All other advice for this member waits, because prose may ask for a restart too."""
     is_harmful = finding.rule in ABOUT_RELEASES or restarts(Remedy(finding.remedy))
-    if (is_harmful or finding.where == name) and finding.rule != DETACHED:
-        return finding.instead(f"First follow the finding {DETACHED}.")
+    if (is_harmful or finding.where == name) and finding.rule != DISK_FAULT:
+        return finding.instead(f"First follow the finding {DISK_FAULT}.")
     return finding
 
 
 def without_loss(finding: Finding, engine: Engine) -> Finding:
     remedy = Remedy(finding.remedy)
     is_inside = engine.unkept and any("/proc/" in str(each) for each in remedy.commands)
-    if finding.rule == UNUSED_DATA:  # it has no keys to lose
+    if finding.rule == EMPTY_CONTAINER:  # it has no keys to lose
         return finding
     if is_inside or (engine.stop_deletes_data and restarts(remedy)):
-        return finding.instead(f"First follow the finding {NO_VOLUME}.")
+        return finding.instead(f"First follow the finding {NO_PERSISTENT_VOLUME}.")
     return finding
 
 
@@ -107,7 +111,7 @@ def with_image(finding: Finding, member: InstalledMember, engine: Engine) -> Fin
         return finding
     change = Remedy(f"Change the `image` of {engine.unit}, which is {engine.image}.")
     tagged = re.fullmatch(r"(.+:v?)(3\.\d+\.\d+)", engine.image)
-    is_flawed = tagged and finding.rule == "VER-001" and flaws_of(Version.parse(tagged[2]))
+    is_flawed = tagged and finding.rule == RELEASE_HAS_BUGS and flaws_of(Version.parse(tagged[2]))
     if tagged and is_flawed and engine.service and not engine.is_bitnami:
         image = f"{tagged[1]}{without_flaws(Version.parse(tagged[2]))}"
         edits = file_edits(member, ServiceKey(member.files, "image").with_value(image))

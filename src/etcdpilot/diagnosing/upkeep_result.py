@@ -5,28 +5,87 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, standing
-from etcdpilot.diagnosing.past_data import BEHIND_BACKUP, OF_HISTORIES, STARTED_EMPTY
+from etcdpilot.diagnosing.past_data import OF_HISTORIES
 from etcdpilot.diagnosing.questions import health_answers
-from etcdpilot.diagnosing.running_change import CHANGING
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.codes.names import (
+    BEHIND_BACKUP,
+    CHANGE_IN_PROGRESS,
+    CLUSTER_UNOPENED,
+    CONFIGURATION_PREFIX,
+    CORRUPT_ALARM,
+    DATABASE_FULL,
+    DIFFERENT_DATA,
+    DIFFERENT_REVISIONS,
+    DISK_NEARLY_FULL,
+    DRIFTED,
+    HOST_BACKUP_FAILED,
+    HOST_PREFIX,
+    INTERRUPTED_CHANGE,
+    LEADER_HAS_SLOWEST_DISK,
+    LEAKED_WATCHERS,
+    MEMBER_DOWN,
+    MEMBER_LOST_DATA,
+    NEXT_START_FAILS,
+    NEXT_START_LOSES_DATA,
+    NO_LEADER,
+    NO_MEMBER_ANSWERS,
+    NO_QUORUM,
+    OUTDATED_CONSUMER,
+    OUTDATED_STATE,
+    PENDING_WRITES,
+    SLOW_DISK,
+    SLOW_NETWORK,
+    SLOW_WATCHERS,
+    STARTED_EMPTY,
+    STORAGE_PREFIX,
+    TLS_PREFIX,
+    TOO_MANY_OPEN_FILES,
+    UNFINISHED_UPGRADE,
+    UNSUITABLE_FILE_SYSTEM,
+)
 from etcdpilot.model.etcd.comparison import TOO_LARGE
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.next_step import ending_with_repair
-from etcdpilot.model.reports.diagnosis import UNOPENED, Diagnosis
+from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.maintenance import Outcome, SkippedCheck, Task, TaskResult, Trouble
 from etcdpilot.model.sentences import listed
 
 # The findings that need each kind of evidence, by the beginning of their codes.
-OF_DISKS = ("DISK-003", "DATA-012", "DATA-02")
-OF_HOSTS = ("TLS", "HOST", "CLU-07", "CLU-081", "CONS-001", "BAK-004", "TOOL-002", *OF_DISKS)
-OF_METRICS = ("DISK-002", "HOST-002", "CLU-013", "CLU-019", "CLU-020", "CONS-007", "CONS-008")
-OF_COMPARISONS = ("DATA-002", "DATA-003")
-OF_ALARMS = ("DATA-004", "DATA-005")
+OF_DISKS = (UNSUITABLE_FILE_SYSTEM, DISK_NEARLY_FULL, STORAGE_PREFIX)
+OF_HOSTS = (
+    TLS_PREFIX,
+    HOST_PREFIX,
+    CONFIGURATION_PREFIX,
+    NEXT_START_FAILS,
+    OUTDATED_CONSUMER,
+    HOST_BACKUP_FAILED,
+    DRIFTED,
+    *OF_DISKS,
+)
+OF_METRICS = (
+    SLOW_DISK,
+    TOO_MANY_OPEN_FILES,
+    LEADER_HAS_SLOWEST_DISK,
+    SLOW_NETWORK,
+    PENDING_WRITES,
+    LEAKED_WATCHERS,
+    SLOW_WATCHERS,
+)
+OF_COMPARISONS = (DIFFERENT_DATA, DIFFERENT_REVISIONS)
+OF_ALARMS = (CORRUPT_ALARM, DATABASE_FULL)
 OF_PAST = (BEHIND_BACKUP, STARTED_EMPTY)
-OF_AVAILABILITY = ("CLU-003", "CLU-004", "CLU-022", "CLU-026", "DATA-001", CHANGING)
-OUTDATED = "TOOL-005"
+OF_AVAILABILITY = (
+    NO_QUORUM,
+    MEMBER_DOWN,
+    NO_MEMBER_ANSWERS,
+    NO_LEADER,
+    MEMBER_LOST_DATA,
+    CHANGE_IN_PROGRESS,
+)
+
 CHECK_AGAIN = Remedy("Remove the cause. Then check again:", Command("upkeep run --only doctor"))
 
 
@@ -50,7 +109,7 @@ def doctor_result(diagnosis: Diagnosis) -> TaskResult:
 
 def as_problem(finding: Finding, diagnosis: Diagnosis) -> Finding:
     """Make a warning of a planned restart, so that it is sent only if the change hangs."""
-    if finding.rule == CHANGING and diagnosis.quorum.holds:
+    if finding.rule == CHANGE_IN_PROGRESS and diagnosis.quorum.holds:
         return replace(finding, severity=Severity.WARNING)
     return finding
 
@@ -59,17 +118,19 @@ def skipped_checks(diagnosis: Diagnosis) -> Iterator[SkippedCheck]:
     evidence, desired = diagnosis.evidence, diagnosis.evidence.desired
     rules = {each.rule for each in diagnosis.findings if each.severity.is_bad}
     if not diagnosis.quorum.holds or (desired and (desired.restoring or desired.being_destroyed)):
-        yield SkippedCheck(except_codes=(UNOPENED, CHANGING))
+        yield SkippedCheck(except_codes=(CLUSTER_UNOPENED, CHANGE_IN_PROGRESS))
         return
     for member in members_of(evidence):
         if not standing(member, evidence).works:
-            yield SkippedCheck(member.name, except_codes=(CHANGING,))
-            yield SkippedCheck(codes=(*OF_HISTORIES, "VER-002"))
-    if rules & {OUTDATED, UNOPENED}:
+            yield SkippedCheck(member.name, except_codes=(CHANGE_IN_PROGRESS,))
+            yield SkippedCheck(codes=(*OF_HISTORIES, UNFINISHED_UPGRADE))
+    if rules & {OUTDATED_STATE, CLUSTER_UNOPENED}:
         yield SkippedCheck(except_codes=OF_AVAILABILITY)
         return
     if diagnosis.change or (desired and desired.is_changing):
-        yield SkippedCheck(codes=("TOOL-001", "TOOL-002", "CLU-081", "DATA-023"))
+        yield SkippedCheck(
+            codes=(INTERRUPTED_CHANGE, DRIFTED, NEXT_START_FAILS, NEXT_START_LOSES_DATA)
+        )
     if evidence.past is None or rules.intersection(OF_HISTORIES):
         yield SkippedCheck(codes=OF_PAST)
     yield from unread_hosts(evidence)

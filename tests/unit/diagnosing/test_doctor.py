@@ -14,10 +14,11 @@ import pytest
 
 from etcdpilot import diagnosing
 from etcdpilot.diagnosing.gaps import gaps
-from etcdpilot.diagnosing.rules import NOT_SHOWN, diagnose
+from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.codes.codes import EXPLANATIONS
+from etcdpilot.model.codes.names import SERVES_OTHER_CERTIFICATE
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, Header
 from etcdpilot.model.etcd.v2_api import V2Store
 from etcdpilot.model.findings import Finding, Severity
@@ -999,7 +1000,7 @@ def test_every_rule_is_tested_with_a_fault() -> None:
     """Except the rules in machines.py, which belong to `check hosts`."""
     files = set(Path(diagnosing.__path__[0]).glob("*.py"))
     texts = "".join(path.read_text() for path in files if path.name != "machines.py")
-    rules = set(re.findall(r'"([A-Z]{3,4}-\d{3})"', texts)) - {NOT_SHOWN}
+    rules = set(re.findall(r'"([A-Z]{3,4}-\d{3})"', texts)) - {SERVES_OTHER_CERTIFICATE}
     rules -= {"TLS-003", "TLS-004"}  # found by the checks of certificates, and only looked up here
     rules -= {"TLS-010", "TLS-021"}  # likewise; see the next test
     rules -= {"CONS-012", "CONS-013", "CONS-014"}  # test_metrics.py, and with real members

@@ -9,6 +9,7 @@ from etcdpilot.diagnosing.options import is_on
 from etcdpilot.diagnosing.views.member import MemberComparison, Mistake
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Advice, Command
+from etcdpilot.model.codes.names import CONFIGURATION_NOT_LOADED
 from etcdpilot.model.edits import SwapEdit
 from etcdpilot.model.etcd.etcd_option_table import OptionKind
 from etcdpilot.model.etcd.etcd_options import BY_NAME
@@ -20,7 +21,6 @@ from etcdpilot.rendering.process_options import options_that_differ
 
 PEER_URLS = ("initial-advertise-peer-urls", "listen-peer-urls")
 CLIENT_URLS = ("advertise-client-urls", "listen-client-urls")
-NOT_IN_FORCE = "CLU-071"
 
 
 def data_beside(member: MemberComparison) -> Iterator[Mistake]:
@@ -205,7 +205,9 @@ def not_in_force(member: MemberComparison) -> Iterator[Mistake]:
         what = f"The member runs with other values than its files have: {listed(names)}."
         why = "The files take effect at its next start, also at one that nobody has planned."
         is_cause = member.fails and any(name.endswith(("-urls", "-file")) for name in changed)
-        yield Mistake(NOT_IN_FORCE, what, why, is_cause=is_cause, todo=leaving_its_url(member))
+        yield Mistake(
+            CONFIGURATION_NOT_LOADED, what, why, is_cause=is_cause, todo=leaving_its_url(member)
+        )
 
 
 def leaving_its_url(member: MemberComparison) -> Advice:

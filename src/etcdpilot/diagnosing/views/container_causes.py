@@ -14,10 +14,11 @@ from etcdpilot.diagnosing.views.member import LISTENING, MemberComparison, Mista
 from etcdpilot.lint.compose_service import Files, ServiceKey
 from etcdpilot.lint.member_files import Changes, MemberFiles
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
+from etcdpilot.model.codes.names import BAD_CONTAINER_SETTING, EMPTY_CONTAINER
 from etcdpilot.model.edits import AccessEdit, SetAside
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.containers import OF_CONTAINER, UNUSED_DATA, Engine
+from etcdpilot.model.spec.containers import Engine
 from etcdpilot.rendering.options import variable
 
 WITH_COLON = r"""(?<=["'])(ETCD_\w+): +"""
@@ -74,7 +75,9 @@ class ContainerCauses:
         if self.engine.lacks_program:
             files = self.key("entrypoint").with_value("etcd")
             what = "Its command begins with an option, and its image has no entrypoint."
-            yield Mistake(OF_CONTAINER, what, "", todo=self.editing("Name the program.", files))
+            yield Mistake(
+                BAD_CONTAINER_SETTING, what, "", todo=self.editing("Name the program.", files)
+            )
 
     def shared_data(self) -> Iterator[Mistake]:
         own = self.installed
@@ -85,7 +88,7 @@ class ContainerCauses:
             if unused := self.member.seen.unused_data:
                 task += f" No container uses {listed(unused)}."
             why = f"Only one member can use it. It is mounted in {listed(users)}."
-            yield Mistake(OF_CONTAINER, what, why, todo=self.editing(task, own.files))
+            yield Mistake(BAD_CONTAINER_SETTING, what, why, todo=self.editing(task, own.files))
 
     def variables_with_colons(self) -> Iterator[Mistake]:
         variables = self.key("environment")
@@ -95,7 +98,7 @@ class ContainerCauses:
             todo = self.editing(
                 "In a list, write NAME=value. Keep its `data-dir` as it is now.", files
             )
-            yield Mistake(OF_CONTAINER, what, "", is_cause=self.member.fails, todo=todo)
+            yield Mistake(BAD_CONTAINER_SETTING, what, "", is_cause=self.member.fails, todo=todo)
 
     def variables_without_values(self) -> Iterator[Mistake]:
         """That is also how variables are passed on, so it counts only if etcd misses them."""
@@ -114,7 +117,9 @@ class ContainerCauses:
                 rf"(:{re.escape(folder.target)}/?):ro\b", r"\1:rw"
             )
             what = f"The volume of its data is mounted read-only: {folder.mount}."
-            yield Mistake(OF_CONTAINER, what, "", todo=self.editing("Mount it read-write.", files))
+            yield Mistake(
+                BAD_CONTAINER_SETTING, what, "", todo=self.editing("Mount it read-write.", files)
+            )
 
     def unused_data(self) -> Iterator[Mistake]:
         """Report the data of an earlier container, if this one has no write to lose."""
@@ -150,7 +155,7 @@ class ContainerCauses:
         own = engine.folders[0]
         what = f"Its `data-dir` {own.path} ({own.mount or 'on no volume'}) has no keys, but there is data in {folder}."
         why = "A mount, the name of a volume or project, or `data-dir` may have changed."
-        yield Mistake(UNUSED_DATA, what, why, is_cause=bool(mounted), todo=todo)
+        yield Mistake(EMPTY_CONTAINER, what, why, is_cause=bool(mounted), todo=todo)
 
     def using(self, folder: str) -> tuple[str, Files]:
         """Return the task and the files that make this folder of the host its data directory."""
@@ -209,7 +214,7 @@ class ContainerCauses:
         else:
             return
         what = f"The member does not start: {self.crash.sentence}. {cause}."
-        yield Mistake(OF_CONTAINER, what, f"Its log says: {line}", todo=todo)
+        yield Mistake(BAD_CONTAINER_SETTING, what, f"Its log says: {line}", todo=todo)
 
     def unreadable_files(self) -> Iterator[Mistake]:
         """etcd names only the first. Directories above a mount do not matter in a container."""
@@ -248,7 +253,7 @@ class ContainerCauses:
                 changes["initial-cluster"] = cluster
             what = f"`{option}` is {member.value(option)}, which is not a name of its container."
             todo = self.editing(f"Set it to {member.peer_url}.", self.with_options(changes))
-            yield Mistake(OF_CONTAINER, what, "", todo=todo)
+            yield Mistake(BAD_CONTAINER_SETTING, what, "", todo=todo)
 
     def unknown_to_peers(self) -> Iterator[Mistake]:
         member, engine, name = self.member, self.engine, self.member.peer_url.host
@@ -274,13 +279,13 @@ class ContainerCauses:
                 Command.shell("{} network create {}", engine.program, network) if is_new else None
             )
             todo = Remedy("Put all members on one network.", create, self.editing("", files))
-            yield Mistake(OF_CONTAINER, what, f"They cannot resolve {name}.", todo=todo)
+            yield Mistake(BAD_CONTAINER_SETTING, what, f"They cannot resolve {name}.", todo=todo)
         elif name not in engine.aliases:
             what = (
                 f"The members call it {name}, which is not a name of the container {engine.unit}."
             )
             todo = self.editing("Give it that `hostname`.", self.key("hostname").with_value(name))
-            yield Mistake(OF_CONTAINER, what, "", todo=todo)
+            yield Mistake(BAD_CONTAINER_SETTING, what, "", todo=todo)
 
     def outer_address(self) -> Iterator[Mistake]:
         """0.0.0.0 takes the place of all other addresses with the same port."""
@@ -315,7 +320,7 @@ class ContainerCauses:
         todo = self.editing(
             LISTEN_ON_ALL, self.with_options(changes), is_guess=not self.engine.published
         )
-        yield Mistake(OF_CONTAINER, what, why, todo=todo)
+        yield Mistake(BAD_CONTAINER_SETTING, what, why, todo=todo)
 
     def wrong_port(self) -> Iterator[Mistake]:
         """Another container may share its network and listen there, so this is a warning."""
@@ -326,4 +331,4 @@ class ContainerCauses:
             files = self.key("ports").substituted(rf":{wrong}(?![\d:])", f":{right}")
             what = f"Its published port leads to port {wrong} of the container, but etcd listens on {right}."
             todo = self.editing(f"Publish port {right}.", files, is_guess=True)
-            yield Mistake(OF_CONTAINER, what, "", is_cause=False, todo=todo)
+            yield Mistake(BAD_CONTAINER_SETTING, what, "", is_cause=False, todo=todo)

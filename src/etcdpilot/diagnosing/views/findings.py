@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
-from etcdpilot.diagnosing.cluster_state import CLUSTER, WOULD_FAIL, standing
+from etcdpilot.diagnosing.cluster_state import CLUSTER, standing
 from etcdpilot.diagnosing.option_edits import (
     change_options,
     file_edits,
@@ -17,14 +17,26 @@ from etcdpilot.diagnosing.views import comparisons, surroundings, whole_files
 from etcdpilot.diagnosing.views.member import MemberComparison, Mistake, acquainted
 from etcdpilot.diagnosing.views.next_start import fatal_changes, restart_error, risks_on_host
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
+from etcdpilot.model.codes.names import (
+    BAD_OPTION_VALUE,
+    CONFIGURATION_NOT_LOADED,
+    CONFLICTING_OPTIONS,
+    CONTRADICTING_OPTION,
+    DATA_PREFIX,
+    LINT_PREFIX,
+    NEXT_START_FAILS,
+    NO_MEMBER_ANSWERS,
+    NO_QUORUM,
+    RISKY_OPTION,
+)
 from etcdpilot.model.edits import MemberEdit, ServiceEdit
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import clean, listed
 
-ABOUT_VALUES = ("LINT-002", "LINT-004", "LINT-006")
-OF_CLUSTER = ("CLU-003", "CLU-022")
+ABOUT_VALUES = (BAD_OPTION_VALUE, CONFLICTING_OPTIONS, RISKY_OPTION)
+OF_CLUSTER = (NO_QUORUM, NO_MEMBER_ANSWERS)
 
 
 def with_mistakes(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
@@ -119,7 +131,7 @@ def failing_next_start(member: MemberComparison, mistakes: Sequence[Mistake]) ->
     what = " ".join(("Its next start would fail.", *dict.fromkeys(x.what for x in mistakes)))
     whys = dict.fromkeys(each.why for each in mistakes if each.why)
     why = " ".join(("Its files have changed since it started.", *whys))
-    return restart_error(WOULD_FAIL, member.name, what, why, remedy_for(member, mistakes))
+    return restart_error(NEXT_START_FAILS, member.name, what, why, remedy_for(member, mistakes))
 
 
 def with_restart_risks(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
@@ -136,7 +148,9 @@ def with_restart_risks(found: list[Finding], evidence: ClusterEvidence) -> list[
 
 
 def after_risk(risk: Finding, finding: Finding) -> Finding:
-    is_about_options = finding.rule.startswith(("CLU-070", comparisons.NOT_IN_FORCE, "LINT-"))
+    is_about_options = finding.rule.startswith(
+        (CONTRADICTING_OPTION, CONFIGURATION_NOT_LOADED, LINT_PREFIX)
+    )
     is_lesser = risk.severity.is_bad and not finding.severity.is_bad
     if finding.where == risk.where and is_about_options and is_lesser:
         return waiting_for(risk, finding)
@@ -145,7 +159,7 @@ def after_risk(risk: Finding, finding: Finding) -> Finding:
 
 def waiting_for(cause: Finding, consequence: Finding) -> Finding:
     wait = f"First correct the cause, {cause.rule}. Then run: " + Command("doctor")
-    if consequence.rule.startswith("DATA-"):  # it may be a second fault
+    if consequence.rule.startswith(DATA_PREFIX):  # it may be a second fault
         return consequence.instead(wait)
     return consequence.because_of(cause, wait)
 
@@ -263,7 +277,7 @@ def remedy_for(member: MemberComparison, mistakes: Sequence[Mistake]) -> Remedy:
         return Remedy(remedy, lead, installed.engine.with_changes)
     if installed.manager.is_outside_systemd:
         return Remedy(remedy, "Restart one member at a time:", installed.manager.with_changes)
-    if not installed.log.unit or not (edits or mistakes[0].rule == comparisons.NOT_IN_FORCE):
+    if not installed.log.unit or not (edits or mistakes[0].rule == CONFIGURATION_NOT_LOADED):
         return remedy or Remedy(instruct("Correct the file, and restart the member.", Act.RESTART))
     careful = (
         instruct("Restart one member at a time, and only while the others work.", Act.RESTART)

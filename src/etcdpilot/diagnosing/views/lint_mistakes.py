@@ -13,13 +13,19 @@ from etcdpilot.lint.releases import EVERY_LINE, Releases
 from etcdpilot.lint.settings import Setting, SettingSource
 from etcdpilot.lint.start_rules import service_findings
 from etcdpilot.lint.texts import Correction, LintFinding
+from etcdpilot.model.codes.names import (
+    BAD_OPTION_VALUE,
+    CONFLICTING_OPTIONS,
+    MISPLACED_OPTION,
+    MISREAD_UNIT,
+    RISKY_OPTION,
+    UNKNOWN_OPTION,
+)
 from etcdpilot.model.etcd.etcd_options import BY_NAME, available, nearest
 from etcdpilot.model.etcd.etcd_values import meant_value, why_not_meant
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS
 from etcdpilot.model.etcd.versions import PATTERN, Version
 
-UNKNOWN, BAD_VALUE, MISPLACED, MISFIT = "LINT-001", "LINT-002", "LINT-003", "LINT-004"
-UNIT_SYNTAX, RISK = "LINT-005", "LINT-006"
 FATAL = (Correction.FLAG_AND_VARIABLE, Correction.LONG_DASH, Correction.BACKSLASH)
 TIMERS = ("heartbeat-interval", "election-timeout")  # each limits the other
 
@@ -42,26 +48,26 @@ def lint_mistakes(member: MemberComparison) -> Iterator[Mistake]:
     settings = [each for start in files.texts.starts for each in start.settings]
     for finding in service_findings(files.texts, releases):
         place = finding.place
-        if not (finding.severity.is_bad or finding.rule in (UNKNOWN, BAD_VALUE)):
+        if not (finding.severity.is_bad or finding.rule in (UNKNOWN_OPTION, BAD_OPTION_VALUE)):
             continue
         is_well = member.crash is None and not raised(member.evidence)
         if is_well and place.document.name.startswith(OF_PACKAGES):
             continue
         what = f"{place.document.name}:{place.line}: {finding.option} {finding.what}."
         has_failed = member.crash is not None or prevents_start(finding, member)
-        is_cause = has_failed and finding.severity.is_bad and finding.rule != RISK
-        is_guess = finding.rule == MISFIT and not finding.correction
+        is_cause = has_failed and finding.severity.is_bad and finding.rule != RISKY_OPTION
+        is_guess = finding.rule == CONFLICTING_OPTIONS and not finding.correction
         mistake = Mistake(finding.rule, what, finding.why, {}, is_cause, is_guess, finding)
         setting = next((each for each in settings if each.place.touches(place)), None)
         name = setting and nearest(setting.option, releases[-1])
-        if setting and finding.rule == BAD_VALUE and setting.option in BY_NAME:
+        if setting and finding.rule == BAD_OPTION_VALUE and setting.option in BY_NAME:
             name = setting.option  # it may have a newer name too
         if setting and name:
             is_ignored = (
                 files.in_force is not files.launch and setting.source is not SettingSource.CONFIG
             )
             mistake = of_option(mistake, finding, replace(setting, option=name), member, is_ignored)
-        if finding.rule == UNKNOWN and setting and not finding.edits and is_cause:
+        if finding.rule == UNKNOWN_OPTION and setting and not finding.edits and is_cause:
             mistake = replace(mistake, changes={setting.option: None, **mistake.changes})
         yield mistake
 
@@ -71,9 +77,9 @@ def prevents_start(finding: LintFinding, member: MemberComparison) -> bool:
     if member.failed is None or member.failed.seen.runs is not False:
         return False
     if member.has_broken_unit:
-        return finding.rule == UNIT_SYNTAX
+        return finding.rule == MISREAD_UNIT
     is_unlogged = not member.failed.log.version  # under nohup, 3.4 writes to the journal instead
-    return finding.correction in FATAL or (is_unlogged and finding.rule == BAD_VALUE)
+    return finding.correction in FATAL or (is_unlogged and finding.rule == BAD_OPTION_VALUE)
 
 
 def of_option(
@@ -86,7 +92,7 @@ def of_option(
     """Add what the other views know of the option. `is_ignored`: a configuration file hides it."""
     name, option = meant.option, BY_NAME[meant.option]
     is_lost = not member.options.get(name)
-    is_unread = option.bootstrap and member.data.has_wal and finding.rule == MISFIT
+    is_unread = option.bootstrap and member.data.has_wal and finding.rule == CONFLICTING_OPTIONS
     is_cause = mistake.is_cause and not is_unread and (not is_ignored or bool(finding.correction))
     is_cause |= is_lost and option.owned and (member.fails or option.name.endswith("client-urls"))
     is_cause |= name == "listen-peer-urls" and member.is_deaf_to_peers
@@ -98,14 +104,16 @@ def of_option(
         return replace(mistake, changes=first_peers, linted=replace(finding, edits=()))
     has_data = member.installed.data in member.seen.data_folders or member.seen.has_failed
     moves_data = has_data and name in ("data-dir", "wal-dir") and meant.value != member.value(name)
-    if (name in DESTRUCTIVE and finding.rule != BAD_VALUE) or moves_data:
+    if (name in DESTRUCTIVE and finding.rule != BAD_OPTION_VALUE) or moves_data:
         return replace(
             mistake, is_cause=is_cause and not is_lost, linted=replace(finding, edits=())
         )
-    is_hidden = is_ignored and finding.rule == MISPLACED
+    is_hidden = is_ignored and finding.rule == MISPLACED_OPTION
     if meant.value and (is_hidden or (is_lost and name == "data-dir" and not finding.edits)):
         return replace(mistake, changes={name: meant.value}, is_guess=not is_lost)
-    if finding.rule not in (BAD_VALUE, MISFIT) or (finding.correction and finding.edits):
+    if finding.rule not in (BAD_OPTION_VALUE, CONFLICTING_OPTIONS) or (
+        finding.correction and finding.edits
+    ):
         return mistake
     if name == "advertise-client-urls" and (outer := with_outer_address(member)):
         return replace(mistake, changes={name: outer}, linted=replace(finding, edits=()))
@@ -135,7 +143,7 @@ def with_outer_address(member: MemberComparison) -> str:
 def is_outdated_list(finding: LintFinding, member: MemberComparison) -> bool:
     """Tell whether the member list confirms its peer URL against its `initial-cluster`."""
     is_confirmed = member.entry is not None and member.entry.is_at(member.installed.peer_urls)
-    return finding.rule == MISFIT and is_confirmed and member.is_listed_elsewhere
+    return finding.rule == CONFLICTING_OPTIONS and is_confirmed and member.is_listed_elsewhere
 
 
 def right_values(name: str, member: MemberComparison) -> Iterator[tuple[str, str]]:

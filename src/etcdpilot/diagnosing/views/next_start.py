@@ -5,12 +5,12 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
-from etcdpilot.diagnosing.cluster_state import LOSES_DATA, WOULD_FAIL
 from etcdpilot.diagnosing.option_edits import change_options, file_edits
 from etcdpilot.diagnosing.views.member import LISTENING, MemberComparison, Mistake
 from etcdpilot.diagnosing.views.whole_files import without_options
 from etcdpilot.model.addresses import is_address, is_own_machine
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
+from etcdpilot.model.codes.names import NEXT_START_FAILS, NEXT_START_LOSES_DATA
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.sentences import clean, listed
 from etcdpilot.model.spec.managers import Kubeadm
@@ -54,7 +54,7 @@ def risks_on_host(member: InstalledMember) -> Iterator[Finding]:
     if isinstance(manager, Kubeadm) and manager.parked not in ("", Kubeadm.LOST):
         what = f"The member still runs, but {member.obstacle}."
         remedy = Remedy("Unless you mean to stop it:", manager.start)
-        yield restart_error(WOULD_FAIL, member.name, what, "", remedy)
+        yield restart_error(NEXT_START_FAILS, member.name, what, "", remedy)
     if start is None:
         return
     yield from outside_volumes(member, start.other_data)
@@ -69,18 +69,22 @@ def risks_on_host(member: InstalledMember) -> Iterator[Finding]:
         remedy = Remedy(
             "Unless that is meant:", Command.shell("systemctl unmask {}", member.log.unit)
         )
-        yield restart_error(WOULD_FAIL, member.name, what, "systemd would not start it.", remedy)
+        yield restart_error(
+            NEXT_START_FAILS, member.name, what, "systemd would not start it.", remedy
+        )
     yield from fleeting_storage(member, start)
     if start.unmet:
         what = " ".join(("Its next start would fail.", *start.unmet))
         remedy = Remedy("Leave it running. Correct that on its host, or in its files.")
-        yield restart_error(WOULD_FAIL, member.name, what, "", remedy)
+        yield restart_error(NEXT_START_FAILS, member.name, what, "", remedy)
     if start.missing:
         what = f"Its next start would fail for lack of {listed(start.missing)}."
         naming = (x.path for x in member.files if any(path in x.text for path in start.missing))
         place = listed(tuple(naming) or (member.where,))
         remedy = Remedy(f"Leave it running. Put that back, or correct the path in {place}.")
-        yield restart_error(WOULD_FAIL, member.name, what, "It still runs without that.", remedy)
+        yield restart_error(
+            NEXT_START_FAILS, member.name, what, "It still runs without that.", remedy
+        )
 
 
 def fleeting_storage(member: InstalledMember, start: NextStart) -> Iterator[Finding]:
@@ -90,7 +94,9 @@ def fleeting_storage(member: InstalledMember, start: NextStart) -> Iterator[Find
         what = f"Its {part} directory {path} is {start.fleeting or start.fleeting_wal}."
         task = f"Then, one member at a time: stop it, copy its {part} to a directory on a disk, and start it with that."
         remedy = Remedy(SAVE, instruct(task, Act.COPY, Act.RESTART))
-        yield restart_error(LOSES_DATA, member.name, what, f"A reboot deletes the {part}.", remedy)
+        yield restart_error(
+            NEXT_START_LOSES_DATA, member.name, what, f"A reboot deletes the {part}.", remedy
+        )
     elif start.manual_mount:
         what = f"It has data on {start.manual_mount}, which was mounted after the boot, and is in no fstab or mount unit."
         why = "Unless something else mounts it first, the member starts without that data after a reboot."
@@ -98,7 +104,7 @@ def fleeting_storage(member: InstalledMember, start: NextStart) -> Iterator[Find
             "Add it to /etc/fstab. To see its source:",
             Command.shell("findmnt {}", start.manual_mount),
         )
-        finding = restart_error(LOSES_DATA, member.name, what, why, remedy)
+        finding = restart_error(NEXT_START_LOSES_DATA, member.name, what, why, remedy)
         yield replace(finding, severity=Severity.WARNING)
 
 
@@ -111,7 +117,7 @@ def other_wal_directory(member: InstalledMember, start: NextStart) -> Iterator[F
         right = None if is_default else start.other_wal
         change = change_options(member, {"wal-dir": right}, is_guess=True)
         remedy = Remedy("Unless you are just moving its WAL:", change, reloading(member))
-        yield restart_error(LOSES_DATA, member.name, what, why, remedy)
+        yield restart_error(NEXT_START_LOSES_DATA, member.name, what, why, remedy)
 
 
 def other_source_in_unit(member: InstalledMember) -> Iterator[Finding]:
@@ -122,7 +128,9 @@ def other_source_in_unit(member: InstalledMember) -> Iterator[Finding]:
         )
         why = "Its unit creates a new container at each start, which would be without that data."
         task = "Unless you are just moving its data, put that mount back."
-        yield restart_error(LOSES_DATA, member.name, what, why, Remedy(task, reloading(member)))
+        yield restart_error(
+            NEXT_START_LOSES_DATA, member.name, what, why, Remedy(task, reloading(member))
+        )
 
 
 def other_data_directory(member: InstalledMember, in_use: str) -> Iterator[Finding]:
@@ -134,7 +142,7 @@ def other_data_directory(member: InstalledMember, in_use: str) -> Iterator[Findi
     why = "At its next start, also after a crash, it would be without the data that it serves."
     change = change_options(member, {"data-dir": in_use}, is_guess=True)
     remedy = Remedy("Unless you are just moving its data:", change, reloading(member))
-    yield restart_error(LOSES_DATA, member.name, what, why, remedy)
+    yield restart_error(NEXT_START_LOSES_DATA, member.name, what, why, remedy)
 
 
 def reloading(member: InstalledMember) -> Command | None:
@@ -161,7 +169,7 @@ def dropped_volume(member: InstalledMember) -> Iterator[Finding]:
         return
     why = "The next `up` creates a container without the data that it serves."
     task = f"Before any `up`, put the mount {folder.mount} and `data-dir={folder.path}` back into {member.files[-1].path}."
-    yield restart_error(LOSES_DATA, member.name, what, why, Remedy(task))
+    yield restart_error(NEXT_START_LOSES_DATA, member.name, what, why, Remedy(task))
 
 
 def other_path_in_container(member: InstalledMember) -> Iterator[Finding]:
@@ -179,7 +187,7 @@ def other_path_in_container(member: InstalledMember) -> Iterator[Finding]:
         why = "Its unit creates a new container at each start, which would be without that data."
         change = change_options(member, {"data-dir": in_use}, is_guess=True)
         remedy = Remedy("Unless you are just moving its data:", change, reloading(member))
-        yield restart_error(LOSES_DATA, member.name, what, why, remedy)
+        yield restart_error(NEXT_START_LOSES_DATA, member.name, what, why, remedy)
 
 
 def outside_volumes(member: InstalledMember, in_use: str) -> Iterator[Finding]:
@@ -215,5 +223,5 @@ def outside_volumes(member: InstalledMember, in_use: str) -> Iterator[Finding]:
         if folders
         else Remedy("If it then lacks the keys:", Command("repair --rebuild --backup etcd.db")),
     )
-    finding = restart_error(LOSES_DATA, member.name, what, why, remedy)
+    finding = restart_error(NEXT_START_LOSES_DATA, member.name, what, why, remedy)
     yield replace(finding, severity=Severity.CRITICAL)

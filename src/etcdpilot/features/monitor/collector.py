@@ -30,6 +30,7 @@ from etcdpilot.diagnosing.forecast import forecast_from
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.features.monitor.metrics import ClusterLook, KnownBackups, KnownTimer
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.codes.names import DIFFERENT_DATA
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.comparison import Effort, comparable
 from etcdpilot.model.findings import Finding
@@ -51,7 +52,7 @@ from etcdpilot.workflows.pki import certificates
 from etcdpilot.workflows.upkeep.current_problems import current_problems
 
 Value = TypeVar("Value")
-DIFFERENT_DATA = "DATA-002"
+
 HOSTS_EVERY, HOURLY = timedelta(minutes=10), timedelta(hours=1)
 
 

@@ -11,6 +11,7 @@ from etcdpilot.features.operator.conditions import MOST_PROBLEMS
 from etcdpilot.features.operator.kubectl_advice import for_reader
 from etcdpilot.features.operator.status_writer import ResourceReport
 from etcdpilot.model.advice import Advice, Remedy
+from etcdpilot.model.codes.names import KEYS_DELETED, TWO_SITES_SERVED
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.reports.backups import FORK_ADVICE, Backups
 from etcdpilot.model.reports.maintenance import Trouble, UpkeepRecord
@@ -19,7 +20,6 @@ from etcdpilot.model.spec.resources import ACCEPT, ResourceName
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.upkeep import ACCEPTED
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
-from etcdpilot.workflows.upkeep.backup_warnings import EMPTIED, TWO_SITES
 
 AFTER_NAME = " — "
 BY_ANNOTATION = f"the annotation {ACCEPT}"
@@ -34,7 +34,7 @@ def accepted_names(report: ResourceReport) -> list[str]:
 def is_accepted(trouble: Trouble, report: ResourceReport) -> bool:
     """Tell whether the annotation names it. A loss needs its whole name: a code that stays in Git
     would also accept the next loss, and let the backup from before it expire."""
-    if trouble.code in (TWO_SITES, EMPTIED):
+    if trouble.code in (TWO_SITES_SERVED, KEYS_DELETED):
         return trouble.key in accepted_names(report)
     return any(is_named(trouble.key, name) for name in accepted_names(report))
 

@@ -1,13 +1,13 @@
 """Says why a pod whose claim was deleted must keep running, and how to save its data."""
 
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.codes.names import DATA_DELETED_WITH_POD
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.pod_manager import Kubectl
 from etcdpilot.model.spec.pods import PodsSpec
 from etcdpilot.model.state.pods import DeletedClaim
 
-DELETED_CLAIM = "POD-009"
 KEEP_DISK = "A Terminating volume cannot get a new claim. Set it to Retain, so that its disk stays:"
 
 
@@ -31,7 +31,7 @@ def claim_refusal(place: PodsSpec, member: str, claim: DeletedClaim, size: int) 
     why = "Only that pod still holds the volume, so etcdpilot does not stop or restart it."
     snapshot = Remedy("Save a snapshot:", Command("backup save")) if claim.is_served else None
     remedy = Remedy("Do not delete the pod or drain its node yet.", snapshot, way_out)
-    return Refusal(what, why, remedy, DELETED_CLAIM, members=(member,))
+    return Refusal(what, why, remedy, DATA_DELETED_WITH_POD, members=(member,))
 
 
 def check_of_volumes(volumes: tuple[str, ...]) -> str:

@@ -7,6 +7,7 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.codes.names import CA_EXPIRY, CERTIFICATE_EXPIRY, UNDELIVERED_CERTIFICATE
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.sentences import listed
 
@@ -14,8 +15,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
     from etcdpilot.model.spec.certificates import CertificateFacts
     from etcdpilot.model.state.rotation import Rotation
 
-LIFETIME, AUTHORITY_LIFETIME = "TLS-001", "TLS-002"
-UNDELIVERED = "TLS-022"
+
 ISSUED = "issued"  # the place of the certificates of `pki client`
 SOON = timedelta(days=30)
 NOTICE = timedelta(days=16)  # two weeks for a person, and two days for a message to be sent
@@ -23,7 +23,7 @@ UnseenCertificate = tuple[str, str]  # the place, and why it could not be checke
 
 
 def is_of_expiry(finding: Finding) -> bool:
-    return finding.rule in (LIFETIME, AUTHORITY_LIFETIME, UNDELIVERED)
+    return finding.rule in (CERTIFICATE_EXPIRY, CA_EXPIRY, UNDELIVERED_CERTIFICATE)
 
 
 def notice_period(lifetime: timedelta) -> timedelta:

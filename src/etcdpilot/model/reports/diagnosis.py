@@ -16,8 +16,6 @@ if TYPE_CHECKING:
     from etcdpilot.model.plans.plans import PlanningInput
     from etcdpilot.model.state.locks import RunningChange
 
-UNOPENED = "TOOL-007"  # the first finding if the state cannot be used
-
 
 @dataclass(frozen=True, slots=True)
 class Diagnosis:

@@ -4,9 +4,16 @@ from collections.abc import Sequence
 from dataclasses import field
 
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.codes.names import (
+    AUTH_PREFIX,
+    BACKUP_PREFIX,
+    POOR_VOTER_COUNT,
+    SERVICE_NOT_ENABLED,
+    VERSION_PREFIX,
+)
 from etcdpilot.model.findings import Finding, Severity
 
-ROUTINE = ("AUTH-", "BAK-", "VER-", "HOST-004", "CLU-005")
+ROUTINE = (AUTH_PREFIX, BACKUP_PREFIX, VERSION_PREFIX, SERVICE_NOT_ENABLED, POOR_VOTER_COUNT)
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,11 +10,12 @@ from enum import Enum
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.codes.names import WRONG_HOST_CLOCK
 from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.findings import Finding, Severity
 
 UNCHECKED = "unchecked"  # begins the key of a skipped check
-WRONG_CLOCK = "REF-018"
+
 CLOCK_FIRST = (
     "The clocks of this machine and the hosts differ. Correct that first. Only if this remains:"
 )
@@ -312,7 +313,7 @@ class UpkeepRecord:
                 x.key == problem.key or x.trouble.repeats(problem.trouble) for x in distinct
             ):
                 distinct.append(problem)
-        if any(each.trouble.code == WRONG_CLOCK for each in distinct):
+        if any(each.trouble.code == WRONG_HOST_CLOCK for each in distinct):
             return tuple(map(with_clock_first, distinct))
         return tuple(distinct)
 

@@ -6,6 +6,7 @@ from enum import Enum
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Act, Command, Placeholder, Remedy, Word, instruct
+from etcdpilot.model.codes.names import NO_PERSISTENT_VOLUME
 from etcdpilot.model.spec.managers import Manager
 
 # Begins scripts. Variables and contexts could lead to the engine of another machine.
@@ -22,7 +23,6 @@ engine_log() {
 }
 """
 TAKEN_PORT = re.compile(r":(\d+)(?: failed: port is already|: bind: address already)")
-NO_VOLUME, UNUSED_DATA, OF_CONTAINER = "DATA-022", "DATA-030", "CLU-080"
 
 
 class Storage(Enum):
@@ -181,7 +181,9 @@ class Engine(Manager):
     def with_changes(self) -> Remedy:
         """No other advice may replace a container."""
         if self.unkept:
-            return Remedy(f"Do not recreate {self.unit} yet: first follow the finding {NO_VOLUME}.")
+            return Remedy(
+                f"Do not recreate {self.unit} yet: first follow the finding {NO_PERSISTENT_VOLUME}."
+            )
         if self.unit_file:
             restart = Command.shell(
                 "systemctl daemon-reload && systemctl restart {}", self.systemd_unit
@@ -223,7 +225,7 @@ class Engine(Manager):
     @property
     def restart(self) -> Remedy:
         if self.stop_deletes_data:
-            return Remedy(f"Do not restart it: first follow the finding {NO_VOLUME}.")
+            return Remedy(f"Do not restart it: first follow the finding {NO_PERSISTENT_VOLUME}.")
         return Remedy(self.telling("restart").doing(Act.RESTART))
 
     @property

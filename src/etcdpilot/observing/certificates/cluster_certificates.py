@@ -13,6 +13,7 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.dialer import opening_seconds
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.advice import Advice, Remedy
+from etcdpilot.model.codes.names import CERTIFICATE_EXPIRY
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.facts import (
     AGING_CA,
@@ -25,7 +26,6 @@ from etcdpilot.model.facts import (
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Absent, Known, Unknown, known_values
 from etcdpilot.model.reports.certificate_rows import (
-    LIFETIME,
     SOON,
     CertificateReport,
     CertificateRow,
@@ -113,7 +113,7 @@ def collect_shown(member: str, inputs: CertificateInput) -> Iterator[CollectedCe
             use = CertificateContext(f"{member} {port}", inputs.issuer, purpose)
             leaf = CollectedCertificate(member, port, purpose.value, "the listener", facts, use=use)
             title = f"The certificate of its {port}"
-            yield replace(leaf, shown=True, title=title, rules=(LIFETIME,))
+            yield replace(leaf, shown=True, title=title, rules=(CERTIFICATE_EXPIRY,))
 
 
 def collect_absent(member: str, inputs: CertificateInput) -> list[CollectedCertificate]:
@@ -137,7 +137,9 @@ def collect_last_seen(place: str, inputs: CertificateInput) -> Iterator[Collecte
         what = end_text(seen.not_after, inputs.now)
         why = "This is the date that was last seen. The file can be neither read nor renewed now."
         remedy = once_reachable(place, inputs)
-        row = replace(row, findings=(Finding.warning(LIFETIME, place, what, why, remedy),))
+        row = replace(
+            row, findings=(Finding.warning(CERTIFICATE_EXPIRY, place, what, why, remedy),)
+        )
     yield replace(row, age="last seen")
 
 
@@ -207,7 +209,7 @@ async def with_working_remedies(
 
     def working(finding: Finding) -> Finding:
         mild = finding.facts.ailment
-        if mild is None or mild not in instead or finding.rule != LIFETIME:
+        if mild is None or mild not in instead or finding.rule != CERTIFICATE_EXPIRY:
             return finding
         real = instead[mild]
         wording = Remedy(finding.remedy).replacing(lambda _: real.command)

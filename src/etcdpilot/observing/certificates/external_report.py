@@ -10,10 +10,17 @@ from functools import partial
 
 from etcdpilot.etcd.auto_tls import IN_DATA_DIRECTORY, is_for_every_address
 from etcdpilot.model.advice import Act, Advice, Remedy, instruct
+from etcdpilot.model.codes.names import (
+    BAD_TLS_FILE,
+    CERTIFICATE_EXPIRY,
+    CLIENT_KEY_USAGE_MISSING,
+    NAME_NOT_IN_CERTIFICATE,
+    UNTRUSTED_CERTIFICATE,
+)
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.reports.certificate_rows import LIFETIME, CertificateReport, CertificateRow
+from etcdpilot.model.reports.certificate_rows import CertificateReport, CertificateRow
 from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
 from etcdpilot.model.state.installed import THIS_MACHINE
@@ -31,9 +38,9 @@ from etcdpilot.pki.checks import CertificateContext
 from etcdpilot.pki.remedies import IssuedBy
 
 # Members check these themselves, but say only that they refuse a certificate.
-OF_CLIENTS = ("TLS-001", "TLS-016")
-OF_FILES = (*OF_CLIENTS, "TLS-009")
-OF_AUTO_TLS = (LIFETIME, "TLS-003", "TLS-010")
+OF_CLIENTS = (CERTIFICATE_EXPIRY, CLIENT_KEY_USAGE_MISSING)
+OF_FILES = (*OF_CLIENTS, BAD_TLS_FILE)
+OF_AUTO_TLS = (CERTIFICATE_EXPIRY, NAME_NOT_IN_CERTIFICATE, UNTRUSTED_CERTIFICATE)
 RENEW_AUTO_TLS = instruct(
     "It is from auto-tls. Rename fixtures/client in the data directory, and restart the member. "
     "It then makes a new one for the hosts of its listen-client-urls.",
@@ -99,7 +106,7 @@ def collect_served(port: MemberPort, chain: Chain, trusted: bytes, remedy: Advic
     served = CollectedCertificate(
         port.member, url, port.purpose.value, "the listener", leaf, use=use
     )
-    rules: tuple[str, ...] | None = (LIFETIME,) if port.is_guessed else None
+    rules: tuple[str, ...] | None = (CERTIFICATE_EXPIRY,) if port.is_guessed else None
     if leaf.is_of_auto_tls and port.purpose is Purpose.SERVER:
         rules, remedy = OF_AUTO_TLS, RENEW_AUTO_TLS if way_up else TRUST_AUTO_TLS
     amend = partial(as_served, leaf=leaf)
@@ -107,7 +114,7 @@ def collect_served(port: MemberPort, chain: Chain, trusted: bytes, remedy: Advic
 
 
 def as_served(finding: Finding, leaf: CertificateFacts) -> Finding:
-    if finding.rule != LIFETIME:
+    if finding.rule != CERTIFICATE_EXPIRY:
         return finding
     if finding.stops:  # the next restart of the member costs its vote
         finding = replace(finding, severity=Severity.CRITICAL)

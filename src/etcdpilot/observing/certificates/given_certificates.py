@@ -15,6 +15,7 @@ from etcdpilot.files.permissions import require_trusted
 from etcdpilot.files.user_files import UnreadableFile, read_bytes
 from etcdpilot.libs import pem
 from etcdpilot.model.addresses import host_part, is_address
+from etcdpilot.model.codes.names import UNUSABLE_GIVEN_CERTIFICATE
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.inputs import PEM_FILE
@@ -38,7 +39,6 @@ from etcdpilot.rendering.security import tls_options
 from etcdpilot.state.passphrases import is_sealed
 
 MISSING = "The file does not exist, or cannot be read."
-NO_FILE = "TLS-018"
 
 
 def with_given(
@@ -245,13 +245,17 @@ def unreadable(path: str, why: str | None) -> Finding:
             "Create a Certificate of cert-manager with this secretName, or correct tls.secrets."
         )
         what, why = ("is missing", "") if why is None else (what, why)
-        return Finding(NO_FILE, Severity.ERROR, where, what, why, remedy, stops=True)
+        return Finding(
+            UNUSABLE_GIVEN_CERTIFICATE, Severity.ERROR, where, what, why, remedy, stops=True
+        )
     if why is None:
         what = "has not been imported" if is_imported(path) else "is missing"
         why = MISSING
     reason = "" if is_imported(path) else why
     remedy = "Replace the file, or correct its path in the cluster file."
-    return Finding(NO_FILE, Severity.ERROR, path, what, reason, remedy, stops=True)
+    return Finding(
+        UNUSABLE_GIVEN_CERTIFICATE, Severity.ERROR, path, what, reason, remedy, stops=True
+    )
 
 
 def is_imported(path: str) -> bool:

@@ -7,11 +7,11 @@ from datetime import datetime
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import host_part
 from etcdpilot.model.advice import Advice
+from etcdpilot.model.codes.names import CERTIFICATE_EXPIRY, SAME_SUBJECT_AS_CA
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.facts import DRIFT, LOCKED_OUT, ORIGINAL_FILES
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Absent, Known, Unknown
-from etcdpilot.model.reports.certificate_rows import LIFETIME
 from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
@@ -40,7 +40,6 @@ from etcdpilot.rendering.certificate_files import (
 )
 from etcdpilot.state.directory import StateFolder
 
-SAME_SUBJECT = "TLS-014"
 PURPOSES = {"server_cert": Purpose.SERVER, "peer_cert": Purpose.PEER}
 Shown = dict[tuple[str, str], CertificateFacts]  # what listeners show, by member and purpose
 
@@ -105,7 +104,7 @@ def collect_originals(
 ) -> Iterator[Collected]:
     """Collect the files with which it was adopted. They stay, because others may use them too."""
     issuer = IssuedBy.OTHER if member.is_static_pod else inputs.issuer
-    rules = (LIFETIME, SAME_SUBJECT)
+    rules = (CERTIFICATE_EXPIRY, SAME_SUBJECT_AS_CA)
     remedy = replacing_originals(member, files, inputs)
     for each in collect_used(member.name, files, issuer=issuer, rules=rules, remedy=remedy):
         if isinstance(each, CollectedCertificate):
@@ -115,7 +114,7 @@ def collect_originals(
 
 def for_etcdpilot(finding: Finding) -> Finding:
     """Its own checks of members reject a certificate that looks self-signed."""
-    is_rejected = finding.rule == SAME_SUBJECT and finding.severity is Severity.WARNING
+    is_rejected = finding.rule == SAME_SUBJECT_AS_CA and finding.severity is Severity.WARNING
     return replace(finding, severity=Severity.ERROR) if is_rejected else finding
 
 

@@ -7,14 +7,9 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.codes.names import CERTIFICATE_EXPIRY, UNDELIVERED_CERTIFICATE
 from etcdpilot.model.findings import Finding, Severity
-from etcdpilot.model.reports.certificate_rows import (
-    ISSUED,
-    LIFETIME,
-    SOON,
-    UNDELIVERED,
-    notice_period,
-)
+from etcdpilot.model.reports.certificate_rows import ISSUED, SOON, notice_period
 from etcdpilot.model.state.recorded_state import AuthorityKept, ClientCopy, IssuedClient
 from etcdpilot.model.state.rotation import RotationPhase
 from etcdpilot.model.units import time_text
@@ -97,7 +92,7 @@ def newest_findings(seen: SeenClient, inputs: CertificateInput) -> Iterator[Find
     if inputs.now < copy.not_before:
         what = f"is not valid before {time_text(copy.not_before)}"
         why = f"The clock shows {time_text(inputs.now)}. If that is right, members reject it."
-        yield Finding.error(LIFETIME, where, what, why, remedy)
+        yield Finding.error(CERTIFICATE_EXPIRY, where, what, why, remedy)
         return
     if is_of_old_authority(copy, inputs):
         why = "Members will reject it after the next phase of the rotation."
@@ -109,7 +104,9 @@ def newest_findings(seen: SeenClient, inputs: CertificateInput) -> Iterator[Find
     severity = urgency(copy, inputs.now)
     if severity is not Severity.INFO and copy.not_after - inputs.now < SOON:
         why = "" if seen.facts else f"It is not renewed automatically. {absence(client)}"
-        yield Finding(LIFETIME, severity, where, end_text(copy.not_after, inputs.now), why, remedy)
+        yield Finding(
+            CERTIFICATE_EXPIRY, severity, where, end_text(copy.not_after, inputs.now), why, remedy
+        )
 
 
 def undelivered(seen: SeenClient, former: ClientCopy, inputs: CertificateInput) -> Finding:
@@ -125,7 +122,7 @@ def undelivered(seen: SeenClient, former: ClientCopy, inputs: CertificateInput) 
         why += " The date is an estimate, because an earlier release has renewed it."
     what = f"was renewed, but {client.name} may still use the former certificate, which {fate}"
     remedy = Remedy(delivering(seen, former, inputs), *retiring(client))
-    finding = Finding(UNDELIVERED, severity, f"client {client.name}", what, why, remedy)
+    finding = Finding(UNDELIVERED_CERTIFICATE, severity, f"client {client.name}", what, why, remedy)
     return replace(finding, about=client.label(former))
 
 

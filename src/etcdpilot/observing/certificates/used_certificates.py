@@ -6,9 +6,9 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from etcdpilot.model.advice import Advice
+from etcdpilot.model.codes.names import CERTIFICATE_EXPIRY
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.reports.certificate_rows import LIFETIME
 from etcdpilot.model.spec.certificates import CertificateFacts, Purpose
 from etcdpilot.model.state.used_certificates import UsedCertificate
 from etcdpilot.observing.certificates.verdicts import Collected, CollectedCertificate
@@ -22,7 +22,7 @@ def collect_used(
     files: Sequence[UsedCertificate],
     *,
     issuer: IssuedBy = IssuedBy.OTHER,
-    rules: tuple[str, ...] = (LIFETIME,),
+    rules: tuple[str, ...] = (CERTIFICATE_EXPIRY,),
     shown: Sequence[CertificateFacts] = (),
     remedy: Advice = "",
 ) -> Iterator[Collected]:

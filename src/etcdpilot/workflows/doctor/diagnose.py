@@ -18,6 +18,7 @@ from etcdpilot.diagnosing.speed import election_witness
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.codes.names import FORMER_HOST_RETURNED
 from etcdpilot.model.etcd.answers import AlarmType, MemberStatus
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.findings import Finding
@@ -74,7 +75,6 @@ CERTIFICATES_EVERY = timedelta(minutes=5)
 # Lines in a member's log about others that called it. They are not the reason why it stopped.
 ABOUT_OTHERS = re.compile("rejected connection|request cluster ID mismatch")
 PLACE_SETTING = re.compile(r"""^(ETCD_\w+_(?:DIR|FILE|URLS))=["']?([^"'\r\n]+)""", re.M)
-RETURNED = "CLU-025"  # looked for each time, unlike the findings about certificates
 
 
 async def with_names_and_elections(
@@ -482,7 +482,7 @@ def still_installed(
     restore have a finding of their own."""
     return tuple(
         Finding.warning(
-            RETURNED,
+            FORMER_HOST_RETURNED,
             machine.host,
             "The member on this host was removed from the cluster, but its etcd is still installed there.",
             "This etcd may wait for the other members at every boot, and then the host does not finish its boot.",
@@ -517,7 +517,7 @@ async def certificate_findings(
     """Those of `pki status`, and what it could not check. Hosts that did not answer are named
     elsewhere."""
     if known is not None:
-        findings = tuple(each for each in known.findings if each.rule != RETURNED)
+        findings = tuple(each for each in known.findings if each.rule != FORMER_HOST_RETURNED)
         return findings, known.unseen_places
     if not (context.wanted.encrypted or context.wanted.adopted) and context.wanted.has_hosts:
         return (), ()

@@ -10,6 +10,7 @@ from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.diagnosing.thresholds import LAST_HOUR
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.model.codes.names import NO_SHARED_CA, PEERS_BLOCKED
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.diagnosis import Diagnosis
@@ -53,7 +54,7 @@ from etcdpilot.workflows.doctor.earlier_repairs import with_earlier_repairs
 from etcdpilot.workflows.doctor.past_data import external_state, past_of_external
 from etcdpilot.workflows.doctor.running_change import running_change
 
-EACH_TIME = ("CLU-011", "TLS-021")  # unlike the other findings about certificates
+EACH_TIME = (PEERS_BLOCKED, NO_SHARED_CA)  # unlike the other findings about certificates
 
 
 @again_after_restart

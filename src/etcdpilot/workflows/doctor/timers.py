@@ -17,6 +17,14 @@ from typing import TYPE_CHECKING
 from etcdpilot import __version__
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.codes.names import (
+    NO_RECENT_BACKUP,
+    TIMER_CANNOT_NOTIFY,
+    TIMER_CANNOT_START,
+    TIMER_OF_OTHER_CLUSTER,
+    TIMER_OUTDATED,
+    TIMER_OVERDUE,
+)
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.sentences import listed
@@ -40,9 +48,15 @@ if TYPE_CHECKING:
     from etcdpilot.model.spec.cluster import ClusterSpec
 
 TIMER = "timer"
-OVERDUE, CANNOT_START, OUTDATED = "TOOL-020", "TOOL-021", "TOOL-022"
-OF_ANOTHER, UNHEARD = "TOOL-023", "TOOL-024"
-TIMER_CODES = (OVERDUE, CANNOT_START, OUTDATED, OF_ANOTHER, UNHEARD)
+
+
+TIMER_CODES = (
+    TIMER_OVERDUE,
+    TIMER_CANNOT_START,
+    TIMER_OUTDATED,
+    TIMER_OF_OTHER_CLUSTER,
+    TIMER_CANNOT_NOTIFY,
+)
 GRACE = timedelta(hours=1)  # for the random delay of a timer, and for the run itself
 DAY = timedelta(days=1)
 AFTER_FAILED_TEST = (
@@ -161,7 +175,7 @@ def with_timer_findings(
 
 def goes_before(new: Finding, other: Finding) -> bool:
     if new.severity is other.severity:
-        return other.rule == "BAK-001"
+        return other.rule == NO_RECENT_BACKUP
     return new.severity.rank < other.severity.rank
 
 
@@ -183,7 +197,7 @@ def cannot_start(timer: WatchedTimer) -> Finding | None:
         return invalid_file(job)
     what = f"{job.title} cannot work: it names {missing}, which does not exist."
     remedy = Remedy("Install it again:", timer.installation)
-    return Finding.error(CANNOT_START, TIMER, what, consequence(timer.kind), remedy)
+    return Finding.error(TIMER_CANNOT_START, TIMER, what, consequence(timer.kind), remedy)
 
 
 def invalid_file(job: InstalledJob) -> Finding | None:
@@ -194,7 +208,7 @@ def invalid_file(job: InstalledJob) -> Finding | None:
         if isinstance(error, SpecError) and error.problems:
             what = f"{job.title} cannot work: its cluster file is not valid."
             remedy = Remedy("Correct it:", *map(str, error.problems))
-            return Finding.error(CANNOT_START, TIMER, what, "Every run fails.", remedy)
+            return Finding.error(TIMER_CANNOT_START, TIMER, what, "Every run fails.", remedy)
     return None
 
 
@@ -222,7 +236,7 @@ def overdue(timer: WatchedTimer, now: datetime) -> Finding | None:
     remedy = Remedy(steps, "If it was stopped on purpose: " + removal)
     was_only_printed = bool(timer.cron_line) and runs.last_run is None
     severity = Severity.WARNING if was_only_printed else Severity.ERROR
-    return Finding(OVERDUE, severity, TIMER, what, why, remedy)
+    return Finding(TIMER_OVERDUE, severity, TIMER, what, why, remedy)
 
 
 def waited_for_its_file(timer: WatchedTimer, now: datetime) -> bool:
@@ -247,9 +261,11 @@ def of_another_cluster(timer: WatchedTimer) -> Finding | None:
     what = f"{other.title} belongs to another state directory: {other.state}"
     why = "It does nothing for this cluster."
     if state.read(REHEARSAL):
-        return Finding(OF_ANOTHER, Severity.INFO, TIMER, what, why, "A rehearsal needs no timer.")
+        return Finding(
+            TIMER_OF_OTHER_CLUSTER, Severity.INFO, TIMER, what, why, "A rehearsal needs no timer."
+        )
     remedy = Remedy("Give this cluster its own timer. The other one stays:", timer.installation)
-    return Finding.warning(OF_ANOTHER, TIMER, what, why, remedy)
+    return Finding.warning(TIMER_OF_OTHER_CLUSTER, TIMER, what, why, remedy)
 
 
 def about_namesake(job: InstalledJob) -> Remedy:
@@ -269,7 +285,7 @@ def outdated(timer: WatchedTimer) -> Finding | None:
         return None
     remedy = Remedy("Install it again:", timer.installation)
     what = f"{timer.job.title} is outdated."
-    return Finding.warning(OUTDATED, TIMER, what, "\n".join(reasons), remedy)
+    return Finding.warning(TIMER_OUTDATED, TIMER, what, "\n".join(reasons), remedy)
 
 
 def renewal_warning(wanted: ClusterSpec, root: Path) -> Remedy:
@@ -334,8 +350,12 @@ def unheard(timer: WatchedTimer) -> Iterator[Finding]:
     policy, runs = timer.wanted.upkeep, timer.runs
     if policy and policy.notify and runs.test_failure:
         what = "The timer could not send its test message."
-        yield Finding.warning(UNHEARD, "notify", what, runs.test_failure, AFTER_FAILED_TEST)
+        yield Finding.warning(
+            TIMER_CANNOT_NOTIFY, "notify", what, runs.test_failure, AFTER_FAILED_TEST
+        )
     if policy and policy.heartbeat_file and runs.heartbeat_failure:
         what = "The timer could not send its last heartbeat."
         remedy = "Check the URL in `upkeep.heartbeat-file`, and that this machine reaches it."
-        yield Finding.warning(UNHEARD, "heartbeat", what, runs.heartbeat_failure, remedy)
+        yield Finding.warning(
+            TIMER_CANNOT_NOTIFY, "heartbeat", what, runs.heartbeat_failure, remedy
+        )

@@ -8,11 +8,12 @@ from tempfile import TemporaryDirectory
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.model.advice import Remedy
+from etcdpilot.model.codes.names import CLUSTER_UNOPENED, OPERATION_UNFINISHED
 from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import ManualTask
-from etcdpilot.model.reports.diagnosis import UNOPENED, Diagnosis
+from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.observing.certificates.member_hosts import look_at_hosts
 from etcdpilot.observing.recorded_state import credentials, open_connection
@@ -44,12 +45,12 @@ async def diagnose_unopened(wanted: ClusterSpec, root: Path, error: EtcdpilotErr
     on_hosts = tuple(with_log(wanted, with_cause(name, host)) for name, host in seen)
     diagnosis = diagnosis_of(replace(evidence, managed=True, hosts=on_hosts))
     has_data = any(host.value.data.has_member for _, host in seen if isinstance(host, Known))
-    is_importing = isinstance(error, Refused) and error.code == "REF-007"
+    is_importing = isinstance(error, Refused) and error.code == OPERATION_UNFINISHED
     can_revert = isinstance(error, StateProblem) and error.fault is StateFault.ROLLED_BACK
     if not (has_data or is_importing or can_revert):
         survey = await survey_stores(wanted, root)
         error.advice = Remedy(await survey.advice(), error.advice)
-    first = Finding.error(UNOPENED, CLUSTER, error.what, error.why, error.advice)
+    first = Finding.error(CLUSTER_UNOPENED, CLUSTER, error.what, error.why, error.advice)
     later = (each.instead("First solve TOOL-007.") for each in diagnosis.findings)
     unchecked = ("certificates, backups and the cluster file: see TOOL-007", *diagnosis.unchecked)
     step = ManualTask(first, Remedy(first.remedy), dict(error.facts))

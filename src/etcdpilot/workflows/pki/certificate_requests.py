@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Command, Placeholder, Remedy
+from etcdpilot.model.codes.names import UNTRUSTED_CERTIFICATE
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.spec.certificates import CertificateSpec, Purpose, split_hosts
@@ -347,7 +348,7 @@ def judged(
             "Have the requests signed again. The CA must not change anything in them. To see them:",
             Command("pki request"),
         )
-        if all(each.rule == "TLS-010" for each in wrong):
+        if all(each.rule == UNTRUSTED_CERTIFICATE for each in wrong):
             remedy = Remedy(
                 "If an intermediate CA signed them, import its certificate too. If another CA "
                 "signed them, name it:",

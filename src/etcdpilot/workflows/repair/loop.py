@@ -11,10 +11,10 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
-from etcdpilot.diagnosing.health_checks import FAILING_CHECK
 from etcdpilot.libs.countdown import waiting_up_to
 from etcdpilot.libs.memory import ABOVE_LEAVES, return_large_blocks
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.codes.names import FAILING_HEALTH_CHECK
 from etcdpilot.model.consent import Consent, ShownCopy
 from etcdpilot.model.errors import (
     Busy,
@@ -134,7 +134,11 @@ class RepairLoop:
         if self.made is not None:
             self.made.after = platform.picture
         run.report.verify(diagnosis.evidence, is_last=step is None)
-        if isinstance(step, ManualTask) and step.cause.rule == FAILING_CHECK and run.report.moves:
+        if (
+            isinstance(step, ManualTask)
+            and step.cause.rule == FAILING_HEALTH_CHECK
+            and run.report.moves
+        ):
             is_settled = time.monotonic() > self.settled_at + CHECK_SECONDS
         if step is None or (is_settled and isinstance(step, ManualTask)):
             self.explain_unused_reset(diagnosis, step)

@@ -10,6 +10,7 @@ from etcdpilot.backups.lineage import Attribution, Lineage, timeline_of
 from etcdpilot.backups.spared import mark_spared, read_spared
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.codes.names import KEYS_DELETED, TWO_SITES_SERVED
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.reports.maintenance import Task, Trouble
 from etcdpilot.model.spec.backups import FullerBackup
@@ -20,7 +21,6 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.records import FULLER_BACKUPS
 from etcdpilot.state.upkeep import ACCEPTED
 
-TWO_SITES, EMPTIED = "BAK-030", "BAK-031"
 MANY_KEYS = 100  # from here on, a loss of nine tenths counts like that of all
 NOTABLY_MORE = 1.1  # times the keys: then a second backup of one deletion is spared too
 MOST_SPARED = 10  # of more open deletions, the smallest is dropped
@@ -54,9 +54,9 @@ def other_sites(new: Manifest, attribution: Attribution) -> Iterator[Trouble]:
             "Find out which one your clients use, and stop the other. To see the backups of both:",
             Command("backup list"),
             "When that is done, or if one is a clone:",
-            Command("upkeep accept {}", TWO_SITES),
+            Command("upkeep accept {}", TWO_SITES_SERVED),
         )
-        yield lasting_warning(TWO_SITES, timeline, what, why, remedy)
+        yield lasting_warning(TWO_SITES_SERVED, timeline, what, why, remedy)
 
 
 def deleted_keys(
@@ -72,7 +72,7 @@ def deleted_keys(
     candidates = {each.name: each for each in (*new_ones, *marked, *noted)}
     undecided, given_up = [], []
     for each in candidates.values():
-        if each.is_accepted or f"{EMPTIED} {each.name}" in accepted:
+        if each.is_accepted or f"{KEYS_DELETED} {each.name}" in accepted:
             if stored.manifest(each.name):
                 given_up.append(replace(each, is_accepted=True))
         elif not is_restored(new, each, continued):
@@ -91,7 +91,11 @@ def reopen_deletions(state: StateFolder, keys: Collection[str]) -> None:
     """Spare the backups of these warnings again, after their acceptance was taken back."""
 
     def reopened(fuller: FullerBackup) -> FullerBackup:
-        return replace(fuller, is_accepted=False) if f"{EMPTIED} {fuller.name}" in keys else fuller
+        return (
+            replace(fuller, is_accepted=False)
+            if f"{KEYS_DELETED} {fuller.name}" in keys
+            else fuller
+        )
 
     state.amend(FULLER_BACKUPS, lambda noted: tuple(map(reopened, noted)))
 
@@ -120,9 +124,9 @@ def deletion_warning(new: Manifest, fuller: FullerBackup) -> Trouble:
         "To get them back, and give up what was written since:",
         Command("restore {}", fuller.name),
         "If they were deleted on purpose, or you have put them back:",
-        Command("upkeep accept {} {}", EMPTIED, fuller.name),
+        Command("upkeep accept {} {}", KEYS_DELETED, fuller.name),
     )
-    return lasting_warning(EMPTIED, fuller.name, what, why, remedy)
+    return lasting_warning(KEYS_DELETED, fuller.name, what, why, remedy)
 
 
 def emptied_backups(

@@ -7,12 +7,11 @@ from datetime import datetime
 from functools import partial
 
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.codes.names import CERTIFICATE_EXPIRY, UNDELIVERED_CERTIFICATE
 from etcdpilot.model.errors import Busy, EtcdpilotError, HostFailed, NotInCharge, Outdated
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.certificate_rows import (
     ISSUED,
-    LIFETIME,
-    UNDELIVERED,
     CertificateReport,
     CertificateRow,
     is_of_expiry,
@@ -147,7 +146,7 @@ def certificates_result(
 
 def summary(report: CertificateReport, renewed: list[str], ending: list[Finding]) -> str:
     parts = list(dict.fromkeys(renewed))
-    if not_renewed := [each for each in ending if each.rule != UNDELIVERED]:
+    if not_renewed := [each for each in ending if each.rule != UNDELIVERED_CERTIFICATE]:
         parts.append(f"expired or about to expire, and not renewed: {places(not_renewed)}")
     if len(not_renewed) < len(ending):
         parts.append("renewed files must be copied to clients")
@@ -163,7 +162,7 @@ def summary(report: CertificateReport, renewed: list[str], ending: list[Finding]
 
 def trouble_of(finding: Finding) -> Trouble:
     """Make an error of a renewal that has not happened on a host, however much time is left."""
-    is_missed = finding.rule == LIFETIME and finding.where != ISSUED
+    is_missed = finding.rule == CERTIFICATE_EXPIRY and finding.where != ISSUED
     if is_missed and not finding.severity.is_bad:
         finding = replace(finding, severity=Severity.ERROR)
     return Trouble.of(finding)

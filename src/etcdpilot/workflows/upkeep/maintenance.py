@@ -15,6 +15,7 @@ from etcdpilot.diagnosing.upkeep_result import doctor_result
 from etcdpilot.files.growing_logs import trim_log
 from etcdpilot.libs.snapshot.values import Expected
 from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.codes.names import DATABASE_FRAGMENTED
 from etcdpilot.model.errors import Busy, EtcdpilotError, NotInCharge
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.reports.backups import repair_advice
@@ -52,7 +53,6 @@ LONG_TASKS = (Task.BACKUP, Task.COMPARE, Task.TEST_RESTORE)
 # A change that only waits for its time was planned, so nothing refuses it any more.
 ONLY_PLANNED = SkippedCheck(except_codes=("I", "REF", "TOOL"))
 DRILL = "drill"  # the key of a backup that cannot be restored
-FRAGMENTED = "DATA-007"
 
 
 async def run(
@@ -273,7 +273,7 @@ async def diagnose(cluster: MaintainedCluster) -> TaskResult:
     result, defragmented = doctor_result(diagnosis), cluster.state.read(TASKS).of(Task.DEFRAGMENT)
     waits_since = defragmented.waits_since if defragmented else None
     if waits_since and now() - waits_since <= WEEKLY:  # by then, each window was open
-        troubles = tuple(each for each in result.troubles if each.code != FRAGMENTED)
+        troubles = tuple(each for each in result.troubles if each.code != DATABASE_FRAGMENTED)
         return replace(result, troubles=troubles)
     return result
 

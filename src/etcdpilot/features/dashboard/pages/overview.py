@@ -10,7 +10,7 @@ from etcdpilot.console.diagnosis import diagnosis_document
 from etcdpilot.console.documents import status_document
 from etcdpilot.console.maintenance import problem_document
 from etcdpilot.diagnosing.cluster_state import CLUSTER
-from etcdpilot.diagnosing.lost_data import NO_QUORUM, data_faults
+from etcdpilot.diagnosing.lost_data import data_faults
 from etcdpilot.diagnosing.running_change import other_faults
 from etcdpilot.features.dashboard import health
 from etcdpilot.features.dashboard.findings import finding_cards, plan_button, problem_cards
@@ -38,6 +38,7 @@ from etcdpilot.features.dashboard.pieces import (
     with_code,
 )
 from etcdpilot.model.advice import Command, Remedy, rendered
+from etcdpilot.model.codes.names import NO_QUORUM
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.next_step import REPAIR, is_repairable
 
