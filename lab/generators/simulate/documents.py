@@ -24,7 +24,8 @@ from etcdpilot.console.invocation import Invocation
 from etcdpilot.console.repair import report
 from etcdpilot.console.repair import terminal as repair_terminal
 from etcdpilot.model import advice as advice_model
-from etcdpilot.model.advice import Remedy, remedy_fields
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.advice_json import remedy_fields
 from etcdpilot.model.next_step import next_action
 
 

@@ -10,7 +10,8 @@ import click
 from etcdpilot.console.advice import selection, shown
 from etcdpilot.console.documents import fields_of
 from etcdpilot.console.text import clean, columns, mark, marked, more_about
-from etcdpilot.model.advice import Command, Remedy, remedy_fields
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice_json import remedy_fields
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.certificate_rows import CertificateReport, CertificateRow
 from etcdpilot.model.selection import Selection

@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Any
 
 from etcdpilot.console.advice import selection, shown
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.advice import Remedy, remedy_fields, rendered
+from etcdpilot.model.advice import Remedy, rendered
+from etcdpilot.model.advice_json import remedy_fields
 from etcdpilot.model.codec import FORMER_NAMES, encode
 from etcdpilot.model.selection import Selection
 

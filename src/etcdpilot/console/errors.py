@@ -14,7 +14,8 @@ import click
 from etcdpilot.console.advice import selection
 from etcdpilot.console.text import clean, indented, more_about, wrapped
 from etcdpilot.files.atomic_writes import NO_ROOM, no_room
-from etcdpilot.model.advice import Command, Remedy, remedy_fields
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice_json import remedy_fields
 from etcdpilot.model.errors import ClusterFailed, EtcdpilotError, InternalError, Refused, SpecError
 from etcdpilot.model.next_step import (
     DISCARDING,

@@ -14,7 +14,8 @@ from etcdpilot.catalog.right_values import right_value
 from etcdpilot.catalog.safe_lines import safe_line
 from etcdpilot.catalog.tally import MessageTally, RefusedCaller
 from etcdpilot.console.text import wrapped
-from etcdpilot.model.advice import UNSELECTED, Advice, remedy_fields
+from etcdpilot.model.advice import UNSELECTED, Advice
+from etcdpilot.model.advice_json import remedy_fields
 
 NO_CAUSES = (MessageKind.HARMLESS, MessageKind.UNKNOWN)
 SUBJECT = re.compile(r"^((?:one of |an internal check of )?)it(s)?\b")

@@ -3,7 +3,8 @@
 from typing import Any
 
 from etcdpilot.console.text import clean, columns, indented, wrapped
-from etcdpilot.model.advice import Command, Remedy, remedy_fields
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice_json import remedy_fields
 from etcdpilot.model.key_counts import KeyCounts
 from etcdpilot.model.losses import COPY_COLUMNS, KeyLoss, ListedCopy, LossReport
 from etcdpilot.model.selection import Selection

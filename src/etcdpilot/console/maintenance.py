@@ -9,7 +9,8 @@ import click
 from etcdpilot.console.advice import selection, shown
 from etcdpilot.console.documents import fields_of
 from etcdpilot.console.text import clean, indented, mark, wrapped
-from etcdpilot.model.advice import Command, Remedy, remedy_fields
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice_json import remedy_fields
 from etcdpilot.model.reports.health import Health
 from etcdpilot.model.reports.maintenance import (
     EVERY_RUN,

@@ -5,7 +5,8 @@ from typing import Any
 
 from etcdpilot.console.advice import selection
 from etcdpilot.console.text import wrapped
-from etcdpilot.model.advice import Remedy, remedy_fields
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.advice_json import remedy_fields
 from etcdpilot.model.reports.way_back import WayBack
 from etcdpilot.model.selection import Selection
 

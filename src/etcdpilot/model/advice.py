@@ -53,6 +53,8 @@ class Act(Enum):
 
 @dataclass(frozen=True, slots=True)
 class HandAction:
+    """What a manual step in advice does to which members, so that its safety can be judged."""
+
     act: Act
     members: tuple[str, ...] = ()  # empty: those that the advice is about, or any
     release: tuple[int, int] | None = None  # the minor release at which an upgrade ends
@@ -86,27 +88,31 @@ class Instruction(str):
 def instruct(
     text: str, *acts: Act, on: Iterable[str] = (), release: tuple[int, int] | None = None
 ) -> str:
-    """Say what a sentence asks for: `instruct("Restart it.", Act.RESTART, on=[name])`."""
+    """Tag a sentence with its manual actions: `instruct("Stop it.", Act.STOP, on=[name])`."""
     members = tuple(on)
     return with_placed(text, ((0, HandAction(act, members, release)) for act in acts))
 
 
 def with_placed(text: str, placed: Iterable[tuple[int, HandAction]]) -> str:
+    """Tag a text with manual actions, each with the number of its line."""
     instruction = Instruction(text)
     instruction.placed = tuple(placed)
     return instruction if instruction.placed else str(text)
 
 
 def placed_in(text: str) -> tuple[tuple[int, HandAction], ...]:
+    """Return the manual actions with which a text is tagged, each with the number of its line."""
     return text.placed if isinstance(text, Instruction) else ()
 
 
 def continued(first: str, second: str) -> str:
+    """Join two texts, and keep their manual actions at the right line numbers."""
     later = ((line + first.count("\n"), action) for line, action in placed_in(second))
     return with_placed(f"{first}{second}", (*placed_in(first), *later))
 
 
 def lines_of(text: str) -> Iterator[str]:
+    """Split a text into lines, each tagged with its own manual actions."""
     for number, line in enumerate(text.split("\n")):
         yield with_placed(line, ((0, action) for at, action in placed_in(text) if at == number))
 
@@ -133,15 +139,22 @@ class UnusualKey:
 
     @property
     def argument(self) -> str:
+        """Return the key as a process gets it in its arguments, without any quoting."""
         return bytes.fromhex(self.hex).decode(errors="surrogateescape")
 
     @property
     def text(self) -> str:
-        """`$'…'` is POSIX since 2024, and much older in bash, zsh and ksh."""
+        """Return the key quoted for a shell, with unprintable bytes escaped.
+
+        `$'…'` is POSIX since 2024, and much older in bash, zsh and ksh.
+        """
         if self.argument.isprintable():
             return shlex.quote(self.argument)
         raw = bytes.fromhex(self.hex)
-        escaped = (chr(x) if 32 <= x < 127 and x not in b"'\\!" else f"\\{x:03o}" for x in raw)
+        escaped = (
+            chr(byte) if 32 <= byte < 127 and byte not in b"'\\!" else f"\\{byte:03o}"
+            for byte in raw
+        )
         return f"$'{''.join(escaped)}'"
 
 
@@ -167,82 +180,106 @@ class Command:
     actions: tuple[HandAction, ...] = field(default=(), compare=False)
 
     def __init__(self, template: str = "", /, *values: object, **fields: Any) -> None:
+        """Split the template into words, and put the `values` in place of its `{}`."""
         own = {"words": tuple(words_of(template, values)), "actions": ()}
         for name, value in (self.__defaults__ | own | fields).items():  # type: ignore[attr-defined]
             object.__setattr__(self, name, value)
 
     def __reduce__(self) -> tuple[Any, ...]:
+        """Let copy and pickle rebuild the command from its fields, and not from a template."""
         return partial(Command, **{name: getattr(self, name) for name in self.__match_args__}), ()
 
     @classmethod
     def shell(cls, template: str, /, *values: object, remark: str = "") -> Command:
-        """A command of another program: `Command.shell("systemctl start {}", unit)`."""
+        """Build a command of another program: `Command.shell("systemctl start {}", unit)`."""
         return cls(template, *values, remark=remark, ours=False)
 
     @classmethod
     def recorded(cls, words: str) -> Command:
-        """A command as records name it, such as `member replace etcd-1`."""
+        """Build one of our commands from its text in a record, such as `member replace etcd-1`."""
         return cls(words=tuple(words.split()))
 
     def plus(self, template: str, /, *values: object) -> Command:
+        """Return this command with the words of a template appended."""
         return replace(self, words=(*self.words, *words_of(template, values)))
 
     def then(self, other: Command) -> Command:
-        """Run the other program only if this one succeeds."""
+        """Chain another program's command with `&&`, so that it runs only if this one succeeds."""
         return replace(self.plus("&& {}", other.words), actions=self.actions + other.actions)
 
     def doing(self, *acts: Act, on: Iterable[str] = ()) -> Command:
-        """Say what it does to members. Our own commands need not: they make a plan."""
+        """Tag this command with what it does to these members, so that its safety can be judged.
+
+        Our own commands need no tag: they make a plan.
+        """
         members = tuple(on)
         return replace(self, actions=tuple(HandAction(act, members) for act in acts))
 
     def option(self, name: str, /, *values: object) -> Command:
-        """With this option once for each value that is not None or empty."""
-        given = (str(each) for each in values if each not in (None, ""))
-        return self.plus("{}", [word for each in given for word in (name, each)])
+        """Append this option once for each value that is not None or empty."""
+        words: list[str] = []
+        for value in values:
+            if value not in (None, ""):
+                words += (name, str(value))
+        return self.plus("{}", words)
 
     def without(self, option: str) -> Command:
-        """Leave out this option and its value."""
+        """Return the command without this option and its value."""
         pairs = pairwise(("", *self.words))
         return replace(self, words=tuple(pair[1] for pair in pairs if option not in pair))
 
     @property
     def verb(self) -> str:
-        """`member replace`; empty for another program."""
-        words = [each if isinstance(each, str) else each.text for each in self.words[:2]]
-        return " ".join(words if GROUPS.intersection(words[:1]) else words[:1]) if self.ours else ""
+        """Return our subcommand, such as `member replace`. It is empty for another program."""
+        if not self.ours:
+            return ""
+        words = [word if isinstance(word, str) else word.text for word in self.words[:2]]
+        is_in_group = GROUPS.intersection(words[:1])
+        return " ".join(words if is_in_group else words[:1])
 
     @property
     def arguments(self) -> tuple[Word, ...]:
-        """The words after the verb."""
+        """Return the words after the subcommand, including options."""
         return self.words[len(self.verb.split()) :]
 
     @property
     def placeholders(self) -> tuple[str, ...]:
+        """Return the words that the user must replace, such as HOST."""
         return tuple(each.text for each in self.words if isinstance(each, Placeholder))
 
     def values_of(self, option: str) -> tuple[str, ...]:
+        """Return each value that the command gives to this option."""
         return tuple(str(value) for name, value in pairwise(self.words) if name == option)
 
     def without_host(self) -> Command:
-        """For a cluster whose members get their machine from a scheduler."""
+        """Drop HOST from `member add` and `member replace`, for clusters that have a scheduler."""
         if self.verb not in ("member replace", "member add"):
             return self
-        return replace(self, words=tuple(x for x in self.words if x != Placeholder("HOST")))
+        return replace(
+            self, words=tuple(word for word in self.words if word != Placeholder("HOST"))
+        )
 
     def selected(self, selection: Selection) -> tuple[Word, ...]:
-        """All words. The options that select the cluster come before the command's own."""
+        """Return the whole command line as words, with the options that select the user's cluster.
+
+        Those options come before the command's own. A command that says `again` also repeats what
+        the user has typed.
+        """
         if not self.ours:
             return self.words
         if self.resumes and selection.verb in NOT_FINISHED_BY_APPLY:
             return replace(Command.recorded(selection.verb), again=True).selected(selection)
         if not selection.names_hosts and (shorter := self.without_host()).words != self.words:
             return shorter.selected(selection)
-        end = next((i for i, each in enumerate(self.words) if ends_options(each)), len(self.words))
+        end = next(
+            (index for index, each in enumerate(self.words) if ends_options(each)), len(self.words)
+        )
         own, rest = self.words[:end], self.words[end:]
-        if last := [x for x in own if isinstance(x, UnusualKey) and is_option(x.argument)]:
-            own, rest = tuple(x for x in own if x not in last), ("--", *last, *rest)
-        first = next((i for i, each in enumerate(own) if is_option(each)), len(own))
+        if last := [
+            word for word in own if isinstance(word, UnusualKey) and is_option(word.argument)
+        ]:
+            own, rest = tuple(word for word in own if word not in last), ("--", *last, *rest)
+        first = next((index for index, each in enumerate(own) if is_option(each)), len(own))
         leading, options = own[:first], own[first:]
         given: list[Word] = []
         if self.again and selection.verb == self.verb:
@@ -259,21 +296,26 @@ class Command:
         return (selection.program, *leading, *given, *options, *rest)
 
     def line(self, selection: Selection = UNSELECTED) -> str:
-        """As it is typed into a shell."""
+        """Return the command as it is typed into a shell, with quoting."""
         words = self.selected(selection)
-        return clean(" ".join(shlex.quote(w) if isinstance(w, str) else w.text for w in words))
+        return clean(
+            " ".join(shlex.quote(word) if isinstance(word, str) else word.text for word in words)
+        )
 
     def __str__(self) -> str:
         return self.line()
 
     def __add__(self, other: Advice) -> Remedy:
+        """Continue the line after this command with more advice, which gives a `Remedy`."""
         return Remedy((self,)) + other
 
     def __radd__(self, other: str) -> Remedy:
+        """Put a text before this command on the same line, which gives a `Remedy`."""
         return Remedy((other, self))
 
 
 def words_of(template: str, values: tuple[object, ...]) -> Iterator[Word]:
+    """Split a command's template into words, with the values in place of each `{}`."""
     waiting = list(values)
     for word in template.split():
         if word == "{}" and isinstance(waiting[0], list | tuple):
@@ -289,12 +331,14 @@ def words_of(template: str, values: tuple[object, ...]) -> Iterator[Word]:
 
 
 def as_word(value: object) -> Word:
+    """Turn a value into one word of a command. Bytes count as a key of etcd."""
     if isinstance(value, bytes):
         return key_word(value)
     return value if isinstance(value, Placeholder | ShellSyntax) else str(value)
 
 
 def key_word(key: bytes) -> Word:
+    """Turn a key of etcd into a word of a command: plain, escaped, or else a placeholder."""
     if b"\0" in key:  # no argument of a process can have it
         return Placeholder("KEY")
     text = key.decode(errors="surrogateescape")
@@ -302,10 +346,12 @@ def key_word(key: bytes) -> Word:
 
 
 def is_option(word: Word) -> bool:
+    """Tell whether a word of a command is an option, such as `--yes`."""
     return isinstance(word, str) and word.startswith("-") and word != "-"
 
 
 def ends_options(word: Word) -> bool:
+    """Tell whether no option can follow this word: it is `--`, or shell syntax such as a pipe."""
     return word == "--" or isinstance(word, ShellSyntax)
 
 
@@ -316,13 +362,16 @@ class AdvisedEdit(Protocol):
     """Stands for the values of `model/edits.py`."""
 
     @property
-    def wording(self) -> Remedy: ...
+    def wording(self) -> Remedy:
+        """Return the advice that tells a person how to make this edit."""
 
     @property
-    def document(self) -> dict[str, Any]: ...
+    def document(self) -> dict[str, Any]:
+        """Return the edit as fields for the JSON output."""
 
     @property
-    def is_guess(self) -> bool: ...
+    def is_guess(self) -> bool:
+        """Tell whether no evidence determines the edit, so that only a person may accept it."""
 
 
 class Remedy:
@@ -338,6 +387,7 @@ class Remedy:
         *lines: Advice | Command | AdvisedEdit | tuple[Part, ...] | None,
         edits: Iterable[AdvisedEdit] = (),
     ) -> None:
+        """Join the lines, skip empty ones, indent commands, and collect the edits among them."""
         parts: list[Part] = []
         all_edits = list(edits)
         for line in lines:
@@ -363,18 +413,24 @@ class Remedy:
 
     @property
     def commands(self) -> tuple[Command, ...]:
+        """Return the commands in this advice, in order."""
         return tuple(each for each in self.parts if isinstance(each, Command))
 
     def replacing(self, instead: Callable[[Command], Command]) -> Remedy:
+        """Return this advice with each command replaced by what `instead` makes of it."""
         parts = tuple(each if isinstance(each, str) else instead(each) for each in self.parts)
         return Remedy(parts, edits=self.edits)
 
     @property
     def actions(self) -> tuple[HandAction, ...]:
+        """Return the manual actions that its texts and commands ask for, in order."""
         return tuple(action for part in self.parts for action in actions_in(part))
 
     def with_actions(self, instead: Callable[[HandAction], HandAction | None]) -> Remedy:
+        """Return this advice with each manual action mapped by `instead`. None drops one."""
+
         def changed(part: Part) -> Part:
+            """Map the manual actions of one text or command."""
             if isinstance(part, Command):
                 return replace(part, actions=tuple(filter(None, map(instead, part.actions))))
             placed = ((line, instead(action)) for line, action in placed_in(part))
@@ -383,7 +439,7 @@ class Remedy:
         return Remedy(tuple(map(changed, self.parts)), edits=self.edits) if self.actions else self
 
     def on(self, *members: Word) -> Remedy:
-        """Name the members of the actions that have none."""
+        """Assign these members to each manual action in the advice that names none yet."""
         names = tuple(each if isinstance(each, str) else SOME_MEMBER for each in members)
         return self.with_actions(lambda each: replace(each, members=each.members or names))
 
@@ -392,15 +448,19 @@ class Remedy:
         return self.with_actions(lambda _: None)
 
     def reworded(self, instead: Callable[[str], str]) -> Remedy:
+        """Return this advice with each text rewritten by `instead`. Commands and actions stay."""
+
         def changed(part: Part) -> Part:
+            """Rewrite one text and keep its actions. A command stays as it is."""
             return with_placed(instead(part), placed_in(part)) if isinstance(part, str) else part
 
         return Remedy(tuple(map(changed, self.parts)), edits=self.edits)
 
     def expanding(self, steps: Callable[[Command], Remedy | None]) -> Remedy:
-        """With the `steps` for a command on lines of their own, if there are any."""
+        """Replace each command for which `steps` gives advice by that advice, on its own lines."""
 
         def of_line(line: tuple[Part, ...]) -> Remedy:
+            """Break one line around each command that is replaced."""
             for place, part in enumerate(line):
                 if isinstance(part, Command) and (instead := steps(part)) is not None:
                     before, after = trimmed(line[:place]), trimmed(line[place + 1 :])
@@ -412,9 +472,11 @@ class Remedy:
         return Remedy(*map(of_line, self.lines()), edits=self.edits)
 
     def indented(self, start: str) -> Remedy:
+        """Return this advice with `start` before each of its lines."""
         return Remedy(*((start, *line) for line in self.lines()), edits=self.edits)
 
     def lines(self) -> list[tuple[Part, ...]]:
+        """Split the advice into lines, each a tuple of texts and commands."""
         lines: list[list[Part]] = [[]]
         for part in self.parts:
             first, *others = lines_of(part) if isinstance(part, str) else (part,)
@@ -456,7 +518,7 @@ Advice = Remedy | str  # a string has no commands in it
 
 
 def trimmed(parts: tuple[Part, ...]) -> tuple[Part, ...]:
-    """A piece of a line, without the spaces and the full stop that stood next to a command."""
+    """Strip a piece of a line of the spaces and the full stop that stood next to a command."""
     if parts and isinstance(parts[0], str):
         parts = (with_placed(parts[0].lstrip(". "), placed_in(parts[0])), *parts[1:])
     if parts and isinstance(parts[-1], str):
@@ -465,20 +527,24 @@ def trimmed(parts: tuple[Part, ...]) -> tuple[Part, ...]:
 
 
 def cleaned(advice: Advice) -> Remedy:
-    """Without control characters. Commands lose theirs when they are rendered."""
+    """Remove control characters from the texts of advice. Commands lose theirs when rendered."""
     return Remedy(advice).reworded(clean)
 
 
 def actions_in(part: Part) -> tuple[HandAction, ...]:
-    return part.actions if isinstance(part, Command) else tuple(x for _, x in placed_in(part))
+    """Return the manual actions with which one text or command is tagged."""
+    if isinstance(part, Command):
+        return part.actions
+    return tuple(action for _, action in placed_in(part))
 
 
 def conditions_of(*acts: Act) -> list[str]:
+    """Return the cautions that a reader must heed before these kinds of manual actions."""
     return [text for kinds, text in CONDITIONS.items() if set(kinds).intersection(acts)]
 
 
 def with_conditions(advice: Advice) -> Remedy:
-    """State what the reader must check, because no cluster was there to judge the actions."""
+    """Append a caution for the manual actions in the advice that nothing has judged as safe."""
     remedy = Remedy(advice)
     return Remedy(remedy.checked(), *conditions_of(*(each.act for each in remedy.actions)))
 
@@ -492,13 +558,12 @@ def with_commands(text: str, command_of: Callable[[str], Command] = Command) -> 
 
 
 def mention(verb: str) -> str:
-    """A command that a sentence is about, and that nobody is told to run."""
+    """Format one of our commands in backticks, for a sentence that does not advise running it."""
     return f"`etcdpilot {verb}`"
 
 
 def set_apart(line: tuple[Part, ...]) -> Command | None:
-    """The command that ends this line, if it is alone there or follows a colon. It needs no
-    backticks."""
+    """Return the command that ends this line, alone or after a colon. It needs no backticks."""
     match line:
         case (*_, str(before), Command() as last) if INTRODUCTION.fullmatch(before):
             return last
@@ -508,9 +573,13 @@ def set_apart(line: tuple[Part, ...]) -> Command | None:
 
 
 def rendered(advice: Advice, selection: Selection, *, space: str = " ") -> str:
-    """The text, with commands that work as printed. `space` stands between their words."""
+    """Render advice as text, with commands that work as printed for the selected cluster.
+
+    `space` stands between the words of a command.
+    """
 
     def pieces(line: tuple[Part, ...]) -> Iterable[str]:
+        """Yield one line's texts and commands. A command inside a sentence gets backticks."""
         last = set_apart(line)
         for part in line[:-1] if last else line:
             yield part if isinstance(part, str) else f"`{typed(part)}`"
@@ -518,34 +587,7 @@ def rendered(advice: Advice, selection: Selection, *, space: str = " ") -> str:
             yield typed(last) + (f"{INDENT}{clean(last.remark)}" if last.remark else "")
 
     def typed(command: Command) -> str:
+        """Return a command as the user would type it for the selected cluster."""
         return command.line(selection).replace(" ", space)
 
     return "\n".join("".join(pieces(line)) for line in with_conditions(advice).lines())
-
-
-def remedy_fields(advice: Advice, selection: Selection) -> dict[str, Any]:
-    """For JSON: the text, each command as a line for a shell and as arguments of a process, and the
-    edits if there are any."""
-
-    def document(command: Command, line: tuple[Part, ...]) -> dict[str, Any]:
-        words = [
-            w.argument if isinstance(w, UnusualKey) else w for w in command.selected(selection)
-        ]
-        has_syntax = any(isinstance(each, ShellSyntax) for each in words)
-        return {
-            "line": command.line(selection),
-            "argv": None if has_syntax else [w if isinstance(w, str) else w.text for w in words],
-            "placeholders": [each.text for each in words if isinstance(each, Placeholder)],
-            "inline": command is not set_apart(line),
-        }
-
-    commands = [
-        document(each, line)
-        for line in Remedy(advice).lines()
-        for each in line
-        if isinstance(each, Command)
-    ]
-    fields = {"remedy": rendered(advice, selection), "commands": commands}
-    if edits := Remedy(advice).edits:
-        fields["edits"] = [each.document | {"guess": each.is_guess} for each in edits]
-    return fields

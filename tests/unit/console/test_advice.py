@@ -16,7 +16,8 @@ from etcdpilot import EtcdError
 from etcdpilot.cli.main import main, run_command
 from etcdpilot.console.advice import shown
 from etcdpilot.console.text import wrapped
-from etcdpilot.model.advice import Command, Remedy, remedy_fields, rendered
+from etcdpilot.model.advice import Command, Remedy, rendered
+from etcdpilot.model.advice_json import remedy_fields
 from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.findings import Finding, Severity

@@ -5,7 +5,8 @@ import json
 import pytest
 
 from etcdpilot.clusterfile.edit import with_edit
-from etcdpilot.model.advice import UNSELECTED, Command, Remedy, cleaned, remedy_fields
+from etcdpilot.model.advice import UNSELECTED, Command, Remedy, cleaned
+from etcdpilot.model.advice_json import remedy_fields
 from etcdpilot.model.codec import encode
 from etcdpilot.model.edits import AccessEdit, EditTarget, FileEdit, SpecEdit, shown_line
 

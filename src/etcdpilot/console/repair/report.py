@@ -10,7 +10,8 @@ from etcdpilot.console.documents import finding_document, plan_document
 from etcdpilot.console.losses import loss_document
 from etcdpilot.console.text import clean, marked, wrapped
 from etcdpilot.console.way_back import way_back_document, way_back_text
-from etcdpilot.model.advice import Command, Remedy, remedy_fields
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice_json import remedy_fields
 from etcdpilot.model.repair_picture import Picture
 from etcdpilot.model.units import plural
 from etcdpilot.planning.checks.applied_files import edit_lines

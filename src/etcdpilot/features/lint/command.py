@@ -15,7 +15,8 @@ from etcdpilot.console.groups import flag, renamed_option
 from etcdpilot.console.invocation import DRY_RUN, OUTPUT, Invocation, shared
 from etcdpilot.console.text import clean, more_about
 from etcdpilot.libs.saved_text import changed_lines
-from etcdpilot.model.advice import UNSELECTED, remedy_fields
+from etcdpilot.model.advice import UNSELECTED
+from etcdpilot.model.advice_json import remedy_fields
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.units import plural
 

@@ -13,7 +13,8 @@ from typing import Any
 
 from etcdpilot.files.environment import user_command_environment
 from etcdpilot.files.permissions import is_trusted, require_private, require_trusted
-from etcdpilot.model.advice import Command, Remedy, remedy_fields, rendered
+from etcdpilot.model.advice import Command, Remedy, rendered
+from etcdpilot.model.advice_json import remedy_fields
 from etcdpilot.model.errors import EtcdpilotError, MissingExtra, SpecError
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.sentences import clean
