@@ -22,24 +22,26 @@ class Executor(Protocol):
     """Carries out single steps, on real hosts and a real cluster or on simulated ones."""
 
     @property
-    def clock(self) -> Clock: ...
+    def clock(self) -> Clock:
+        """Return the clock that times the steps, which is a fake one in simulations."""
 
     async def membership(self) -> Membership:
         """Ask the cluster which members it has now, and in which state they are."""
 
     async def confirm_lock(self, progress: Progress, *, first_start: bool) -> None:
-        """Raise LockLost unless this command still has the lock. Also records the current step for
-        others.
+        """Raise LockLost unless this command still has the lock, and note its current step there.
 
         At a `first_start`, there are no members yet.
         """
 
     async def execute(self, step: Step, show_wait: Callable[[str], None]) -> str | None:
-        """Carry out a step and wait for its effect. Raises HostFailed or ClusterFailed, or returns
-        a problem that does not stop the plan."""
+        """Carry out a step and wait for its effect.
+
+        Raises HostFailed or ClusterFailed, or returns a problem that does not stop the plan.
+        """
 
     def note(self, event: str, step: Step, why: str = "") -> None:
-        """Write the journal: intent before the call, result after."""
+        """Write an event of a step to the journal: the intent before it, and the result after."""
 
 
 async def carry_out(
@@ -57,10 +59,9 @@ async def carry_out(
     """
     yield events.Planned(len(plan.steps))
     for number, planned in enumerate(plan.steps, 1):
-        progress = Progress(
-            number, len(plan.steps), planned.step.title, out_of_service(plan, planned)
-        )
-        observed = await look_before(planned, progress, executor)
+        not_voting = out_of_service(plan, planned)
+        progress = Progress(number, len(plan.steps), planned.step.title, not_voting)
+        observed = await observe_before_step(planned, progress, executor)
         if observed != planned.relies_on and not came_up_meanwhile(planned, observed):
             executor.note("stale", planned.step, f"relied on {planned.relies_on}, saw {observed}")
             async for event in undo(plan, number - 1, executor, show):
@@ -96,7 +97,9 @@ async def undo(
                     yield event
 
 
-async def look_before(planned: PlannedStep, progress: Progress, executor: Executor) -> Membership:
+async def observe_before_step(
+    planned: PlannedStep, progress: Progress, executor: Executor
+) -> Membership:
     """Return the membership right before a step, and confirm the lock at the same time.
 
     Raises LockLost if another command may have the lock.
@@ -116,12 +119,12 @@ async def look_before(planned: PlannedStep, progress: Progress, executor: Execut
 
 
 def came_up_meanwhile(planned: PlannedStep, observed: Membership) -> bool:
-    """Tell whether the only change is that systemd has started the members of this step."""
+    """Tell whether the members that this step starts are up already, and nothing else changed."""
     return isinstance(planned.step, StartMembers) and observed == planned.leaves
 
 
 def only_prepares(planned: PlannedStep) -> bool:
-    """Tell whether there are no members yet, and the step starts none.
+    """Tell whether the step only prepares a new cluster: no member exists before or after it.
 
     Asking them is then needless, and would be slow if a firewall drops the packets.
     """

@@ -1,4 +1,4 @@
-"""Carries out each kind of step. Nothing else changes a host or a cluster."""
+"""Dispatches each kind of step to its function. Nothing else changes a host or a cluster."""
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
@@ -101,24 +101,39 @@ from etcdpilot.state.restores import begun
 
 
 class StepExecutor(StepContext):
+    """Carries out single steps on the real cluster, and watches over rolling changes."""
+
     def begin(self, plan: Plan) -> None:
-        """A plan is rolling if it restarts members. Then all members that it starts are watched."""
+        """Take note of the plan's steps, and of the members that must be watched after their start.
+
+        A plan is rolling if it restarts members. Only then are the members that it starts watched.
+        """
         self.planned = plan.steps
         steps = [each.step for each in plan.steps]
         if any(Trait.RESTARTS in step.traits or changes_running_member(step) for step in steps):
-            starts = (step for step in steps if Trait.STARTS in step.traits)
-            self.to_start = [name for step in starts for name in step.hosts]
+            self.to_start = []
+            for step in steps:
+                if Trait.STARTS in step.traits:
+                    self.to_start += step.hosts
             self.watch_seconds = rollout_watch.watch_seconds(self.wanted)
 
     def finish(self) -> None:
+        """Delete the record of the rollout at the end, if the plan changed running members."""
         if any(changes_running_member(each.step) for each in self.planned):
             self.record(None)
 
     async def execute(self, step: Step, show_wait: Callable[[str], None]) -> str:
+        """Carry out one step, and return any problems that do not stop the plan, as one text.
+
+        If it fails during a rolling change, changed members that have exited are rolled back.
+        """
         self.show_wait, self.problems = show_wait, []
         is_watched = self.to_start and Trait.AFTER_FAILURE not in step.traits
         try:
-            await (self.watched(step) if is_watched else self.work(step))
+            if is_watched:
+                await self.watched(step)
+            else:
+                await self.work(step)
         except (ClusterFailed, HostFailed, StalePlanError):
             if is_watched:  # the end of a changed member may be the cause
                 await self.roll_back_if_ended()
@@ -126,16 +141,20 @@ class StepExecutor(StepContext):
         return "; ".join(self.problems)
 
     async def roll_back_if_ended(self) -> None:
+        """Roll the rolling change back and raise ClusterFailed, if a changed member has exited."""
         if self.to_start:
             with suppress(HostFailed):
                 await rollout_watch.confirm_none_ended(self)
 
     async def watched(self, step: Step) -> None:
-        """Carry out a step of a rolling change."""
+        """Carry out a step of a rolling change, and check that changed members keep running.
+
+        They are watched before any member stops, and after each start.
+        """
         self.before_step = next(each.relies_on for each in self.planned if each.step is step)
         self.just_started.clear()
         if step is self.planned[0].step:
-            await rollout_watch.take_up(self)
+            await rollout_watch.resume_rollout(self)
         stops = step.traits & (Trait.PAUSES_MEMBER | Trait.MAY_COST_QUORUM)
         if stops or isinstance(step, UpdateMember):
             await rollout_watch.before_stopping(self)
@@ -144,6 +163,7 @@ class StepExecutor(StepContext):
             await rollout_watch.after_starting(step, self)
 
     async def work(self, step: Step) -> None:
+        """Run a step's function, after giving up any rollback that the step makes impossible."""
         match step:
             case MoveData() | UpdateMember():
                 disable_rollback(self, moving=step.member)
@@ -154,6 +174,7 @@ class StepExecutor(StepContext):
         await self.work_for(step)
 
     def work_for(self, step: Step) -> Awaitable[None]:  # noqa: C901 - one case for each
+        """Return the coroutine that carries out this kind of step."""
         match step:
             case CreateAuthorities():
                 return certificates.make_authorities(step, self)
@@ -168,7 +189,9 @@ class StepExecutor(StepContext):
             case EnableServices():
                 return services.enable(step, self)
             case StartMembers():
-                return self.restore_work(step) if begun(self.state) else services.start(step, self)
+                if begun(self.state):
+                    return self.restore_work(step)
+                return services.start(step, self)
             case RestartMember():
                 return services.restart(step, self)
             case MoveIntoService():
@@ -250,6 +273,7 @@ class StepExecutor(StepContext):
     # Few changes have these steps, and their modules take long to import.
 
     def upgrade_work(self, step: SaveSnapshot | ReleaseStep) -> Awaitable[None]:
+        """Return the coroutine for a snapshot, or for a step of an upgrade or downgrade."""
         from etcdpilot.applying import next_release, upgrades, v2_data
 
         match step:
@@ -271,6 +295,7 @@ class StepExecutor(StepContext):
                 assert_never(step)
 
     def restore_work(self, step: StartMembers | RestoreStep) -> Awaitable[None]:
+        """Return the coroutine that carries out this step of a restore."""
         from etcdpilot.applying import restore_steps
 
         match step:
@@ -292,6 +317,7 @@ class StepExecutor(StepContext):
                 assert_never(step)
 
     def space_work(self, step: SpaceStep) -> Awaitable[None]:
+        """Return the coroutine for a compaction, a defragmentation, a disarm or a test write."""
         from etcdpilot.applying import space
 
         match step:

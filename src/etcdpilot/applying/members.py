@@ -1,5 +1,7 @@
-"""Changes the member list, one change at a time. After an unknown result, it checks the list before
-it tries again."""
+"""Changes the member list, one change at a time.
+
+After an unknown result, it checks the list before it tries again.
+"""
 
 from __future__ import annotations
 
@@ -42,34 +44,41 @@ SETTLING = 15.0  # seconds in which members that run are connected again
 
 
 async def add_learner(step: AddLearner, context: StepContext) -> None:
-    """Identified by its peer URL, so that a repetition finds a member that was already added."""
+    """Add a learner to etcd's member list, and retry until etcd accepts it.
+
+    The member is identified by its peer URL, so that a repetition finds one that was already added.
+    """
     from etcdpilot.applying.cluster_versions import wait_for_cluster_version  # with TLS and HTTP
 
     await end_completed_downgrade(context.connection)
     # With more members, etcd itself refuses until they have been connected for five seconds.
     if len(await entries(context.connection)) == 1:
         await wait_for_cluster_version(context)
-    began, has_looked = context.clock.monotonic(), False
+    began = context.clock.monotonic()
+    has_checked_voters = False
 
     def is_new(entry: MemberEntry) -> bool:
+        """Tell whether this entry of the member list has a peer URL of the new learner."""
         return bool(set(entry.peer_urls) & set(step.peer_urls))
 
     async def add(cluster: Cluster) -> None:
-        nonlocal has_looked
+        """Send the request. If etcd stays unhealthy, check once whether waiting can help."""
+        nonlocal has_checked_voters
         try:
             await cluster.add_learner(step.peer_urls)
         except NotYet as error:
             has_settled = context.clock.monotonic() - began > SETTLING
-            if UNHEALTHY in error.summary and has_settled and not has_looked:
-                has_looked = True
+            if UNHEALTHY in error.summary and has_settled and not has_checked_voters:
+                has_checked_voters = True
                 await require_voters(step, context)
             raise
 
     def show(why: str) -> None:
+        """Show why etcd does not accept the learner yet."""
         why = "all members must have been connected for 5 seconds" if UNHEALTHY in why else why
         context.show_wait(f"waiting until etcd accepts another member: {why}")
 
-    await change_list(lambda there: any(map(is_new, there)), add, show, context)
+    await change_list(lambda listed: any(map(is_new, listed)), add, show, context)
     # The answer to the request may have been lost, and with it the client's own check.
     for entry in await entries(context.connection):
         if is_new(entry) and not (entry.is_learner or entry.name):
@@ -79,8 +88,10 @@ async def add_learner(step: AddLearner, context: StepContext) -> None:
 
 
 async def require_voters(step: AddLearner, context: StepContext) -> None:
-    """Refused if waiting does not help. Newer releases of etcd add a member while a minority is
-    down, so the plan does not refuse that."""
+    """Raise Refused if a learner cannot be added until failed voters are back or removed.
+
+    Newer releases of etcd add a member while a minority is down, so the plan does not refuse that.
+    """
     now = await context.membership()
     down = {name: each for name, each in now.unusable.items() if each.is_gone}
     if not down or not now.quorum.holds:
@@ -101,10 +112,13 @@ async def change_list(
     show: Callable[[str], None],
     context: StepContext,
 ) -> None:
-    """Shows why etcd does not accept the change yet. For a few seconds after another change, the
-    reason is `unhealthy cluster`."""
+    """Repeat a change of the member list until it is done, and show why etcd still rejects it.
+
+    For a few seconds after another change, the reason is `unhealthy cluster`.
+    """
 
     async def changed() -> str:
+        """Make the change, unless the member list shows that it is done already."""
         if not is_done(await entries(context.connection)):
             await change(context.connection.client().cluster)
         return ""
@@ -126,9 +140,9 @@ async def end_completed_downgrade(connection: ClusterConnection) -> None:
     targets = {
         Version.parse(each.downgrade_target).line for each in running if each.downgrade_target
     }
-    if len(running) < sum(1 for entry in await entries(connection) if entry.name) or lines != (
-        targets or {(3, 5)}
-    ):
+    ever_started = [entry for entry in await entries(connection) if entry.name]
+    all_are_downgraded = lines == (targets or {(3, 5)})
+    if len(running) < len(ever_started) or not all_are_downgraded:
         return
     for seconds in (1.0, 1.0, 2.0, 4.0, 8.0):  # a login over a slow way counts too
         try:
@@ -140,7 +154,7 @@ async def end_completed_downgrade(connection: ClusterConnection) -> None:
 
 
 async def promote(step: PromoteLearner, context: StepContext) -> None:
-    """Repeat until etcd accepts it, because a learner must have caught up.
+    """Promote a learner to a voter, and retry until it has caught up and etcd accepts that.
 
     etcd also promotes a learner that has stopped meanwhile, which can cost the quorum for good. So
     it must answer a read first.
@@ -148,6 +162,7 @@ async def promote(step: PromoteLearner, context: StepContext) -> None:
     name = step.member
 
     async def promoted() -> str:
+        """Try the promotion once. Return why it must wait, or an empty text on success."""
         entry = await entry_of(name, context)
         if entry is None:
             raise ClusterFailed(
@@ -169,6 +184,7 @@ async def promote(step: PromoteLearner, context: StepContext) -> None:
         return ""
 
     def not_promoted(why: str) -> ClusterFailed:
+        """Build the error for a learner that was not promoted in time."""
         return ClusterFailed(
             f"{name} could not be promoted.",
             why=f"{why}.",
@@ -183,8 +199,11 @@ async def promote(step: PromoteLearner, context: StepContext) -> None:
 
 
 def leader_of(observed: EtcdObservation, connection: ClusterConnection) -> Cluster:
-    """Any member if the leader is not known. Before 3.5.28 and 3.6.6, a follower passes a promotion
-    on without the user of the certificate, and then waits until the request times out."""
+    """Return the cluster API of the leader, or of any member if the leader is not known.
+
+    Before 3.5.28 and 3.6.6, a follower passes a promotion on without the user of the certificate,
+    and then waits until the request times out.
+    """
     client = connection.client()
     for name, status in observed.statuses:
         if leads(status) and name in connection.endpoints:
@@ -193,7 +212,7 @@ def leader_of(observed: EtcdObservation, connection: ClusterConnection) -> Clust
 
 
 def progress(name: str, observed: EtcdObservation) -> str:
-    """` (12.0 of 20.0 MiB)`, by the sizes of its database and of the largest other one."""
+    """Say how much of the database a learner has copied, such as ` (12.0 of 20.0 MiB)`."""
     own = observed.status(name)
     others = [status.db_size for other, status in observed.answers.items() if other != name]
     if not isinstance(own, Known) or not others:
@@ -202,17 +221,18 @@ def progress(name: str, observed: EtcdObservation) -> str:
 
 
 async def entry_of(name: str, context: StepContext) -> MemberEntry | None:
-    """Its entry in the member list, by its name in the cluster file."""
+    """Return a member's entry in etcd's member list, by its name in the cluster file, or None."""
     roster = context.wanted.roster
     members = await entries(context.connection)
     return next((entry for entry in members if roster.name_of(entry) == name), None)
 
 
 async def remove(step: RemoveMember, context: StepContext) -> None:
+    """Remove a member from etcd's member list, after a handover if it is the leader."""
     await hand_over_first(step.member, context)
     member_id = int(step.member_id, 16)
     await change_list(
-        lambda there: all(entry.id != member_id for entry in there),
+        lambda listed: all(entry.id != member_id for entry in listed),
         lambda cluster: cluster.remove(member_id),
         context.showing("waiting until the cluster accepts the removal: {}"),
         context,
@@ -221,32 +241,38 @@ async def remove(step: RemoveMember, context: StepContext) -> None:
 
 
 async def update(step: UpdateMember, context: StepContext) -> None:
-    wanted = (int(step.member_id, 16), set(step.peer_urls))
+    """Change a member's peer URLs in etcd's member list, and retry until etcd accepts that."""
+    member_id = int(step.member_id, 16)
+
+    def has_new_urls(entry: MemberEntry) -> bool:
+        return entry.id == member_id and set(entry.peer_urls) == set(step.peer_urls)
+
     await change_list(
-        lambda there: any((entry.id, set(entry.peer_urls)) == wanted for entry in there),
-        lambda cluster: cluster.update(wanted[0], step.peer_urls),
+        lambda listed: any(map(has_new_urls, listed)),
+        lambda cluster: cluster.update(member_id, step.peer_urls),
         context.showing("waiting until the cluster accepts the new address: {}"),
         context,
     )
 
 
 async def move_leader(step: MoveLeader, context: StepContext) -> None:
-    """Only the leader accepts the request. Done when another member leads."""
-    giver, successor = await entry_of(step.leader, context), await entry_of(step.to, context)
+    """Ask the leader to hand over to another member, and wait until it no longer leads."""
+    old_leader, successor = await entry_of(step.leader, context), await entry_of(step.to, context)
     observed = await ask(context.connection)
-    leading = [name for name, status in observed.statuses if leads(status, giver)]
-    if giver is None or successor is None or not leading:
+    leading = [name for name, status in observed.statuses if leads(status, old_leader)]
+    if old_leader is None or successor is None or not leading:
         return
     if Capability.MOVE_LEADER.is_missing_in(observed.answers[leading[0]].version):
         return  # it hands over when it is stopped
-    at = context.connection.client().at(context.connection.endpoints[leading[0]])
+    leader_client = context.connection.client().at(context.connection.endpoints[leading[0]])
     with suppress(UnknownOutcome):  # the leader is checked below
-        await at.maintenance.move_leader(successor.id)
+        await leader_client.maintenance.move_leader(successor.id)
 
     async def handed_over() -> str:
+        """Return an empty text once the members follow another leader, or else what is awaited."""
         observed = await ask(context.connection)
         followed = {status.leader for status in observed.answers.values()} - {0}
-        if followed and giver.id not in followed:
+        if followed and old_leader.id not in followed:
             return ""
         return f"waiting until {step.leader} has handed over"
 
@@ -254,33 +280,36 @@ async def move_leader(step: MoveLeader, context: StepContext) -> None:
 
 
 async def hand_over_first(name: str, context: StepContext) -> None:
-    """Move the leadership to the most advanced other member, if this one leads although the plan
-    did not expect it.
+    """If this member is the leader now, move the leadership to the most advanced other voter.
 
-    A plan chooses the successor by name instead, so that it stays the same when it is made again.
+    This covers a leader that the plan did not expect. A plan chooses the successor by name instead,
+    so that it stays the same when it is made again.
     """
     here = await ask_only(context.connection, (name,))
     if name in context.connection.endpoints and not leads(here.status(name)):
         return
-    entry, observed = await entry_of(name, context), await ask(context.connection)
+    entry = await entry_of(name, context)
+    observed = await ask(context.connection)
     if entry is None or not any(leads(status, entry) for _, status in observed.statuses):
         return
-    others = [
-        (-status.raft_applied_index, other)
-        for other, status in observed.answers.items()
-        if other in context.wanted.names and not status.is_learner and status.member_id != entry.id
-        if status.leader in (0, entry.id)  # and not that of another history
-    ]
-    if others:
-        await move_leader(MoveLeader(name, min(others)[1]), context)
+    candidates = []
+    for other, status in observed.answers.items():
+        is_other_voter = not status.is_learner and status.member_id != entry.id
+        has_same_history = status.leader in (0, entry.id)
+        if other in context.wanted.names and is_other_voter and has_same_history:
+            candidates.append((-status.raft_applied_index, other))
+    if candidates:
+        _, most_advanced = min(candidates)
+        await move_leader(MoveLeader(name, most_advanced), context)
 
 
 def leads(status: Known[MemberStatus] | Unknown, member: MemberEntry | None = None) -> bool:
-    """Whether this is the status of the leader, and of `member` if given."""
+    """Tell whether this status is that of the leader, and also that of `member` if one is given."""
     if not isinstance(status, Known) or not status.value.is_leader:
         return False
     return member is None or status.value.member_id == member.id
 
 
 async def entries(connection: ClusterConnection) -> tuple[MemberEntry, ...]:
+    """Fetch the member list from etcd."""
     return (await connection.client().cluster.list()).members

@@ -31,8 +31,11 @@ from etcdpilot.observing.members.member_status import ask_only
 async def keep_files(
     step: WriteFiles, coming: dict[str, list[FileToWrite]], context: StepContext
 ) -> None:
-    """Remember the files that will be overwritten on members that start with them. Certificates
-    that several members get at once are a renewal, which is never rolled back."""
+    """Remember the files that this step will overwrite, so that a rollback can restore them.
+
+    This is done only for members that the plan starts. Certificates that several members get at
+    once are a renewal, which is never rolled back.
+    """
     for name, specs in step.files:
         text_paths = {spec.path for spec in specs if isinstance(spec.content, Text)}
         marker = context.wanted.machine(name).paths.marker
@@ -48,7 +51,10 @@ async def keep_files(
 async def keep_member_files(
     name: str, coming: Iterable[FileToWrite], text_paths: set[str], context: StepContext
 ) -> None:
-    """Remember one member's files. If one cannot be read, the member cannot be rolled back."""
+    """Read and remember the present contents of the files that one member is about to get.
+
+    If one cannot be read, the member cannot be rolled back.
+    """
     member = await before_change(name, context)
     try:
         previous = await gather_all(*(read_previous_file(name, file, context) for file in coming))
@@ -67,7 +73,10 @@ async def keep_member_files(
 
 
 async def before_change(name: str, context: StepContext) -> ChangedMember:
-    """Return a member's record with the release that it has had. A second change is watched too."""
+    """Return a member's rollback record before a change, with the release that it runs now.
+
+    If it was changed before, its watch begins again.
+    """
     member = context.changed_member(name)
     if member.process:
         context.record(replace(context.rollout, watched=()))
@@ -99,7 +108,7 @@ def without_leaked_key(file: FileToWrite) -> FileToWrite:
 
 
 async def keep_programs(name: str, context: StepContext) -> None:
-    """Remember the directory of the binaries that a member runs, if etcdpilot installed them."""
+    """Remember for a rollback where a member's running binaries are, if we installed them."""
     member = context.wanted.machine(name)
     host = await context.driver(name).inspect()
     process = host.process
@@ -110,9 +119,10 @@ async def keep_programs(name: str, context: StepContext) -> None:
 
 
 def disable_rollback(context: StepContext, moving: str = "") -> None:
-    """Make the change final, because peers or clients rely on it from now on.
+    """Mark the members changed so far as final, so that they are never rolled back.
 
-    The member `moving` is about to get a new address or path, so its change is final too.
+    Peers or clients rely on their change from now on. The member `moving` is about to get a new
+    address or path, so its change is final too.
     """
     context.previous_certificates.clear()
     for name, member in context.rollout.changed.items():
@@ -126,8 +136,10 @@ def disable_rollback(context: StepContext, moving: str = "") -> None:
 
 
 async def require_others_running(names: tuple[str, ...], context: StepContext) -> None:
-    """Raise StalePlanError if another voter has exited during this step. It may have had a fatal
-    configuration, and without it, waiting for `names` may be in vain."""
+    """Raise StalePlanError if a voter other than `names` has exited during this step.
+
+    It may have had a fatal configuration, and without it, waiting for `names` may be in vain.
+    """
     for name in sorted(context.wanted.names - set(names)):
         if context.before_step.state_of(name) is not MemberState.VOTING:
             continue
@@ -150,7 +162,7 @@ async def release_is_final(name: str, member: ChangedMember, context: StepContex
     """Tell whether the cluster version may be too high for the member's previous release.
 
     The leader raises it within seconds once all members run the new release. So if no other member
-    holds it back, this one stops before the last look.
+    holds it back, this one stops before the last check.
     """
     from etcdpilot.applying.cluster_versions import cluster_version
 
@@ -222,7 +234,7 @@ async def roll_back_all(context: StepContext) -> None:
 
 
 async def most_urgent(context: StepContext) -> str:
-    """Choose a member that is down, else one that has ended before, else the first changed one."""
+    """Choose the changed member to roll back next: one that is down, or has crashed, goes first."""
     stopped = [name for name in context.changed if await is_stopped(name, context)]
     ended = [name for name in context.changed if name in context.rollout.suspects]
     return (*stopped, *ended, *context.changed)[0]
@@ -252,7 +264,10 @@ async def roll_back_one(name: str, context: StepContext) -> str:
 
 
 async def roll_back(name: str, failed: ClusterFailed, context: StepContext) -> None:
-    """Roll back a member that does not start. Always raises ClusterFailed, which says so."""
+    """Restore the previous configuration of a member that does not start, and restart it.
+
+    Always raises ClusterFailed, which says how the rollback went.
+    """
     if name not in context.changed or await restore_previous(name, context):
         raise failed
     context.show_wait(

@@ -29,12 +29,12 @@ NO_PROCESS = "none"
 
 
 def process_mark(host: HostObservation, platform: Platform) -> str:
-    """Return what tells one process of a member from the next."""
+    """Return an identifier of the member's present process, which changes when it restarts."""
     return platform.process_mark(host) if host.runs else NO_PROCESS
 
 
 def has_ended(member: ChangedMember, host: HostObservation, platform: Platform) -> bool:
-    """Tell whether the process that first answered with the change is gone.
+    """Tell whether the process that first answered with the change has exited since.
 
     A member that has lost its data does not count. It is left to the plan, which replaces it.
     """
@@ -42,7 +42,7 @@ def has_ended(member: ChangedMember, host: HostObservation, platform: Platform) 
     return host.data.has_member and not (host.runs and is_same)
 
 
-async def look_unless_lost(name: str, context: StepContext) -> HostObservation | None:
+async def inspect_unless_lost(name: str, context: StepContext) -> HostObservation | None:
     """Inspect a member's host. Return None if it is lost, and already counted as down."""
     try:
         host = await context.driver(name).inspect()
@@ -65,7 +65,7 @@ async def confirm_none_ended(context: StepContext) -> None:
 async def record_endings(context: StepContext) -> None:
     """Record which changed members have ended, and whether their new settings may be the cause."""
     started = {name: member for name, member in context.changed.items() if member.process}
-    hosts = await gather_all(*(look_unless_lost(name, context) for name in started))
+    hosts = await gather_all(*(inspect_unless_lost(name, context) for name in started))
     platform = platform_of(context.wanted)
     causes = []
     suspects = {}
@@ -106,7 +106,10 @@ def configuration_digest(name: str, context: StepContext) -> str:
 
 
 async def watch(names: tuple[str, ...], context: StepContext) -> None:
-    """Watch these changed members, unless one with the same configuration was watched before."""
+    """Wait some seconds and check that these changed members keep running, or roll them back.
+
+    This is skipped if a member with the same configuration was watched before.
+    """
     digests = {configuration_digest(name, context) for name in names}
     unwatched = digests.difference(context.rollout.watched)
     if not unwatched or not context.watch_seconds:
@@ -124,32 +127,43 @@ async def watch(names: tuple[str, ...], context: StepContext) -> None:
 
 
 async def forgive_outside_stops(context: StepContext) -> None:
-    """Watch a member again if somebody has stopped it, or if it has run since a reboot."""
+    """Reset the watch of changed members that a person or a reboot has stopped meanwhile.
+
+    Such an exit is not the fault of the change, and must not cause a rollback.
+    """
     started = {name: member for name, member in context.changed.items() if member.process}
-    for name, member in () if context.rollout.failure else started.items():
-        host = await look_unless_lost(name, context)
-        is_outside = host and platform_of(context.wanted).was_ended_from_outside(host, member.boot)
-        if host and host.machine.boot != member.boot and host.runs and not host.service.restarts:
+    if context.rollout.failure:
+        return
+    for name, member in started.items():
+        host = await inspect_unless_lost(name, context)
+        if host is None:
+            continue
+        was_stopped = platform_of(context.wanted).was_ended_from_outside(host, member.boot)
+        has_rebooted = host.machine.boot != member.boot
+        if has_rebooted and host.runs and not host.service.restarts:
             context.record(replace(context.rollout, watched=()))
             await note_process(name, context)
-        elif host and is_outside and not host.is_enabled and name in context.to_start:
+        elif was_stopped and not host.is_enabled and name in context.to_start:
             context.record(replace(context.rollout, watched=()))
             context.record_member(name, replace(member, process=""))
 
 
-async def take_up(context: StepContext) -> None:
-    """Go on where an earlier plan or command was interrupted."""
+async def resume_rollout(context: StepContext) -> None:
+    """Resume watching the members that an interrupted plan has changed already.
+
+    If one of them has crashed since, all are rolled back, and ClusterFailed is raised.
+    """
     await forgive_outside_stops(context)
     await confirm_none_ended(context)
     restarted = tuple(name for name in context.changed if name not in context.to_start)
     for name in restarted:
         if not context.changed[name].process:
-            with suppress(HostFailed):  # see `look_unless_lost`
+            with suppress(HostFailed):  # see `inspect_unless_lost`
                 await note_process(name, context)
 
 
 async def before_stopping(context: StepContext) -> None:
-    """Let no running member stop until the changed ones have proved that they keep running."""
+    """Before another member stops, watch the changed ones and confirm that they keep running."""
     started = tuple(name for name, member in context.changed.items() if member.process)
     await watch(started, context)
     await confirm_none_ended(context)

@@ -1,5 +1,7 @@
-"""Waits for members before the next step. Each wait has a condition and a deadline, and shows its
-reason."""
+"""Waits for members before the next step.
+
+Each wait has a condition and a deadline, and shows its reason.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +43,10 @@ KEPT_OUT_SECONDS = 15.0
 async def answers(
     names: tuple[str, ...], context: StepContext, *, refusal_counts: bool = False
 ) -> None:
-    """Wait as `waits_for_answers` does, and show for what."""
+    """Wait until these members answer a read, and show the user what is being waited for.
+
+    See `waits_for_answers` for the details and the errors.
+    """
     async for awaited in waits_for_answers(names, context, refusal_counts=refusal_counts):
         context.show_wait(awaited)
 
@@ -101,7 +106,7 @@ async def waits_for_answers(
 
 
 async def ask_members(names: tuple[str, ...], context: StepContext) -> EtcdObservation:
-    """Ask these members. During a first start ask all, to learn when the cluster has formed."""
+    """Ask these members for their status. In a first start ask all, to see the cluster form."""
     if context.recorded.formed:
         return await ask_only(context.connection, names)
     return await ask(context.connection, STARTING_SECONDS)
@@ -150,13 +155,13 @@ class CauseFinder:
         self._asking: asyncio.Task[None] | None = None
 
     def ask(self, silent: list[str]) -> None:
-        """Start a check, at most once a second."""
+        """Start a background search for why these members are silent, at most once a second."""
         if self._asking is None and self._context.clock.monotonic() - self._asked > CAUSE_EVERY:
             self._asked = self._context.clock.monotonic()
             self._asking = asyncio.create_task(self._find(silent))
 
     def has_news(self) -> bool:
-        """Tell whether there are new `causes`. Raises the error of a check that has failed."""
+        """Tell whether a search has finished since the last call. Raises its error if it failed."""
         if self._asking is None or not self._asking.done():
             return False
         asking = self._asking
@@ -170,7 +175,10 @@ class CauseFinder:
             await cancel_all(self._asking)
 
     async def _find(self, silent: list[str]) -> None:
-        """Look for causes on the members' own hosts first, and then among their peers."""
+        """Find why these members do not answer, and store the causes and their remedies.
+
+        It searches on the members' own hosts first, and then among their peers.
+        """
         causes = await own_causes(silent, self._context)
         unexplained = [
             name
@@ -178,12 +186,14 @@ class CauseFinder:
             if name not in causes or causes[name].outlook is Outlook.HIDES_ANOTHER
         ]
         kept_out = await kept_out_causes(unexplained, self._context)
-        self.causes = {name: each.sentence for name, each in causes.items()} | kept_out
-        own = {name: each for name, each in causes.items() if name not in kept_out}
-        self.todos = [
-            USE_REPAIR if x.fault.spoils_data else for_member(x.todo, name)
-            for name, x in sorted(own.items(), key=lambda each: each[1].outlook is Outlook.PASSES)
-        ]
+        self.causes = {name: cause.sentence for name, cause in causes.items()} | kept_out
+        own = [name for name in causes if name not in kept_out]
+        lasting_first = sorted(own, key=lambda name: causes[name].outlook is Outlook.PASSES)
+        self.todos = []
+        for name in lasting_first:
+            cause = causes[name]
+            todo = USE_REPAIR if cause.fault.spoils_data else for_member(cause.todo, name)
+            self.todos.append(todo)
         self.lasting = {name for name in causes if causes[name].outlook is not Outlook.PASSES}
         self.lasting.update(kept_out)
         if kept_out:
@@ -212,8 +222,10 @@ async def kept_out_causes(silent: list[str], context: StepContext) -> dict[str, 
 
 
 def explains(lasting: list[str], silent: list[str], context: StepContext) -> bool:
-    """Tell whether waiting is useless, because all silent members have a lasting cause, or so many
-    that there can be no quorum."""
+    """Tell whether further waiting is useless, given the members with a `lasting` cause.
+
+    It is if all silent members have one, or so many that there can be no quorum.
+    """
     voters = len(context.wanted.members)
     return len(lasting) == len(silent) or not Quorum(voters, voters - len(lasting)).holds
 

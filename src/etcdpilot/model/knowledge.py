@@ -37,5 +37,5 @@ class Unknown:
 
 
 def known_values(facts: Iterable[tuple[Key, Known[T_co] | Absent | Unknown]]) -> dict[Key, T_co]:
-    """Return by their keys those values that were read."""
+    """Return a dictionary of those facts that are known, and drop the absent and unknown ones."""
     return {name: fact.value for name, fact in facts if isinstance(fact, Known)}

@@ -14,6 +14,8 @@ class Planned:
 
 @dataclass(frozen=True, slots=True)
 class Started:
+    """A step begins."""
+
     number: int
     step: Step
 
@@ -29,6 +31,8 @@ class Waiting:
 
 @dataclass(frozen=True, slots=True)
 class Done:
+    """A step has ended, after this many seconds."""
+
     number: int
     step: Step
     seconds: float
@@ -37,6 +41,8 @@ class Done:
 
 @dataclass(frozen=True, slots=True)
 class Failed:
+    """A step has failed, and the plan stops."""
+
     number: int
     step: Step
     why: str

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command
+from etcdpilot.model.codes.names import REFUSAL_PREFIX
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.facts import Ailment, FindingFacts
@@ -38,7 +39,7 @@ class PlanningInput:
 
     @property
     def entries(self) -> dict[str, MemberEntry]:
-        """The member list by the names that the membership uses; empty if no member answers."""
+        """Return etcd's member list by our names for the members. It is empty if none answers."""
         if not isinstance(self.observed.etcd.members, Known):
             return {}
         roster = self.wanted.roster
@@ -46,7 +47,7 @@ class PlanningInput:
 
     @property
     def has_formed(self) -> bool:
-        """Whether the cluster exists: recorded here, noted on a host, or answering.
+        """Tell whether the cluster exists already, by our records, a host's marker or an answer.
 
         After an interrupted first start some members may answer too, even with a quorum. Their
         hosts have markers without a cluster ID: that start is finished.
@@ -69,8 +70,11 @@ class PlannedStep:
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """Why a plan may not be carried out. `code`: one of `model/codes/codes.py`. `members`:
-    those that cannot start because of it. `facts`: values that the texts name, for JSON."""
+    """A reason why a plan may not be carried out.
+
+    `code` is one of `model/codes/codes.py`. `members` are those that cannot start because of it.
+    `facts` has the values that the texts name, for JSON.
+    """
 
     what: str
     why: str
@@ -83,16 +87,18 @@ class Refusal:
     ailment: Ailment | None = field(default=None, compare=False)
 
     def __post_init__(self) -> None:
+        """Take the ailment from the remedy, unless one was given."""
         if self.ailment is None:
             object.__setattr__(self, "ailment", FindingFacts.behind(self.remedy).ailment)
 
     @property
     def invariant(self) -> str:
-        """Return the code if it is that of a promise or a finding. Texts show only those."""
-        return "" if self.code.startswith("REF-") else self.code
+        """Return the code to show in texts: that of a promise or a finding, but no REF- code."""
+        return "" if self.code.startswith(REFUSAL_PREFIX) else self.code
 
     @property
     def error(self) -> Refused:
+        """Turn this refusal into the exception that a command raises."""
         number = f" [{self.invariant}]" if self.invariant else ""
         error = Refused(self.what + number, code=self.code, why=self.why, remedy=self.remedy)
         error.promise, error.ailment = self.invariant, self.ailment
@@ -102,8 +108,10 @@ class Refusal:
 
 @dataclass(frozen=True, slots=True)
 class FileChange:
-    """The change of one file. `what`: `new`, `changed`, or a reason. `diff`: of text files, without
-    secrets."""
+    """How a plan changes one file, for the user to read.
+
+    `what` is `new`, `changed`, or a reason. Text files have a `diff`, without secrets.
+    """
 
     member: str
     path: str
@@ -113,7 +121,10 @@ class FileChange:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """A plan with refusals cannot be applied. Warnings do not stop it."""
+    """The steps that change a cluster, with the membership that they start from.
+
+    A plan with refusals cannot be applied. Warnings do not stop it.
+    """
 
     cluster: str
     start: Membership
@@ -127,4 +138,5 @@ class Plan:
 
     @property
     def changes_nothing(self) -> bool:
+        """Tell whether there is nothing to do: no steps, and no refusals either."""
         return not self.steps and not self.refusals

@@ -12,7 +12,10 @@ KEEP_DISK = "A Terminating volume cannot get a new claim. Set it to Retain, so t
 
 
 def claim_refusal(place: PodsSpec, member: str, claim: DeletedClaim, size: int) -> Refusal:
-    """Refuse to end the pod of this member. `size` is the number of members."""
+    """Build the refusal to stop a pod whose volume claim was deleted, with how to save its data.
+
+    `size` is the number of members.
+    """
     kubectl = Kubectl(place.namespace, place.context, place.kubeconfig)
     if not claim.volume:
         deleted, way_out = f"{claim.name} or its volume was", to_new_volume(member, claim, size)
@@ -35,7 +38,7 @@ def claim_refusal(place: PodsSpec, member: str, claim: DeletedClaim, size: int) 
 
 
 def check_of_volumes(volumes: tuple[str, ...]) -> str:
-    """Leave the last look to the reader, who may have more rights than we have."""
+    """Tell the user to check that these volumes are not Terminating, which we may not see."""
     return (
         f"Check the status of {listed(tuple(f'pv/{each}' for each in volumes))}. If a volume is Terminating too, "
         "stop here: the next step would finish its deletion. "
@@ -44,7 +47,10 @@ def check_of_volumes(volumes: tuple[str, ...]) -> str:
 
 
 def to_new_volume(member: str, claim: DeletedClaim, size: int) -> Remedy:
-    """A replacement starts empty, so the only member must first pass its data on."""
+    """Advise how to get a member's data off its deleted volume.
+
+    A replacement starts empty, so the only member must first pass its data on.
+    """
     copy = "copy its data directory from the volume on its node before the pod ends."
     if size > 1:
         restore = "delete the pod once you have the snapshot, and restore that."

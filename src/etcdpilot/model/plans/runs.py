@@ -40,6 +40,7 @@ class PlanOutline:
 
 
 def outline(plan: Plan) -> PlanOutline:
+    """Summarize a plan in plain values without secrets, for the record of a run."""
     return PlanOutline(
         plan.cluster,
         plan.start.quorum,
@@ -52,6 +53,7 @@ def outline(plan: Plan) -> PlanOutline:
 
 
 def outlined(planned: PlannedStep) -> OutlinedStep:
+    """Summarize a planned step: its words, and the quorum during and after it."""
     step = planned.step
     during = step.during(planned.relies_on).quorum
     return OutlinedStep(
@@ -74,10 +76,12 @@ def out_of_service(plan: Plan, planned: PlannedStep) -> tuple[str, ...]:
             names.add(name)
     had_failed = {name for name, state in plan.start.states if state is MemberState.DOWN}
     joining = before.learners | during.learners
-    return tuple(sorted(set(map(plain_name, names - had_failed | joining))))
+    not_voting = (names - had_failed) | joining
+    return tuple(sorted({plain_name(name) for name in not_voting}))
 
 
 def states_of(membership: Membership) -> tuple[tuple[str, str], ...]:
+    """Return each member's name with its state as text."""
     return tuple((name, state.value) for name, state in membership.states)
 
 
@@ -117,9 +121,10 @@ class RecordedRun:
 
     @property
     def interrupted(self) -> bool:
-        """Whether its process was ended before it could finish."""
+        """Tell whether the run's process was ended before it could finish."""
         return self.ended is None and not self.running
 
     @property
     def succeeded(self) -> bool:
+        """Tell whether the run has ended without an error."""
         return self.ended is not None and self.error is None

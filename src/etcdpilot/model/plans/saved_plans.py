@@ -36,8 +36,11 @@ SYNONYMS = (
 def plan_to_document(
     plan: Plan, change: AutomaticChange | None = None, files: Mapping[str, str] | None = None
 ) -> dict[str, Any]:
-    """`change`: what `upkeep run` proposes. Without it, the plan is one of `apply`. `files`:
-    digests of files that it relies on."""
+    """Encode a plan as the JSON document of a saved plan, without secrets.
+
+    `change` is what `upkeep run` proposes. Without it, the plan is one of `apply`. `files` has the
+    digests of files that the plan relies on.
+    """
     document: dict[str, Any] = {
         "format": FORMAT,
         "version": VERSION,
@@ -50,21 +53,24 @@ def plan_to_document(
 
 
 def files_in(document: dict[str, Any]) -> dict[str, str]:
-    """The digests of files that the plan relies on. ValueError if they are damaged."""
-    found = document.get("files", {})
-    if not isinstance(found, dict):
+    """Return the digests of the files that a saved plan relies on, or raise ValueError."""
+    files = document.get("files", {})
+    if not isinstance(files, dict):
         raise ValueError("its list of files is damaged")
-    return {str(title): str(digest) for title, digest in found.items()}
+    return {str(title): str(digest) for title, digest in files.items()}
 
 
 def change_in(document: dict[str, Any]) -> AutomaticChange | None:
-    """The proposed change; None for a plan of `apply`. ValueError if another release wrote it."""
-    found = document.get("change")
-    return None if found is None else decode(AutomaticChange, found)
+    """Return the change that `upkeep run` proposed in a saved plan, or None for a plan of `apply`.
+
+    Raises ValueError if another release wrote it.
+    """
+    stored = document.get("change")
+    return None if stored is None else decode(AutomaticChange, stored)
 
 
 def plan_from_document(document: object) -> Plan:
-    """ValueError if the document is not a plan, or comes from another release."""
+    """Decode a saved plan. Raises ValueError if it is no plan, or has another format version."""
     if not isinstance(document, dict) or document.get("format") != FORMAT:
         raise ValueError(f"it was not written by {mention('plan --out')}")
     if document.get("version") != VERSION:
@@ -79,6 +85,7 @@ def with_codes(stored: Any) -> Any:
     """Give a code to each refusal of a stored plan. Earlier releases wrote only `invariant`."""
 
     def with_code(refusal: Any) -> Any:
+        """Give a stored refusal a `code` in place of its `invariant`, unless it has one."""
         if not isinstance(refusal, dict):
             return refusal
         others = dict(refusal)
@@ -92,7 +99,7 @@ def with_codes(stored: Any) -> Any:
 
 
 def without_secrets(plan: Plan) -> Plan:
-    """Its advice becomes text, which is how all releases store it."""
+    """Return the plan as it is saved: private files become digests, and advice becomes text."""
     return replace(
         plan,
         steps=tuple(replace(each, step=with_each_file(each.step, public)) for each in plan.steps),
@@ -102,26 +109,27 @@ def without_secrets(plan: Plan) -> Plan:
 
 
 def public(file: FileSpec) -> FileSpec:
+    """Replace the text of a private file by its digest. Other files stay as they are."""
     if isinstance(file.content, Text) and not file.mode & 0o077:
         return replace(file, content=Text(f"withheld, sha256 {file.content.sha256}"))
     return file
 
 
 def first_difference(saved: Plan, now: Plan) -> str:
-    """The first difference between a saved and a new plan, as a text; empty if they are equal."""
+    """Describe the first difference between a saved and a new plan, or return an empty text."""
     saved, now = without_copies(saved), without_copies(without_secrets(now))
     if saved.cluster != now.cluster:
         return f"the name of the cluster has changed from {saved.cluster} to {now.cluster}"
     if saved.start != now.start:
         return f"the members have changed from {saved.start} to {now.start}"
-    for number, (then, today) in enumerate(zip(saved.steps, now.steps, strict=False), 1):
-        if comparable(then) != comparable(today):
-            if str(then.step) == str(today.step):
-                return f"the contents of step {number} have changed: {today.step}"
-            return f"step {number} was: {then.step}; now it would be: {today.step}"
+    for number, (saved_step, new_step) in enumerate(zip(saved.steps, now.steps, strict=False), 1):
+        if comparable(saved_step) != comparable(new_step):
+            if str(saved_step.step) == str(new_step.step):
+                return f"the contents of step {number} have changed: {new_step.step}"
+            return f"step {number} was: {saved_step.step}; now it would be: {new_step.step}"
     if len(saved.steps) != len(now.steps):
         return f"it had {len(saved.steps)} steps, and now there are {len(now.steps)}"
-    if found_on_hosts(saved) != found_on_hosts(now):
+    if comparable_file_changes(saved) != comparable_file_changes(now):
         return "files on the hosts have changed"
     if refusals_without_codes(saved) != refusals_without_codes(now):
         return "the reasons why it cannot be carried out have changed"
@@ -129,52 +137,59 @@ def first_difference(saved: Plan, now: Plan) -> str:
 
 
 def without_copies(plan: Plan) -> Plan:
-    """Whether data is copied before a start can only be decided when the plan is carried out."""
-    return replace(plan, steps=tuple(x for x in plan.steps if not isinstance(x.step, KeepCopy)))
+    """Drop the `KeepCopy` steps from a plan, so that it can be compared with a saved one.
+
+    Whether data is copied before a start can only be decided when the plan is carried out.
+    """
+    return replace(
+        plan,
+        steps=tuple(planned for planned in plan.steps if not isinstance(planned.step, KeepCopy)),
+    )
 
 
 def refusals_without_codes(plan: Plan) -> list[tuple[object, ...]]:
+    """Return the plan's refusals for a comparison, without the codes that old plans lack."""
     return [(each.what, each.why, each.remedy, each.members) for each in plan.refusals]
 
 
-def found_on_hosts(plan: Plan) -> list[tuple[object, ...]]:
-    """Releases differ in their words, in the two titles of a diff, and in the values that they
-    hide."""
-    writes = (each.step for each in plan.steps if isinstance(each.step, WriteFiles))
-    wanted = {
-        (member, file.path): file
-        for step in writes
-        for member, files in step.files
-        for file in files
-    }
-    return [
-        (
-            change.member,
-            change.path,
-            in_present_words(change.what, wanted.get((change.member, change.path))),
-            [MAY_BE_HIDDEN.sub(r"\1", line) for line in change.diff.splitlines()[2:]],
-        )
-        for change in plan.changes
-    ]
+def comparable_file_changes(plan: Plan) -> list[tuple[object, ...]]:
+    """Return the plan's file changes in a form that is the same in all releases of etcdpilot.
+
+    Releases differ in their words, in the two titles of a diff, and in the values that they hide.
+    """
+    written: dict[tuple[str, str], FileSpec] = {}
+    for planned in plan.steps:
+        if isinstance(planned.step, WriteFiles):
+            for member, files in planned.step.files:
+                written |= {(member, file.path): file for file in files}
+
+    changes: list[tuple[object, ...]] = []
+    for change in plan.changes:
+        what = in_present_words(change.what, written.get((change.member, change.path)))
+        diff = [MAY_BE_HIDDEN.sub(r"\1", line) for line in change.diff.splitlines()[2:]]
+        changes.append((change.member, change.path, what, diff))
+    return changes
 
 
 def in_present_words(what: str, file: FileSpec | None) -> str:
+    """Normalize the description of a file change, which earlier releases worded differently."""
     if file is not None and not file.owner:  # the first release names the owner of local files
         if what.startswith(f"changed, was {file.mode:04o} "):
             return "changed"
         if what.startswith(f"was {file.mode:04o} "):
             return OTHER_CAS if isinstance(file.content, AuthorityBundle) else "replaced"
     for words, meaning in SYNONYMS:
-        if said := re.fullmatch(words, what):
-            return said.expand(meaning)
+        if match := re.fullmatch(words, what):
+            return match.expand(meaning)
     return what
 
 
 def comparable(planned: PlannedStep) -> tuple[object, ...]:
+    """Return what must be equal in a saved and a new step: all but the wording of its reason."""
     return (without_reason(planned.step), planned.relies_on, planned.leaves)
 
 
 def without_reason(step: Step) -> tuple[object, ...]:
-    """The step without its explanation, which may be worded differently the second time."""
+    """Return a step's type and fields for a comparison, without the wording of its reason."""
     names = (each.name for each in fields(step) if each.compare)
     return (type(step), *(getattr(step, name) for name in names if name != "because"))

@@ -31,6 +31,7 @@ class MoveIntoService(OfMember, KeepsMembership, HasReason):
 
     @property
     def effects(self) -> Effects:
+        """Declare that the member stops, and starts again with its data."""
         return {DataEffect.STOPS: self.hosts, DataEffect.STARTS: self.hosts}
 
     @property
@@ -52,6 +53,7 @@ class TryServices(KeepsMembership):
 
     @property
     def members(self) -> tuple[str, ...]:
+        """Name the members whose new units are checked."""
         return tuple(member for member, _ in self.written)
 
     def __str__(self) -> str:

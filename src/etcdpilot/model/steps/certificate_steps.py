@@ -10,8 +10,11 @@ from etcdpilot.model.steps.step_facts import NO_EFFECT, HasReason, KeepsMembersh
 
 @dataclass(frozen=True, slots=True)
 class CreateAuthorities(KeepsMembership):
-    """Changes only this machine, which the keys never leave. `how`: make them, use given ones,
-    encrypt their keys, or leave their keys to an outside signer."""
+    """Set up the cluster's CAs on this machine, which their keys never leave.
+
+    `how` says whether to make them, use given ones, encrypt their keys, or leave their keys to an
+    outside signer.
+    """
 
     names: tuple[str, ...]
     how: str = "make"
@@ -22,16 +25,17 @@ class CreateAuthorities(KeepsMembership):
 
     @property
     def signs(self) -> bool:
+        """Tell whether a CA key is needed, which is so if the step sets up any CA."""
         return bool(self.names)
 
     def __str__(self) -> str:
-        issues = self.names and self.how != "seal"
-        return (
-            f"{self.title} and issue etcdpilot's own client certificate" if issues else self.title
-        )
+        if self.names and self.how != "seal":
+            return f"{self.title} and issue etcdpilot's own client certificate"
+        return self.title
 
     @property
     def title(self) -> str:
+        """Say in short what happens to the CAs: they are made, used, encrypted or handed over."""
         if not self.names:
             return "copy etcdpilot's own client certificate to the state directory"
         if self.how == "seal":
@@ -43,8 +47,10 @@ class CreateAuthorities(KeepsMembership):
 
 @dataclass(frozen=True, slots=True)
 class IssueOperatorCertificate(KeepsMembership, HasReason):
-    """The client certificate of etcdpilot itself, and the CAs that it trusts. Changes only this
-    machine."""
+    """Issue etcdpilot's own client certificate, and update the CAs that it trusts.
+
+    This changes only this machine.
+    """
 
     because: str
 
@@ -59,8 +65,7 @@ class IssueOperatorCertificate(KeepsMembership, HasReason):
 
 @dataclass(frozen=True, slots=True)
 class AdvanceCaRotation(KeepsMembership):
-    """To the next phase of a CA rotation. It is recorded on this machine before any host is
-    changed."""
+    """Record the next phase of a CA rotation on this machine, before any host is changed."""
 
     names: tuple[str, ...]
     to: RotationPhase

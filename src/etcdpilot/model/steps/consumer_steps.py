@@ -1,6 +1,4 @@
-"""The steps that keep programs working that use the cluster. Part of the closed set of
-`model/steps/steps.py`.
-"""
+"""Steps that keep the cluster's consumers working, such as Patroni and kube-apiserver."""
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
@@ -32,6 +30,7 @@ class UpdateConsumer(KeepsMembership, HasReason):
 
     @property
     def signs(self) -> bool:
+        """Tell whether the consumer gets a new certificate, which needs the key of a CA."""
         return any(isinstance(file.content, LeafCertificate) for file in self.files)
 
     @property
@@ -74,7 +73,10 @@ class RenewClients(KeepsMembership):
 
 @dataclass(frozen=True, slots=True)
 class PauseFailover(KeepsMembership, HasReason):
-    """Patroni keeps its primary, whatever happens to etcd. `programs`: names of consumers."""
+    """Pause Patroni's failover, so that it keeps its primary whatever happens to etcd.
+
+    `programs` has the names of the consumers.
+    """
 
     programs: tuple[str, ...]
 
@@ -90,7 +92,7 @@ class PauseFailover(KeepsMembership, HasReason):
 
 @dataclass(frozen=True, slots=True)
 class ResumeFailover(KeepsMembership):
-    """Also carried out if a step before it has failed."""
+    """Resume Patroni's failover. This is also done if an earlier step has failed."""
 
     programs: tuple[str, ...]
 

@@ -44,6 +44,7 @@ class EmptyMembers(OfMembers, KeepsMembership):
 
     @property
     def effects(self) -> Effects:
+        """Declare that the members stop for good, and that their data is set aside."""
         return {DataEffect.DISMISSES: self.hosts, DataEffect.SETS_ASIDE: self.hosts}
 
     def __str__(self) -> str:
@@ -61,20 +62,24 @@ class CorrectMembers(OfMembers):
 
     @property
     def effects(self) -> Effects:
+        """Declare that the members restart, and whose data is set aside or rebuilt from its WAL."""
         renaming = [each for each in self.corrections if each.set_aside]
+        losing_wal = tuple(each.name for each in renaming if each.sets_wal_aside)
+        keeping_wal = tuple(each.name for each in renaming if not each.sets_wal_aside)
         return {
             DataEffect.STOPS: self.members,
-            DataEffect.SETS_ASIDE: tuple(x.name for x in renaming if x.sets_wal_aside),
-            DataEffect.REPLAYS: tuple(x.name for x in renaming if not x.sets_wal_aside),
+            DataEffect.SETS_ASIDE: losing_wal,
+            DataEffect.REPLAYS: keeping_wal,
             DataEffect.STARTS: self.members,
         }
 
     def __str__(self) -> str:
-        if self.corrections and all(x.rejoins and not x.files for x in self.corrections):
+        if self.corrections and all(each.rejoins and not each.files for each in self.corrections):
             return f"start {listed(self.members)} with an empty WAL"
         return f"correct and restart {listed(self.members)}"
 
     def after(self, before: Membership) -> Membership:
+        """Predict that the corrected members run: as voters, or as learners if they were added."""
         for name in self.members:
             if state := AFTER_START.get(before.state_of(name)):
                 before = before.with_state(name, state)

@@ -54,6 +54,8 @@ class ProbePeer(OfMember, KeepsMembership):
 
 @dataclass(frozen=True, slots=True)
 class AddLearner(StepFacts):
+    """Add a member to the member list as a learner, before its first start."""
+
     member: str
     peer_urls: tuple[str, ...]
 
@@ -62,9 +64,11 @@ class AddLearner(StepFacts):
 
     @property
     def effects(self) -> Effects:
+        """Declare that the member gets a new ID, under which no old data can start."""
         return {DataEffect.ADMITS: (self.member,)}
 
     def after(self, before: Membership) -> Membership:
+        """Predict the membership with this member added, but not started yet."""
         return before.with_state(self.member, MemberState.ADDED)
 
     def __str__(self) -> str:
@@ -73,7 +77,7 @@ class AddLearner(StepFacts):
 
 @dataclass(frozen=True, slots=True)
 class StartLearner(OfMember):
-    """The first start of a member that joins. Its files list the members of the cluster."""
+    """Start a joining member for the first time. Its files list the members of the cluster."""
 
     member: str
 
@@ -81,9 +85,11 @@ class StartLearner(OfMember):
 
     @property
     def effects(self) -> Effects:
+        """Declare that the member starts, and copies the leader's data."""
         return {DataEffect.FILLS: self.hosts, DataEffect.STARTS: self.hosts}
 
     def after(self, before: Membership) -> Membership:
+        """Predict the membership with this member as a running learner."""
         return before.with_state(self.member, MemberState.LEARNING)
 
     def __str__(self) -> str:
@@ -92,6 +98,8 @@ class StartLearner(OfMember):
 
 @dataclass(frozen=True, slots=True)
 class PromoteLearner(StepFacts):
+    """Make a learner a voter, once it has caught up."""
+
     member: str
 
     traits = Trait.NEEDS_MAJORITY | Trait.BLOCKED_BY_ALARM | Trait.MEETS_PEERS_AGAIN
@@ -99,6 +107,7 @@ class PromoteLearner(StepFacts):
     effects = NO_EFFECT
 
     def after(self, before: Membership) -> Membership:
+        """Predict the membership with this member as a voter."""
         return before.with_state(self.member, MemberState.VOTING)
 
     def __str__(self) -> str:
@@ -107,6 +116,8 @@ class PromoteLearner(StepFacts):
 
 @dataclass(frozen=True, slots=True)
 class RemoveMember(HasReason):
+    """Remove a member from the member list. Its host is not touched."""
+
     member: str
     member_id: str  # hex
     because: str
@@ -117,9 +128,11 @@ class RemoveMember(HasReason):
 
     @property
     def effects(self) -> Effects:
+        """Declare that the member leaves the member list."""
         return {DataEffect.REMOVES: (self.member,)}
 
     def after(self, before: Membership) -> Membership:
+        """Predict the membership without this member."""
         return before.with_state(self.member, MemberState.ABSENT)
 
     @property
@@ -132,6 +145,8 @@ class RemoveMember(HasReason):
 
 @dataclass(frozen=True, slots=True)
 class UpdateMember(KeepsMembership):
+    """Change a member's peer URLs in the member list."""
+
     member: str
     member_id: str  # hex
     peer_urls: tuple[str, ...]

@@ -15,6 +15,8 @@ from etcdpilot.model.steps.step_facts import (
 
 @dataclass(frozen=True, slots=True)
 class TryAlias(KeepsMembership):
+    """Check that the DNS names of the chart's pods can be pointed at the new members."""
+
     stateful_set: str
 
     traits = Trait.HARMLESS
@@ -27,7 +29,10 @@ class TryAlias(KeepsMembership):
 
 @dataclass(frozen=True, slots=True)
 class CopyTokenKey(KeepsMembership):
-    """Old and new members then accept each other's tokens. The copy outlives the chart."""
+    """Copy the chart's key for auth tokens, so that old and new members accept the same tokens.
+
+    The copy outlives the chart.
+    """
 
     source: str
     target: str
@@ -42,7 +47,10 @@ class CopyTokenKey(KeepsMembership):
 
 @dataclass(frozen=True, slots=True)
 class SwitchService(KeepsMembership):
-    """It keeps its name and its address. Open connections stay with the old members."""
+    """Point the chart's Service at the new members.
+
+    It keeps its name and its address. Open connections stay with the old members.
+    """
 
     service: str
     stateful_set: str
@@ -74,16 +82,20 @@ class RetireOldPod(StepFacts):
 
     @property
     def effects(self) -> Effects:
+        """Declare that the old member stops for good, and leaves the member list."""
         return {DataEffect.DISMISSES: (self.member,), DataEffect.REMOVES: (self.member,)}
 
     @property
     def pod(self) -> str:
+        """Return the name of the chart's pod that this step stops."""
         return f"{self.stateful_set}-{self.ordinal}"
 
     def during(self, before: Membership) -> Membership:
+        """Predict the membership during the step: the old member is down, but still listed."""
         return stopped((self.member,), before)
 
     def after(self, before: Membership) -> Membership:
+        """Predict the membership without the old member."""
         return before.with_state(self.member, MemberState.ABSENT)
 
     def __str__(self) -> str:

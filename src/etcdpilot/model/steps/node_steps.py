@@ -7,7 +7,7 @@ from etcdpilot.model.steps.step_facts import NO_EFFECT, HasReason, KeepsMembersh
 
 @dataclass(frozen=True, slots=True)
 class StopControlPlane(OfMembers, KeepsMembership):
-    """Moves the manifests away, so they also stay stopped after a reboot."""
+    """Stop Kubernetes' control plane by moving its manifests away, which outlasts a reboot."""
 
     members: tuple[str, ...]
 
@@ -20,7 +20,10 @@ class StopControlPlane(OfMembers, KeepsMembership):
 
 @dataclass(frozen=True, slots=True)
 class StartControlPlane(OfMembers, KeepsMembership):
-    """Waits until the API servers are ready. `ends_restore`: a restore is complete only then."""
+    """Start Kubernetes' control plane, and wait until the API servers are ready.
+
+    With `ends_restore`, a restore is complete only then.
+    """
 
     members: tuple[str, ...]
     ends_restore: bool = False
@@ -34,8 +37,11 @@ class StartControlPlane(OfMembers, KeepsMembership):
 
 @dataclass(frozen=True, slots=True)
 class RenewOnNodes(KeepsMembership, HasReason):
-    """Certificates keep their paths, subjects and SANs, and the CA keeps its key. `files`: by
-    member, below kubeadm's directory of certificates."""
+    """Renew kubeadm's certificates on its nodes.
+
+    They keep their paths, subjects and SANs, and the CA keeps its key. `files` names them by
+    member, below kubeadm's directory of certificates.
+    """
 
     files: tuple[tuple[str, tuple[str, ...]], ...]
     because: str

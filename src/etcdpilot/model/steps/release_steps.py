@@ -27,7 +27,7 @@ class CancelDowngrade(KeepsMembership):
 
 @dataclass(frozen=True, slots=True)
 class CheckOldRelease(KeepsMembership):
-    """The conditions in etcd's upgrade guides for leaving a `release` before 3.4."""
+    """Check the conditions in etcd's upgrade guides for leaving a `release` before 3.4."""
 
     release: str
 
@@ -52,6 +52,7 @@ class DropV2Store(KeepsMembership):
 
     @property
     def effects(self) -> Effects:
+        """Declare that the v2 store is deleted, on all members."""
         return {DataEffect.DROPS_V2_STORE: ()}
 
     def __str__(self) -> str:
@@ -60,8 +61,11 @@ class DropV2Store(KeepsMembership):
 
 @dataclass(frozen=True, slots=True)
 class SaveRaftSnapshots(KeepsMembership, HasReason):
-    """etcd 3.7 cannot read some log entries of 3.5, and 3.6 none of the v2 API. A member that
-    starts reads only those after its newest raft snapshot."""
+    """Make the members save a raft snapshot, so that a new release reads no old log entries.
+
+    etcd 3.7 cannot read some log entries of 3.5, and 3.6 none of the v2 API. A member that starts
+    reads only those after its newest raft snapshot.
+    """
 
     members: tuple[str, ...]
     because: str = "etcd 3.7 cannot read the log of 3.5"
@@ -77,6 +81,8 @@ class SaveRaftSnapshots(KeepsMembership, HasReason):
 
 @dataclass(frozen=True, slots=True)
 class EnableDowngrade(KeepsMembership):
+    """Tell etcd to lower its cluster version, so that members of this release can start."""
+
     version: str
 
     traits = Trait.BLOCKED_BY_ALARM

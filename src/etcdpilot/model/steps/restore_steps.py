@@ -49,15 +49,17 @@ class KeepDeletedFiles(OfMember, KeepsMembership, HasReason):
 
     @property
     def effects(self) -> Effects:
+        """Declare that the member's deleted files are rescued."""
         return {DataEffect.RESCUES: self.hosts}
 
     def repeated(self) -> "KeepDeletedFiles":
+        """Return a step that copies the same files again, to catch writes since the first copy."""
         because = "clients may have written since the first"
         return KeepDeletedFiles(self.member, self.pid, self.data, because, is_repeated=True)
 
     @property
     def place(self) -> str:
-        """Name the copy: it lies beside the data directory, or in it if that is a mount point."""
+        """Return the copy's path as a shell pattern: beside the data, or inside a mount point."""
         return f"{self.data}{{,/member}}.*{RESCUED}"
 
     @property
@@ -79,13 +81,16 @@ class SwitchToRestoredCluster(HasReason):
 
     @property
     def effects(self) -> Effects:
+        """Declare that all members stop, and that their old data is abandoned."""
         return {DataEffect.STOPS: self.hosts, DataEffect.ABANDONS: self.members}
 
     @property
     def hosts(self) -> tuple[str, ...]:
+        """Name the old members that stop and those of the restored cluster, each once."""
         return tuple(dict.fromkeys((*self.stopping, *self.members)))
 
     def after(self, before: Membership) -> Membership:
+        """Predict the restored cluster's membership: only its own members, all still down."""
         return Membership.from_states(dict.fromkeys(self.members, MemberState.DOWN))
 
     @property
@@ -101,17 +106,21 @@ class SwitchToRestoredCluster(HasReason):
 
     @property
     def reason(self) -> str:
+        """Return an empty text, so that no reason is shown beside this step's title."""
         return ""
 
 
 @dataclass(frozen=True, slots=True)
 class ActivateRestoredData(OfMembers, KeepsMembership):
+    """Put the unpacked data in the place of the old data, on stopped members."""
+
     members: tuple[str, ...]
 
     traits = Trait.NONE
 
     @property
     def effects(self) -> Effects:
+        """Declare that the members get restored data in place of their own."""
         return {DataEffect.RESTORES: self.hosts}
 
     def __str__(self) -> str:
@@ -131,7 +140,7 @@ class ProveRestored(KeepsMembership):
 
     @property
     def effects(self) -> Effects:
-        """Mark also the rest of an interrupted restore, whose data is in place already."""
+        """Declare the members as restored, which also marks the rest of an interrupted restore."""
         return {DataEffect.RESTORES: self.members}
 
     def __str__(self) -> str:

@@ -1,4 +1,4 @@
-"""The steps that free space in the databases. Part of the closed set of `model/steps/steps.py`."""
+"""Steps that free space in the databases, and disarm alarms."""
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
@@ -15,7 +15,7 @@ from etcdpilot.model.steps.step_facts import (
 
 @dataclass(frozen=True, slots=True)
 class CompactHistory(KeepsMembership, HasReason):
-    """Cannot be undone: what keys held before that revision can be read from a backup alone."""
+    """Compact the key history before a revision. Only a backup has the old values afterwards."""
 
     revision: int
     because: str
@@ -25,6 +25,7 @@ class CompactHistory(KeepsMembership, HasReason):
 
     @property
     def effects(self) -> Effects:
+        """Declare that old revisions are dropped, on all members."""
         return {DataEffect.DROPS_HISTORY: ()}
 
     @property
@@ -34,7 +35,7 @@ class CompactHistory(KeepsMembership, HasReason):
 
 @dataclass(frozen=True, slots=True)
 class DefragmentMember(OfMember, KeepsMembership, HasReason):
-    """The member answers nothing meanwhile."""
+    """Defragment one member's database. The member answers nothing meanwhile."""
 
     member: str
     because: str
@@ -43,6 +44,7 @@ class DefragmentMember(OfMember, KeepsMembership, HasReason):
 
     @property
     def effects(self) -> Effects:
+        """Declare that the member keeps running, but opens its database file again."""
         return {DataEffect.REOPENS: self.hosts}
 
     @property
@@ -52,8 +54,10 @@ class DefragmentMember(OfMember, KeepsMembership, HasReason):
 
 @dataclass(frozen=True, slots=True)
 class DisarmNoSpace(KeepsMembership):
-    """Only where every member is below its quota: an alarm that has a reason comes back with the
-    next write."""
+    """Disarm the alarm NOSPACE.
+
+    Every member must be below its quota, or the alarm comes back with the next write.
+    """
 
     members: tuple[str, ...]  # names; of members that are gone, the ID
 
@@ -67,6 +71,8 @@ class DisarmNoSpace(KeepsMembership):
 
 @dataclass(frozen=True, slots=True)
 class DisarmCorrupt(KeepsMembership):
+    """Disarm the alarm CORRUPT, once the members are known to have the same data."""
+
     traits = Trait.ONLY_REQUESTS
     hosts = ()
     effects = NO_EFFECT

@@ -1,5 +1,8 @@
-"""The properties of each kind of step. They have no defaults, so the type checker asks for them
-when a step is added. The bases below answer several of them at once, but never `effects`."""
+"""Defines the properties that each kind of step must declare.
+
+They have no defaults, so the type checker asks for them when a step is added. The bases below
+answer several of them at once, but never `effects`.
+"""
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping
@@ -78,54 +81,55 @@ class StepFacts(ABC):
 
     @property
     @abstractmethod
-    def traits(self) -> Trait: ...
+    def traits(self) -> Trait:
+        """Return the flags by which safety checks and the executor treat this kind of step."""
 
     @property
     @abstractmethod
     def effects(self) -> Effects:
-        """Say what it does to the data. Each kind of step answers for itself."""
+        """Return what the step does to the members' data, each effect with its members."""
 
     @property
     def signs(self) -> bool:
-        """Tell whether the key of a CA is needed. For some steps, their files decide."""
+        """Tell whether the step issues a certificate, and so needs the key of a CA."""
         return Trait.SIGNS in self.traits
 
     @property
     @abstractmethod
     def hosts(self) -> tuple[str, ...]:
-        """The members whose hosts it changes."""
+        """Name the members whose hosts the step changes."""
 
     @abstractmethod
     def after(self, before: Membership) -> Membership:
-        """The membership once it has succeeded, and the members answer."""
+        """Predict the membership once the step has succeeded, and the members answer."""
 
     @property
     def title(self) -> str:
-        """A short name for plans and progress: the sentence without its reason."""
+        """Return the step's short name for plans and progress: its sentence without the reason."""
         return str(self)
 
     @property
     def reason(self) -> str:
+        """Return why the plan has this step, or an empty text if the step gives no reason."""
         return ""
 
     def during(self, before: Membership) -> Membership:
-        """The worst membership while it is under way."""
-        return (
-            stopped(self.hosts, before)
-            if Trait.PAUSES_MEMBER in self.traits
-            else self.after(before)
-        )
+        """Predict the worst membership while the step is under way."""
+        if Trait.PAUSES_MEMBER in self.traits:
+            return stopped(self.hosts, before)
+        return self.after(before)
 
 
 class HasReason(StepFacts):
-    """Its sentence says what it does, and why."""
+    """The base of steps whose sentence says what they do, and why."""
 
     __slots__ = ()
     because: str
 
     @property
     @abstractmethod
-    def action(self) -> str: ...
+    def action(self) -> str:
+        """Say what the step does, without the reason, such as `restart etcd-1`."""
 
     def __str__(self) -> str:
         return f"{self.action}, because {self.because}"
@@ -140,7 +144,7 @@ class HasReason(StepFacts):
 
 
 class KeepsMembership(StepFacts):
-    """The same members vote afterwards."""
+    """The base of steps after which the same members vote as before."""
 
     __slots__ = ()
 
@@ -149,7 +153,7 @@ class KeepsMembership(StepFacts):
 
 
 class OfMember(StepFacts):
-    """Changes the host of one member."""
+    """The base of steps that change the host of one member."""
 
     __slots__ = ()
     member: str
@@ -160,7 +164,7 @@ class OfMember(StepFacts):
 
 
 class OfMembers(StepFacts):
-    """Changes the hosts of its members."""
+    """The base of steps that change the hosts of several members."""
 
     __slots__ = ()
 
@@ -175,10 +179,15 @@ class OfMembers(StepFacts):
 
 def affected(steps: Iterable[StepFacts], *effects: DataEffect) -> frozenset[str]:
     """Name the members on which a step has one of these effects."""
-    return frozenset(x for step in steps for each in effects for x in step.effects.get(each, ()))
+    names: set[str] = set()
+    for step in steps:
+        for effect in effects:
+            names.update(step.effects.get(effect, ()))
+    return frozenset(names)
 
 
 def stopped(members: tuple[str, ...], before: Membership) -> Membership:
+    """Predict the membership with these members down, if they are voting now."""
     for member in members:
         if before.state_of(member) is MemberState.VOTING:
             before = before.with_state(member, MemberState.DOWN)

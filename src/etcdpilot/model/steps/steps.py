@@ -54,6 +54,8 @@ KEPT_COPY = "member.kept-"  # in a data directory: its files from before a start
 
 @dataclass(frozen=True, slots=True)
 class InstallBinaries(OfMembers, KeepsMembership):
+    """Install a release of etcd on the hosts of these members. Nothing is restarted."""
+
     members: tuple[str, ...]
     version: str
 
@@ -77,12 +79,16 @@ class WriteFiles(OfMembers, KeepsMembership, HasReason):
 
     @property
     def certified(self) -> set[str]:
-        """The members that get a certificate."""
-        contents = ((member, file.content) for member, files in self.files for file in files)
-        return {member for member, content in contents if isinstance(content, LeafCertificate)}
+        """Name the members that get a new certificate in this step."""
+        names = set()
+        for member, files in self.files:
+            if any(isinstance(file.content, LeafCertificate) for file in files):
+                names.add(member)
+        return names
 
     @property
     def signs(self) -> bool:
+        """Tell whether a member gets a new certificate, which needs the key of a CA."""
         return bool(self.certified)
 
     @property
@@ -91,14 +97,19 @@ class WriteFiles(OfMembers, KeepsMembership, HasReason):
 
     @property
     def action(self) -> str:
-        names = tuple(
-            dict.fromkeys(file.path.rsplit("/", 1)[-1] for _, files in self.files for file in files)
-        )
-        return f"write {listed(names)} on {listed(self.members)}"
+        return f"write {listed(self.file_names())} on {listed(self.members)}"
+
+    def file_names(self) -> tuple[str, ...]:
+        """Return the names of the written files without their directories, each once."""
+        names: list[str] = []
+        for _, files in self.files:
+            names += (file.path.rsplit("/", 1)[-1] for file in files)
+        return tuple(dict.fromkeys(names))
 
     @property
     def title(self) -> str:
-        names = {file.path.rsplit("/", 1)[-1] for _, files in self.files for file in files}
+        """Say in short what is written: certificates, the cluster ID, or the configuration."""
+        names = set(self.file_names())
         if all(name.endswith((".crt", ".key")) for name in names):
             return f"write the certificates of {listed(self.members)}"
         if self.because == HAS_FORMED or names == {"etcdpilot.json"}:
@@ -108,6 +119,8 @@ class WriteFiles(OfMembers, KeepsMembership, HasReason):
 
 @dataclass(frozen=True, slots=True)
 class EnableServices(OfMembers, KeepsMembership):
+    """Make the services of these members start at boot."""
+
     members: tuple[str, ...]
 
     traits = Trait.HARMLESS | Trait.ONCE_IS_ENOUGH | Trait.HOUSEKEEPING | Trait.PART_OF_ROTATION
@@ -119,8 +132,11 @@ class EnableServices(OfMembers, KeepsMembership):
 
 @dataclass(frozen=True, slots=True)
 class StartMembers(OfMembers):
-    """All at once, because the first member of a new cluster waits for a quorum. Those that
-    are `running` are only waited for, but the `silent` ones among them restart if they hang."""
+    """Start members all at once, because the first one of a new cluster waits for a quorum.
+
+    Those that are `running` are only waited for, but the `silent` ones among them restart if they
+    hang.
+    """
 
     members: tuple[str, ...]
     running: tuple[str, ...] = field(default=(), compare=False)
@@ -130,7 +146,10 @@ class StartMembers(OfMembers):
 
     @property
     def effects(self) -> Effects:
-        starting = tuple(x for x in self.members if x not in self.running or x in self.silent)
+        """Declare which members are only awaited, which may be restarted, and which start."""
+        starting = tuple(
+            name for name in self.members if name not in self.running or name in self.silent
+        )
         return {
             DataEffect.AWAITS: self.running,
             DataEffect.STOPS: self.silent,
@@ -138,6 +157,7 @@ class StartMembers(OfMembers):
         }
 
     def after(self, before: Membership) -> Membership:
+        """Predict the membership with all these members up and voting."""
         for member in self.members:
             replaced = retired(member)
             # A member that is to be replaced on the same machine is started under the name of its
@@ -156,6 +176,8 @@ class StartMembers(OfMembers):
 
 @dataclass(frozen=True, slots=True)
 class RestartMember(OfMember, KeepsMembership, HasReason):
+    """Restart one member, and wait until it answers again."""
+
     member: str
     because: str
     is_change: bool = field(default=True, compare=False)  # of its configuration or release
@@ -172,6 +194,7 @@ class RestartMember(OfMember, KeepsMembership, HasReason):
 
     @property
     def effects(self) -> Effects:
+        """Declare that the member stops, and starts again with its data."""
         return {DataEffect.STOPS: self.hosts, DataEffect.STARTS: self.hosts}
 
     @property
@@ -181,6 +204,8 @@ class RestartMember(OfMember, KeepsMembership, HasReason):
 
 @dataclass(frozen=True, slots=True)
 class StopMembers(OfMembers, HasReason):
+    """Stop these members together, even if that costs the quorum."""
+
     members: tuple[str, ...]
     because: str
     is_change: bool = field(default=False, compare=False)  # they start with a new configuration
@@ -189,9 +214,11 @@ class StopMembers(OfMembers, HasReason):
 
     @property
     def effects(self) -> Effects:
+        """Declare that the members stop, and must find their data again later."""
         return {DataEffect.STOPS: self.hosts}
 
     def after(self, before: Membership) -> Membership:
+        """Predict the membership with these members down."""
         return stopped(self.members, before)
 
     @property
@@ -201,6 +228,8 @@ class StopMembers(OfMembers, HasReason):
 
 @dataclass(frozen=True, slots=True)
 class DisableService(OfMember, HasReason):
+    """Stop a member for good, and keep its service from starting at boot."""
+
     member: str
     because: str
 
@@ -208,9 +237,11 @@ class DisableService(OfMember, HasReason):
 
     @property
     def effects(self) -> Effects:
+        """Declare that the member stops for good."""
         return {DataEffect.DISMISSES: self.hosts}
 
     def after(self, before: Membership) -> Membership:
+        """Predict the membership with this member down."""
         return stopped((self.member,), before)
 
     @property
@@ -220,10 +251,13 @@ class DisableService(OfMember, HasReason):
 
 @dataclass(frozen=True, slots=True)
 class StopForMaintenance(DisableService):
+    """Stop a member, and keep it down until the user starts it again."""
+
     traits = Trait.INTERRUPTS_CLIENTS
 
     @property
     def effects(self) -> Effects:
+        """Declare that the member stops, and must find its data again later."""
         return {DataEffect.STOPS: self.hosts}
 
     @property
@@ -233,7 +267,7 @@ class StopForMaintenance(DisableService):
 
 @dataclass(frozen=True, slots=True)
 class StopAndDisable(OfMembers, HasReason):
-    """All at once. They stay stopped after a reboot. Timers that take backups there stop, too."""
+    """Stop members all at once, with their backup timers. They stay stopped after a reboot."""
 
     members: tuple[str, ...]
     because: str
@@ -242,9 +276,11 @@ class StopAndDisable(OfMembers, HasReason):
 
     @property
     def effects(self) -> Effects:
+        """Declare that the members stop, and that their data must outlast that."""
         return {DataEffect.STOPS: self.hosts}
 
     def after(self, before: Membership) -> Membership:
+        """Predict the membership with these members down."""
         return stopped(self.members, before)
 
     @property
@@ -254,7 +290,10 @@ class StopAndDisable(OfMembers, HasReason):
 
 @dataclass(frozen=True, slots=True)
 class RenameData(OfMembers, KeepsMembership):
-    """`data`: members and their directories, whose names get the ending `suffix`."""
+    """Rename the data of a cluster that ends.
+
+    `data` has the members and their directories, whose names get the ending `suffix`.
+    """
 
     data: tuple[tuple[str, str], ...]
     suffix: str
@@ -264,6 +303,7 @@ class RenameData(OfMembers, KeepsMembership):
 
     @property
     def effects(self) -> Effects:
+        """Declare that the members' data is abandoned: it is kept, but no longer served."""
         return {DataEffect.ABANDONS: self.hosts}
 
     @property
@@ -286,7 +326,7 @@ class FreeHosts(OfMembers, KeepsMembership):
 
     @property
     def effects(self) -> Effects:
-        """Their services or pods are deleted, and their data is not."""
+        """Declare that the members stop for good. Their data is not deleted."""
         return {DataEffect.DISMISSES: self.hosts}
 
     @property
@@ -311,6 +351,7 @@ class MoveDataAside(OfMember, KeepsMembership, HasReason):
 
     @property
     def effects(self) -> Effects:
+        """Declare that the member's data is set aside."""
         return {DataEffect.SETS_ASIDE: self.hosts}
 
     @property
@@ -337,10 +378,12 @@ class KeepCopy(OfMember, KeepsMembership, HasReason):
 
     @property
     def effects(self) -> Effects:
+        """Declare that the member's data is only copied."""
         return {DataEffect.COPIES: self.hosts}
 
     @property
     def place(self) -> str:
+        """Return the copy's path inside the data directory, as a shell pattern."""
         return f"{self.data}/{KEPT_COPY}*"
 
     @property
@@ -361,9 +404,11 @@ class MoveData(OfMember, HasReason):
 
     @property
     def effects(self) -> Effects:
+        """Declare that the member stops, and that its data moves to another path."""
         return {DataEffect.STOPS: self.hosts, DataEffect.MOVES: self.hosts}
 
     def after(self, before: Membership) -> Membership:
+        """Predict the membership with this member down."""
         return stopped((self.member,), before)
 
     @property
@@ -431,7 +476,7 @@ def with_each_file(step: Step, change: Callable[[FileSpec], FileSpec]) -> Step:
 
 
 def changes_running_member(step: Step) -> bool:
-    """Whether the step ends a member to give it a new configuration or release."""
+    """Tell whether the step stops a member to give it a new configuration or release."""
     if isinstance(step, RestartMember | StopMembers):
         return step.is_change
     return isinstance(step, MoveIntoService | MoveData)

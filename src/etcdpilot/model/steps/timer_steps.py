@@ -1,5 +1,4 @@
-"""The steps for the timers that take backups on the members' hosts. Part of the closed set of
-`model/steps/steps.py`."""
+"""Steps for the timers that take backups on the members' hosts."""
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.sentences import listed
@@ -8,7 +7,7 @@ from etcdpilot.model.steps.step_facts import NO_EFFECT, KeepsMembership, OfMembe
 
 @dataclass(frozen=True, slots=True)
 class StartTimers(OfMembers, KeepsMembership):
-    """Enabled at boot too. Their units were written before."""
+    """Start the backup timers, and enable them at boot. Their units were written before."""
 
     members: tuple[str, ...]
     timer: str
@@ -22,7 +21,7 @@ class StartTimers(OfMembers, KeepsMembership):
 
 @dataclass(frozen=True, slots=True)
 class StopTimers(OfMembers, KeepsMembership):
-    """What they have saved stays."""
+    """Stop the backup timers for good. What they have saved stays."""
 
     members: tuple[str, ...]
     timer: str

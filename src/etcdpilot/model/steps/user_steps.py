@@ -34,6 +34,7 @@ class SaveRole(KeepsMembership):
 
     @property
     def traits(self) -> Trait:
+        """Return the traits of an auth change, which takes access away if it revokes anything."""
         return OF_AUTH | (Trait.TAKES_ACCESS if self.revokes else Trait.NONE)
 
     def __str__(self) -> str:
@@ -62,6 +63,7 @@ class SaveUser(KeepsMembership):
 
     @property
     def traits(self) -> Trait:
+        """Return the traits of an auth change, which takes access away if it revokes a role."""
         return OF_AUTH | (Trait.TAKES_ACCESS if self.revokes else Trait.NONE)
 
     def __str__(self) -> str:
@@ -76,17 +78,19 @@ class SaveUser(KeepsMembership):
         return f"{what}: {'; '.join(parts)}" if parts else what
 
 
-def names(found: tuple[str, ...]) -> str:
-    return listed(tuple(map(quoted, found)))
+def names(users_or_roles: tuple[str, ...]) -> str:
+    """Quote these names of users or roles, and join them for a sentence."""
+    return listed(tuple(map(quoted, users_or_roles)))
 
 
-def roles(found: tuple[str, ...]) -> str:
-    return f"{'role' if len(found) == 1 else 'roles'} {names(found)}"
+def roles(role_names: tuple[str, ...]) -> str:
+    """Name these roles in a sentence, after the word "role" or "roles"."""
+    return f"{'role' if len(role_names) == 1 else 'roles'} {names(role_names)}"
 
 
 @dataclass(frozen=True, slots=True)
 class RemoveUser(KeepsMembership):
-    """`ends`: programs and certificates that lose their access."""
+    """Delete a user. `ends` names the clients and certificates that lose their access."""
 
     user: str
     ends: tuple[str, ...]
@@ -102,7 +106,7 @@ class RemoveUser(KeepsMembership):
 
 @dataclass(frozen=True, slots=True)
 class RemoveRole(KeepsMembership):
-    """`ends`: users that had it."""
+    """Delete a role. `ends` names the users that had it."""
 
     role: str
     ends: tuple[str, ...]
@@ -118,8 +122,10 @@ class RemoveRole(KeepsMembership):
 
 @dataclass(frozen=True, slots=True)
 class EnableAuthentication(KeepsMembership):
-    """Only if etcdpilot, all users with passwords and all `programs` can still use the cluster.
-    Otherwise it is disabled again."""
+    """Enable authentication, and disable it again if that locks anybody out.
+
+    etcdpilot, all users with passwords and all `programs` must still be able to use the cluster.
+    """
 
     programs: tuple[str, ...]  # titles of consumers
 
@@ -134,6 +140,8 @@ class EnableAuthentication(KeepsMembership):
 
 @dataclass(frozen=True, slots=True)
 class DisableAuthentication(KeepsMembership):
+    """Disable authentication, so that every client can read and write all keys."""
+
     traits = OF_AUTH
     hosts = ()
     effects = NO_EFFECT
@@ -144,20 +152,23 @@ class DisableAuthentication(KeepsMembership):
 
 @dataclass(frozen=True, slots=True)
 class SetRootPassword(KeepsMembership):
-    """`through`: the member that restarts for it, if etcdpilot cannot log in."""
+    """Set a new password for root. If we cannot log in, the member `through` restarts for it."""
 
     through: str = ""
 
     @property
     def effects(self) -> Effects:
+        """Declare that the member `through` stops and starts again, if there is one."""
         return {DataEffect.STOPS: self.hosts, DataEffect.STARTS: self.hosts}
 
     @property
     def hosts(self) -> tuple[str, ...]:
+        """Name the member that restarts for the new password, if one must."""
         return (self.through,) if self.through else ()
 
     @property
     def traits(self) -> Trait:
+        """Return the traits of a password change, and those of a restart if a member restarts."""
         restart = Trait.PAUSES_MEMBER | Trait.MEETS_PEERS_AGAIN | Trait.RESTARTS | Trait.STARTS
         return Trait.NEEDS_MAJORITY | Trait.TAKES_ACCESS | (restart if self.through else Trait.NONE)
 
@@ -168,7 +179,7 @@ class SetRootPassword(KeepsMembership):
 
 @dataclass(frozen=True, slots=True)
 class StartWithoutLogin(OfMembers):
-    """A member that refuses the login has started, too."""
+    """Start members while root's password is unknown. A refused login counts as an answer."""
 
     members: tuple[str, ...]
 
@@ -176,9 +187,11 @@ class StartWithoutLogin(OfMembers):
 
     @property
     def effects(self) -> Effects:
+        """Declare that the members start with their present data."""
         return {DataEffect.STARTS: self.hosts}
 
     def after(self, before: Membership) -> Membership:
+        """Predict the membership with all these members up and voting."""
         for member in self.members:
             before = before.with_state(member, MemberState.VOTING)
         return before

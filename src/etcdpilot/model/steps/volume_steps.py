@@ -10,6 +10,8 @@ from etcdpilot.model.steps.step_facts import DataEffect, Effects, OfMembers, Tra
 
 
 class VolumeAction(Enum):
+    """What a `ChangeVolumes` step does. Each value is its sentence in a plan."""
+
     STOP = "stop {}"
     STOP_NODES = "stop the control plane and etcd of {}"
     STAGE = "put the new data beside that of {}"
@@ -27,6 +29,7 @@ class VolumeAction(Enum):
 
     @property
     def effects(self) -> tuple[DataEffect, ...]:
+        """Return what this action does to the data of its members, in order."""
         effects: tuple[DataEffect, ...]
         match self:
             case VolumeAction.STOP | VolumeAction.STOP_NODES:
@@ -68,7 +71,10 @@ STATE_AFTER = JOINING | {VolumeAction.RECREATE: MemberState.VOTING}
 
 @dataclass(frozen=True, slots=True)
 class ChangeVolumes(OfMembers):
-    """A chart's scripts change the member list at any time, so each action checks it by itself."""
+    """Take one action of a rebuild or rejoin on members that somebody else runs.
+
+    A chart's scripts change the member list at any time, so each action checks it by itself.
+    """
 
     action: VolumeAction
     members: tuple[str, ...]
@@ -76,10 +82,12 @@ class ChangeVolumes(OfMembers):
 
     @property
     def effects(self) -> Effects:
+        """Declare the action's effects on the data, for each of the step's members."""
         return dict.fromkeys(self.action.effects, self.members)
 
     @property
     def traits(self) -> Trait:
+        """Return the action's traits: a rejoin needs a quorum, and a rebuild may cost it."""
         if self.action in STATE_AFTER:
             return Trait.NEEDS_NO_MEMBERS | Trait.NEEDS_MAJORITY | Trait.BLOCKED_BY_ALARM
         return Trait.NEEDS_NO_MEMBERS | Trait.MAY_COST_QUORUM | Trait.PAUSES_MEMBER
@@ -89,5 +97,6 @@ class ChangeVolumes(OfMembers):
         return f"{text} as a voter" if self.as_voter else text
 
     def after(self, before: Membership) -> Membership:
+        """Predict the member's state after an action of a rejoin. Other actions change none."""
         state = STATE_AFTER.get(self.action)
         return before.with_state(self.members[0], state) if state else before
