@@ -54,15 +54,21 @@ class AffectedMembers:
 
     @property
     def is_any(self) -> bool:
-        """Tell whether the copies of a cluster that goes on must be compared."""
+        """Tell whether any member starts, joins, leaves or loses its data, which needs a
+        comparison.
+        """
         return bool(self.starting or self.set_aside or self.removed or self.filled)
 
     def gives_up(self, copy: DataCopy) -> bool:
+        """Tell whether the plan sets this copy aside, or removes its member."""
         return is_among(copy, self.set_aside | self.removed)
 
 
 def is_among(copy: DataCopy, names: Collection[str]) -> bool:
-    """Tell whether a plan means this copy, by its successor's name or that in its own files."""
+    """Tell whether this copy belongs to one of the named members, or to its predecessor.
+
+    The name in the copy's own files counts too.
+    """
     own = {copy.name, copy.place.name if copy.place else copy.name}
     return not set(map(common_name, own)).isdisjoint(map(common_name, names))
 
@@ -73,7 +79,7 @@ def common_name(name: str) -> str:
 
 
 def affected_members(plan: Plan, done: Sequence[Step]) -> AffectedMembers:
-    """Sort the members by the effects that the steps declare.
+    """Group the members by what the plan's steps do to their data: start it, fill it, give it up.
 
     The start of a member that the steps `done` have stopped or started is not at stake, because it
     cannot have other writes. Nor is a start with restored data, which all members share.
@@ -102,7 +108,8 @@ def affected_members(plan: Plan, done: Sequence[Step]) -> AffectedMembers:
                 removed |= voters
                 removed_first.update(() if filled else voters)
             case DataEffect.SETS_ASIDE | DataEffect.DELETES:
-                (abandoned if restored else set_aside).update(names)
+                given_up = abandoned if restored else set_aside
+                given_up.update(names)
             case DataEffect.ABANDONS | DataEffect.RESTORES:
                 abandoned.update(names)
             case DataEffect.DROPS_HISTORY | DataEffect.DROPS_V2_STORE:
@@ -124,7 +131,7 @@ def affected_members(plan: Plan, done: Sequence[Step]) -> AffectedMembers:
 
 
 def uncovered(affected: AffectedMembers, clearance: Clearance | None) -> frozenset[str]:
-    """Name the abandoned members of which the user's consent knew nothing."""
+    """Name the members whose data the plan abandons, but which the user's consent did not cover."""
     if clearance is None or clearance.members is None:
         return frozenset()
     return affected.abandoned.difference(clearance.members)
@@ -133,7 +140,10 @@ def uncovered(affected: AffectedMembers, clearance: Clearance | None) -> frozens
 def clearance_refusal(
     affected: AffectedMembers, clearance: Clearance | None, copies: Sequence[DataCopy] = ()
 ) -> Refusal | None:
-    """Refuse to give up more than the command may. `copies` are those of the `uncovered`."""
+    """Refuse a plan that gives up more data than its command and the user's consent allow.
+
+    `copies` are those of the members that `uncovered` names.
+    """
     effects = affected.dropped | ({DataEffect.ABANDONS} if affected.abandoned else set())
     if not effects:
         return None
@@ -151,8 +161,10 @@ def clearance_refusal(
     if topic is not None:
         what = "This would lose writes that may have been acknowledged."
         return Refusal(what, "\n".join(loss.writes), remedy, "REF-043", recovery=clearance.again)
-    if later := uncovered(affected, clearance) - {each.name for each in copies if each.is_settled}:
-        what = f"The old data on {listed(tuple(sorted(later)))} may have writes that the restored data lacks."
+    settled = {copy.name for copy in copies if copy.is_settled}
+    returned_later = uncovered(affected, clearance) - settled
+    if returned_later:
+        what = f"The old data on {listed(tuple(sorted(returned_later)))} may have writes that the restored data lacks."
         return Refusal(
             what,
             "It has returned while the recovery was interrupted.",
@@ -170,7 +182,9 @@ def endangered(affected: AffectedMembers, copies: Sequence[DataCopy]) -> list[Da
     the starts make one, which then endangers also the members that the plan does not start.
     """
     serving = [each for each in copies if each.leader]
-    differing = [x for x in copies if x.fate is Relation.DIFFERS and x.kind is CopyKind.MEMBER]
+    differing = [
+        copy for copy in copies if copy.fate is Relation.DIFFERS and copy.kind is CopyKind.MEMBER
+    ]
     if not serving:
         return differing if affected.starting else []
     started = (each for each in differing if is_among(each, affected.starting))
@@ -183,8 +197,8 @@ def newer_than_quorum(stored: Sequence[DataCopy], copies: Sequence[DataCopy]) ->
     Started, they would hand out its revisions again, and their backups would displace it.
     """
     for backup in stored:
-        own = (x for x in copies if x.cluster_id == backup.cluster_id and x.log.last)
-        behind = [x for x in own if 0 < (x.highest_revision or 0) < (backup.revision or 0)]
+        own = (copy for copy in copies if copy.cluster_id == backup.cluster_id and copy.log.last)
+        behind = [copy for copy in own if 0 < (copy.highest_revision or 0) < (backup.revision or 0)]
         if any(Quorum(len(each.voter_ids), len(behind)).holds for each in behind):
             return backup
     return None
@@ -210,8 +224,13 @@ def given_up_with(
 
     No consent allows a start of data that differs: raft would then choose, and not the user.
     """
-    kept = next((x for x in histories if any(each.name in consent.keeps for each in x)), None)
-    others = [each for history in histories if history is not kept for each in history]
+    kept: History | None = None
+    others: list[DataCopy] = []
+    for history in histories:
+        if kept is None and any(copy.name in consent.keeps for copy in history):
+            kept = history
+        if history is not kept:
+            others += history
     if kept is None or all(map(affected.gives_up, kept)):
         return None
     if any(is_among(each, affected.starting) for each in others):
@@ -264,31 +283,33 @@ def with_copies_kept(
     elif all(each.runs for each in starting):
         exposed = []
     else:
-        exposed = [x for x in copies if x in starting or (x.runs and x.log.committed)]
-    doubtful = [each for each in exposed if each.fate is Relation.UNKNOWN]
-    keeping = (
-        KeepCopy(
-            x.place.name,
-            x.place.host,
-            x.place.data,
-            x.place.wal,
-            NOT_COMPARED,
-            consent.accepts_loss,
+        exposed = [
+            copy for copy in copies if copy in starting or (copy.runs and copy.log.committed)
+        ]
+
+    keeping, warnings = [], []
+    for copy in exposed:
+        if copy.fate is not Relation.UNKNOWN:
+            continue
+        place = copy.place
+        if place is None:
+            warnings.append(
+                f"The data of {copy.name} cannot be read from here. It starts without a comparison or a copy."
+            )
+            continue
+        keeping.append(
+            KeepCopy(
+                place.name, place.host, place.data, place.wal, NOT_COMPARED, consent.accepts_loss
+            )
         )
-        for x in doubtful
-        if x.place is not None
-    )
-    unseen = (
-        f"The data of {each.name} cannot be read from here. It starts without a comparison or a copy."
-        for each in doubtful
-        if each.place is None
-    )
-    return replace(preceded_by(plan, tuple(keeping)), warnings=(*plan.warnings, *unseen))
+    return replace(preceded_by(plan, keeping), warnings=(*plan.warnings, *warnings))
 
 
 def uncompared(names: Collection[str], copies: Sequence[DataCopy]) -> Iterator[str]:
-    """Warn of data that is given up without a proof, while a quorum of its lineage serves."""
-    proven = (each for each in copies if each.fate is not Relation.UNKNOWN)
-    settled = {name for each in proven for name in names if is_among(each, (name,))}
+    """Yield a warning for each of these members whose data is given up without a comparison."""
+    settled: set[str] = set()
+    for copy in copies:
+        if copy.fate is not Relation.UNKNOWN:
+            settled.update(name for name in names if is_among(copy, (name,)))
     for name in sorted(set(map(plain_name, set(names) - settled))):
         yield not_compared(name)

@@ -1,4 +1,4 @@
-"""The only place where a plan is made, with the checks that every plan passes.
+"""Makes every plan, and runs the safety checks that every plan passes.
 
 A planner decides on the steps, and refuses what only it can know. A check that depends only on the
 steps and on the state of the cluster belongs in `CHECKS`, so that no planner can forget it.
@@ -81,7 +81,7 @@ EVERY_PLAN = None
 
 @dataclass(frozen=True, slots=True)
 class GeneralCheck:
-    """It runs if a step has one of the `traits`."""
+    """A safety check that runs for each plan in which a step has one of the `traits`."""
 
     name: CheckName
     traits: Trait | None
@@ -135,35 +135,53 @@ def plan_of(
     *,
     without: OptOuts | None = None,
 ) -> Plan:
-    """The planner's own `refusals` come first. They and the `warnings` are read only if the
-    premises hold."""
-    name, start, steps = inputs.wanted.name, inputs.observed.membership, tuple(steps)
-    first, corrected = upgrade_first(inputs), inputs.wanted.manager.corrected
+    """Make a plan of these steps, and run all general safety checks on it, such as for quorum.
 
-    def with_workable_advice(found: Iterable[Refusal]) -> tuple[Refusal, ...]:
+    This is the only way to make a `Plan`. `without` names the checks to leave out. The planner's
+    own `refusals` come first. They and the `warnings` are read only if the premises hold.
+    """
+    name = inputs.wanted.name
+    start = inputs.observed.membership
+    steps = tuple(steps)
+    pending_upgrade = upgrade_first(inputs)
+    for_manager = inputs.wanted.manager.corrected
+
+    def with_workable_advice(raised: Iterable[Refusal]) -> tuple[Refusal, ...]:
+        """Reword the remedy of each refusal, so that its commands work for this cluster now."""
         return tuple(
-            replace(each, remedy=corrected(workable(each.remedy, first))) for each in found
+            replace(refusal, remedy=for_manager(workable(refusal.remedy, pending_upgrade)))
+            for refusal in raised
         )
 
     for premise in selected(PREMISES, steps, without or {}):
         if failed := with_workable_advice(premise.refusals(inputs, steps)):
             return with_safe_advice(Plan(name, start, (), failed), inputs)
-    found = list(refusals)
+
+    all_refusals = list(refusals)
     for check in selected(CHECKS, steps, without or {}):
-        found += check.refusals(inputs, steps)
-    if steps or not found:
-        steps = with_failover_paused(inputs, with_control_plane(inputs, steps))
+        all_refusals += check.refusals(inputs, steps)
+
+    if steps or not all_refusals:
+        steps = with_control_plane(inputs, steps)
+        steps = with_failover_paused(inputs, steps)
         steps = with_services_tried(inputs, steps)
-    general = (*reload_warnings(inputs, steps), *program_warnings(inputs, steps))
-    general += tuple(unkept_data_warnings(inputs, steps))
-    general += () if found else tuple(stopped_warnings(inputs, steps))
-    warnings = tuple(corrected(workable(each, first)) for each in (*warnings, *general))
+
+    general_warnings = (*reload_warnings(inputs, steps), *program_warnings(inputs, steps))
+    general_warnings += tuple(unkept_data_warnings(inputs, steps))
+    if not all_refusals:
+        general_warnings += tuple(stopped_warnings(inputs, steps))
+    warnings = tuple(
+        for_manager(workable(warning, pending_upgrade))
+        for warning in (*warnings, *general_warnings)
+    )
+
     planned = tuple(planned_steps(with_running_members(inputs, steps), start))
-    plan = Plan(name, start, planned, with_workable_advice(found), warnings)
+    plan = Plan(name, start, planned, with_workable_advice(all_refusals), warnings)
     return with_safe_advice(plan, inputs)
 
 
 def with_safe_advice(plan: Plan, inputs: PlanningInput) -> Plan:
+    """Check that the manual actions which the plan's warnings and refusals advise are safe."""
     if not Remedy(*plan.warnings, *(each.remedy for each in plan.refusals)).actions:
         return plan
     from etcdpilot.planning.checks.printed_steps import with_judged_advice  # few plans need it
@@ -173,13 +191,17 @@ def with_safe_advice(plan: Plan, inputs: PlanningInput) -> Plan:
 
 def preceded_by(plan: Plan, steps: Sequence[Step]) -> Plan:
     """Put steps before a checked plan. They keep its members running, so its checks still hold."""
-    assert all(Trait.HARMLESS in x.traits and x.during(plan.start) == plan.start for x in steps)
+    assert all(
+        Trait.HARMLESS in step.traits and step.during(plan.start) == plan.start for step in steps
+    )
     return replace(plan, steps=(*planned_steps(steps, plan.start), *plan.steps))
 
 
 def cut_after(plan: Plan, count: int) -> Plan:
-    """Leave the rest to a second plan, but for the steps that undo an earlier one. A checked plan
-    is safe after each of its steps."""
+    """Keep the first `count` steps of a plan, and leave the rest to a second plan.
+
+    Later steps that undo an earlier one are kept too. A checked plan is safe after each step.
+    """
     steps = [each.step for each in plan.steps]
     undoing = (each for each in steps[count:] if Trait.AFTER_FAILURE in each.traits)
     kept = planned_steps((*steps[:count], *undoing), plan.start)
@@ -187,8 +209,11 @@ def cut_after(plan: Plan, count: int) -> Plan:
 
 
 def with_running_members(inputs: PlanningInput, steps: Steps) -> Iterator[Step]:
-    """A plan must not say that it starts a member that runs: that invites a restart, after which
-    a member without a quorum does not even give a backup."""
+    """Yield the steps, and note in each start which of its members run already.
+
+    A plan must not say that it starts a member that runs: that invites a restart, after which a
+    member without a quorum does not even give a backup.
+    """
     hosts, members = inputs.observed.reachable, inputs.observed.membership
     running = {name for name, host in hosts.items() if host.runs and not host.is_stopping}
     for step in steps:
@@ -205,6 +230,7 @@ def with_running_members(inputs: PlanningInput, steps: Steps) -> Iterator[Step]:
 def selected(
     checks: Iterable[GeneralCheck], steps: Steps, without: OptOuts
 ) -> Iterator[GeneralCheck]:
+    """Yield the checks that the traits of these steps call for, except those opted out of."""
     for check in checks:
         applies = check.traits is None or any(check.traits & step.traits for step in steps)
         if applies and not without.get(check.name):

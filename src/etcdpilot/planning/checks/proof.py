@@ -6,7 +6,7 @@ The numbers are those of the promises in `model/codes/codes.py`.
 
 from collections.abc import Iterable, Iterator
 
-from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.facts import LOST_QUORUM
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.next_step import USE_REPAIR
@@ -40,17 +40,20 @@ ROOM_TO_START = 16 * MiB
 
 
 def alarm_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
-    """With an alarm, members can only leave, or restart with a quota that ends it."""
+    """Refuse steps that an etcd alarm, such as NOSPACE, blocks.
+
+    With an alarm, members can only leave, or restart with a quota that ends it.
+    """
     observed = inputs.observed.etcd
-    moved = [step for step in steps if Trait.BLOCKED_BY_ALARM in step.traits]
+    blocked = [step for step in steps if Trait.BLOCKED_BY_ALARM in step.traits]
     if any(isinstance(step, DisarmNoSpace) for step in steps):
-        moved = [step for step in moved if Trait.PAUSES_MEMBER not in step.traits]
-    if observed.alarms and moved:
+        blocked = [step for step in blocked if Trait.PAUSES_MEMBER not in step.traits]
+    if observed.alarms and blocked:
         raised = ", ".join(sorted({alarm.type.value for alarm in observed.alarms}))
         is_complete = not inputs.observed.membership.unusable  # as a defragmentation needs it
         repair = Command("recover nospace") if is_complete else Command("repair")
         yield Refusal(
-            f"Cannot {moved[0].title} while an alarm is raised.",
+            f"Cannot {blocked[0].title} while an alarm is raised.",
             f"{raised} is raised.",
             Remedy(
                 "Repair that first:", repair if "NOSPACE" in raised else Command("doctor --deep")
@@ -60,7 +63,10 @@ def alarm_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[R
 
 
 def login_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
-    """Without a login, the member list, the leader and the alarms are unknown."""
+    """Refuse any plan if a member rejects our login.
+
+    Without a login, the member list, the leader and the alarms are unknown.
+    """
     if refusing := inputs.observed.etcd.refusing:
         name, refused = next(iter(refusing.items()))
         yield Refusal(
@@ -72,6 +78,7 @@ def login_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[R
 
 
 def proxy_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
+    """Refuse any plan through a gRPC proxy, which hides the member list."""
     if not inputs.observed.membership.is_listed:
         yield Refusal(
             f"{inputs.wanted.name} cannot be changed through a gRPC proxy.",
@@ -82,7 +89,7 @@ def proxy_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[R
 
 
 def out_of_reach(task: str, membership: Membership) -> Refusal:
-    """`task` needs members that may well work, but that this machine cannot address."""
+    """Build the refusal for a `task` that needs members which we cannot reach directly."""
     names = tuple(membership.out_of_reach)
     quorum = "The cluster has a quorum, but this" if membership.quorum.holds else "This"
     return Refusal(
@@ -94,48 +101,66 @@ def out_of_reach(task: str, membership: Membership) -> Refusal:
 
 
 def stopped_majority_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
-    """Members that do not answer this machine may still answer their clients, unless they say that
-    they have no leader, are shutting down, or are between two crashes."""
-    voters, hosts = inputs.observed.membership.voters, inputs.observed.reachable
-    leaderless = {
-        name
-        for name, status in inputs.observed.etcd.statuses
-        if isinstance(status, Unknown) and status.kind is NoAnswer.NO_LEADER
-    }
-    running = {
-        name
-        for name in voters
-        if name in hosts
-        and hosts[name].runs
-        and not hosts[name].is_stopping
-        and name not in leaderless
-        and not (hosts[name].has_just_crashed and name in inputs.observed.membership.unusable)
-    }
+    """Refuse to stop members that may form a working quorum, although they do not answer us.
+
+    They may still answer their clients, unless they say that they have no leader, are shutting
+    down, or are between two crashes.
+    """
+    voters = inputs.observed.membership.voters
+    running = voters_that_may_serve(inputs)
     for step in steps:
         if Trait.MAY_COST_QUORUM not in step.traits:
             continue
         if len(running) >= majority(len(voters)) > len(running - set(step.hosts)):
             expired = expired_originals(inputs, Purpose.SERVER, Purpose.PEER)
-            yield Refusal(
-                f"Cannot {step.title}: they run, and the cluster may need them for its quorum.",
-                "They do not answer this machine, but they may still answer their clients.",
-                "Their certificates have expired. " + renewing_originals(inputs, expired)
-                if expired and inputs.wanted.issues_certificates
-                else Remedy(
+            remedy: Advice
+            if expired and inputs.wanted.issues_certificates:
+                remedy = "Their certificates have expired. " + renewing_originals(inputs, expired)
+            else:
+                remedy = Remedy(
                     "Make sure that this machine can connect to their client ports, and run this again. If no client "
                     "can use the cluster, stop all members, and start them with their new files:",
                     Command("down"),
                     Command("apply"),
-                ),
+                )
+            yield Refusal(
+                f"Cannot {step.title}: they run, and the cluster may need them for its quorum.",
+                "They do not answer this machine, but they may still answer their clients.",
+                remedy,
                 "I2",
                 members=step.hosts,
             )
 
 
+def voters_that_may_serve(inputs: PlanningInput) -> set[str]:
+    """Name the voters whose processes run, and give no sign that they cannot serve clients."""
+    membership = inputs.observed.membership
+    leaderless = {
+        name
+        for name, status in inputs.observed.etcd.statuses
+        if isinstance(status, Unknown) and status.kind is NoAnswer.NO_LEADER
+    }
+    serving = set()
+    for name in membership.voters - leaderless:
+        host = inputs.observed.reachable.get(name)
+        if host is None or not host.runs or host.is_stopping:
+            continue
+        is_between_crashes = host.has_just_crashed and name in membership.unusable
+        if not is_between_crashes:
+            serving.add(name)
+    return serving
+
+
 def full_disk_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Refusal]:
-    """With a full disk, a running etcd continues for a while, but does not start again."""
-    restarts = (step for step in steps if Trait.RESTARTS in step.traits)
-    for name in dict.fromkeys(name for step in restarts for name in step.hosts):
+    """Refuse to restart a member whose disk is full.
+
+    A running etcd continues for a while on a full disk, but does not start again.
+    """
+    restarting: list[str] = []
+    for step in steps:
+        if Trait.RESTARTS in step.traits:
+            restarting += step.hosts
+    for name in dict.fromkeys(restarting):
         host = inputs.observed.reachable.get(name)
         if host is not None and host.machine.free_bytes < ROOM_TO_START:
             yield Refusal(
@@ -148,96 +173,103 @@ def full_disk_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator
 
 
 def planned_steps(steps: Iterable[Step], start: Membership) -> Iterator[PlannedStep]:
-    """Each step with the membership it relies on and the one it leaves."""
-    now = start
+    """Simulate the steps, and yield each with the membership before and after it."""
+    before = start
     for step in steps:
-        then = step.after(now)
-        yield PlannedStep(step, relies_on=now, leaves=then)
-        now = then
+        after = step.after(before)
+        yield PlannedStep(step, relies_on=before, leaves=after)
+        before = after
 
 
 def quorum_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Refusal]:
-    """At most one for each step."""
+    """Simulate the steps, and yield a refusal for each one that is unsafe for the quorum."""
     return filter(None, map(broken_promise, planned_steps(steps, inputs.observed.membership)))
 
 
-def broken_promise(each: PlannedStep) -> Refusal | None:
-    """The proof counts only on members that are reached directly: only those are asked again
-    before each step. If it fails for lack of others, the refusal must not call them down."""
-    known = each.relies_on
+def broken_promise(planned: PlannedStep) -> Refusal | None:
+    """Return the refusal of one step if it is unsafe for the quorum, or None.
+
+    The proof counts only on members that are reached directly: only those are asked again before
+    each step. If it fails for lack of others, the refusal must not call them down.
+    """
+    known = planned.relies_on
     reached = known.directly_reached
-    refusal = broken_by(PlannedStep(each.step, reached, each.leaves.directly_reached), known)
+    refusal = broken_by(PlannedStep(planned.step, reached, planned.leaves.directly_reached), known)
     if not known.out_of_reach or not known.quorum.holds:
         return refusal
-    if isinstance(each.step, RemoveMember) and known.standing_of(each.step.member).has_failed:
+    if isinstance(planned.step, RemoveMember) and known.standing_of(planned.step.member).has_failed:
         return None  # the others have a quorum without it, and need no more afterwards
-    return refusal and out_of_reach(each.step.title, known)
+    return refusal and out_of_reach(planned.step.title, known)
 
 
-def broken_by(each: PlannedStep, known: Membership) -> Refusal | None:
-    """`known`: says why members cannot be used."""
-    before = each.relies_on.quorum
-    meanwhile, then = each.step.during(each.relies_on).quorum, each.leaves.quorum
-    if Trait.MAY_COST_QUORUM in each.step.traits:
+def broken_by(planned: PlannedStep, known: Membership) -> Refusal | None:
+    """Apply the rules for quorum and learners to one step, and return the first refusal, or None.
+
+    `known` is the full membership, from which the messages say why members cannot be used.
+    """
+    before = planned.relies_on.quorum
+    meanwhile = planned.step.during(planned.relies_on).quorum
+    after = planned.leaves.quorum
+    if Trait.MAY_COST_QUORUM in planned.step.traits:
         return None  # only asked for explicitly, by the commands whose purpose it is
-    if Trait.NEEDS_MAJORITY in each.step.traits and not before.holds:
+    if Trait.NEEDS_MAJORITY in planned.step.traits and not before.holds:
         return Refusal(
-            f"Cannot {each.step.title}: the cluster has no quorum.",
+            f"Cannot {planned.step.title}: the cluster has no quorum.",
             f"{short_of(known.quorum)}.",
             Remedy(START_FIRST, "If they are gone for good:", LOST_QUORUM.command),
             "I2",
             ailment=LOST_QUORUM,
         )
     if (
-        isinstance(each.step, PromoteLearner)
-        and each.relies_on.state_of(each.step.member) is not MemberState.LEARNING
+        isinstance(planned.step, PromoteLearner)
+        and planned.relies_on.state_of(planned.step.member) is not MemberState.LEARNING
     ):
         return Refusal(
-            f"Cannot {each.step.title}: it is not a running learner.",
-            f"The state of {each.step.member} is: {known.word_for(each.step.member)}.",
+            f"Cannot {planned.step.title}: it is not a running learner.",
+            f"The state of {planned.step.member} is: {known.word_for(planned.step.member)}.",
             "Start it, or remove it from the cluster file, and run this again.",
             "I5",
         )
     if (
-        isinstance(each.step, PromoteLearner)
+        isinstance(planned.step, PromoteLearner)
         and before.voters > 1
-        and before.answering < then.needed
+        and before.answering < after.needed
     ):
         return Refusal(
-            f"Cannot {each.step.title}: the cluster would stop if this member failed.",
-            f"{then.needed} of {then.voters} voters are needed. Without {each.step.member}, {before.answering} answer.",
+            f"Cannot {planned.step.title}: the cluster would stop if this member failed.",
+            f"{after.needed} of {after.voters} voters are needed. Without {planned.step.member}, {before.answering} answer.",
             START_FIRST,
             "I5",
         )
-    removed = each.step.member if isinstance(each.step, RemoveMember) else ""
-    pauses = Trait.PAUSES_MEMBER in each.step.traits
-    risk = quorum_risk(each.relies_on, meanwhile, then, pauses=pauses, removes=removed)
+    removed = planned.step.member if isinstance(planned.step, RemoveMember) else ""
+    pauses = Trait.PAUSES_MEMBER in planned.step.traits
+    risk = quorum_risk(planned.relies_on, meanwhile, after, pauses=pauses, removes=removed)
     if risk is QuorumRisk.LAST_VOTER:
         return Refusal(
-            f"Cannot {each.step.title}: it is the last voter.",
+            f"Cannot {planned.step.title}: it is the last voter.",
             "A cluster needs at least one voter.",
             Remedy("Add another member first:", Command("member add NAME HOST")),
             "I2",
         )
     if risk is QuorumRisk.NO_MARGIN:
         return Refusal(
-            f"Cannot {each.step.title} while {described(known.unusable)}: one more failure "
+            f"Cannot {planned.step.title} while {described(known.unusable)}: one more failure "
             f"would stop the cluster.",
             f"{short_of(before)}.",
             USE_REPAIR,
             "I8",
         )
     if risk is QuorumRisk.LOST:
-        worst = meanwhile if not meanwhile.holds else then
+        worst = meanwhile if not meanwhile.holds else after
         return Refusal(
-            f"Cannot {each.step.title}: the cluster would lose its quorum.",
+            f"Cannot {planned.step.title}: the cluster would lose its quorum.",
             f"During this step: {short_of(worst)}.",
             START_FIRST,
             "I2",
         )
-    if len(each.leaves.learners) > max(1, len(each.relies_on.learners)):
+    if len(planned.leaves.learners) > max(1, len(planned.relies_on.learners)):
         return Refusal(
-            f"Cannot {each.step.title}: there is already a learner.",
+            f"Cannot {planned.step.title}: there is already a learner.",
             "etcd allows one learner at a time.",
             "Wait until the first one is promoted, or remove it.",
             "I6",
@@ -246,4 +278,5 @@ def broken_by(each: PlannedStep, known: Membership) -> Refusal | None:
 
 
 def short_of(quorum: Quorum) -> str:
+    """Say how many voters are up and how many are needed, for a message."""
     return f"{quorum.counted}, {quorum.needed} are needed"

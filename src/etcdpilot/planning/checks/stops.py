@@ -25,7 +25,7 @@ WAY_OUT = Remedy(DEADLINE, "See how to save its keys:", Command("doctor"))
 
 @dataclass(frozen=True, slots=True)
 class PerishableData:
-    """Exists only as long as its member runs."""
+    """A member's data that exists only as long as the member runs."""
 
     member: str
     refusal: Refusal  # of a stop, with the way to save the data
@@ -33,12 +33,14 @@ class PerishableData:
 
 
 def in_deleted_files(name: str) -> PerishableData:
+    """Describe the data of a member that runs on deleted files, with the refusal of its stop."""
     what = f"{name} would lose its data if it stopped."
     refusal = Refusal(what, DELETED, WAY_OUT, "DATA-021", members=(name,))
     return PerishableData(name, refusal, is_in_process=True)
 
 
 def in_container(name: str) -> PerishableData:
+    """Describe data in a tmpfs or a throwaway container, with the refusal of its member's stop."""
     what = f"{name} would lose its data if it stopped."
     why = "Its data is in a tmpfs, or in a container that is removed when it stops."
     remedy = Remedy("See how to move it to a volume:", Command("doctor"))
@@ -46,19 +48,24 @@ def in_container(name: str) -> PerishableData:
 
 
 def deleted_files(inputs: PlanningInput) -> Iterator[PerishableData]:
+    """Yield the perishable data of each member that runs on a deleted database or WAL."""
     for name, host in inputs.observed.reachable.items():
         if host.runs_on_deleted_data:
             yield in_deleted_files(name)
 
 
 def deleted_volumes(inputs: PlanningInput) -> Iterator[PerishableData]:
+    """Yield the perishable data of each member whose volume would be deleted when it stops."""
     for name, host in inputs.observed.reachable.items():
         for refusal in platform_of(inputs.wanted).volume_refusals(name, host):
             yield PerishableData(name, refusal)
 
 
 def fate_of(data: PerishableData, steps: Sequence[Step]) -> DataEffect | None:
-    """Return the first effect that ends or saves this data. Later ones meet other data."""
+    """Return the first effect among the steps that destroys or rescues this data, or None.
+
+    Later steps meet other data.
+    """
     decisive = {DataEffect.STOPS, DataEffect.DISMISSES}
     if data.is_in_process:
         decisive |= {DataEffect.REOPENS, DataEffect.RESCUES}
@@ -72,7 +79,10 @@ def fate_of(data: PerishableData, steps: Sequence[Step]) -> DataEffect | None:
 def stop_refusals(
     steps: Sequence[Step], members: Membership, perishable: Iterable[PerishableData]
 ) -> Iterator[Refusal]:
-    """Refuse each stop that expects the data to last. A quorum can spare a non-voter's files."""
+    """Refuse each stop or defragmentation that would destroy a member's perishable data.
+
+    The deleted files of a non-voter are exempt while there is a quorum, which can spare them.
+    """
     promoted = {step.member for step in steps if isinstance(step, PromoteLearner)}
     for data in perishable:
         name, fate = data.member, fate_of(data, steps)
@@ -87,12 +97,14 @@ def stop_refusals(
 
 
 def stop_warnings(steps: Sequence[Step], perishable: Iterable[PerishableData]) -> Iterator[str]:
+    """Warn that no copy is kept, for each member with perishable data that stops for good."""
     for data in perishable:
         if fate_of(data, steps) is DataEffect.DISMISSES:
             yield no_copy_warning(data.member)
 
 
 def no_copy_warning(name: str) -> str:
+    """Word the warning that no copy of this member's data can be kept."""
     return f"No copy of the data of {name} can be kept: it ends when that member stops."
 
 
@@ -100,13 +112,16 @@ def no_copy_warning(name: str) -> str:
 
 
 def deleted_data_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Refusal]:
+    """Refuse steps that stop or defragment a member which runs on deleted files."""
     return stop_refusals(steps, inputs.observed.membership, deleted_files(inputs))
 
 
 def deleted_volume_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Refusal]:
+    """Refuse steps that stop a member whose volume would then be deleted."""
     return stop_refusals(steps, inputs.observed.membership, deleted_volumes(inputs))
 
 
 def unkept_data_warnings(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[str]:
+    """Warn of each member whose data ends with these steps, without a copy being kept."""
     yield from stop_warnings(steps, (*deleted_files(inputs), *deleted_volumes(inputs)))
     yield from map(no_copy_warning, sorted(affected(steps, DataEffect.DELETES)))

@@ -88,7 +88,7 @@ def converging_plan(inputs: PlanningInput, waived: frozenset[str]) -> Plan:
 
     The inputs are checked before any step is chosen, so the steps can rely on them. A plan may
     cover only what must come first, such as a repair. It then `continues`: the rest is planned from
-    a new look, and not from a guess.
+    a new observation, and not from a guess.
     """
     if refused := plan_if_refused(inputs, waived):
         return refused
@@ -115,9 +115,9 @@ def converging_plan(inputs: PlanningInput, waived: frozenset[str]) -> Plan:
 def plan_if_refused(inputs: PlanningInput, waived: frozenset[str]) -> Plan | None:
     """Check the inputs. If they are refused, return the refusals, or a repair that comes first."""
     formed = inputs.has_formed
-    about_members = (*returned_refusals(inputs), *membership_refusals(inputs, waived))
+    member_refusals = (*returned_refusals(inputs), *membership_refusals(inputs, waived))
     refusals = [
-        *about_members,
+        *member_refusals,
         *tls_migration_refusals(inputs),
         *data_refusals(inputs, formed=formed),
         *given_refusals(inputs),
@@ -135,7 +135,7 @@ def plan_if_refused(inputs: PlanningInput, waived: frozenset[str]) -> Plan | Non
     if not refusals:
         return None
     refused = plan_of(inputs, refusals=refusals)
-    return refused if about_members else repair_first(refused, inputs)
+    return refused if member_refusals else repair_first(refused, inputs)
 
 
 def preliminary_plan(inputs: PlanningInput) -> Plan | None:
@@ -237,7 +237,10 @@ def warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Advice]
 
 
 def without_repetition(steps: Iterable[Step]) -> Iterator[Step]:
-    """Drop repeated steps where once is enough. The first stays, since later steps may need it."""
+    """Drop repetitions of those steps that need to run only once.
+
+    The first stays, since later steps may need it.
+    """
     done: list[Step] = []
     for step in steps:
         if step in done:
@@ -262,11 +265,13 @@ def voters_given_up(agreed: Plan) -> tuple[str, ...]:
     The user confirms each by name. Replaced members were already named in the command, and removing
     a learner does no harm.
     """
-    return tuple(
-        each.step.member
-        for each in agreed.steps
-        if isinstance(each.step, RemoveMember)
-        and each.step.member in agreed.start.voters
-        and role_of(each.step.member) is not MemberRole.RETIRED
-        and retired(each.step.member) not in agreed.start.voters
-    )
+    voters = agreed.start.voters
+    given_up = []
+    for planned in agreed.steps:
+        if not isinstance(planned.step, RemoveMember) or planned.step.member not in voters:
+            continue
+        name = planned.step.member
+        is_replaced = role_of(name) is MemberRole.RETIRED or retired(name) in voters
+        if not is_replaced:
+            given_up.append(name)
+    return tuple(given_up)

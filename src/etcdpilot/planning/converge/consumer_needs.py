@@ -1,5 +1,7 @@
-"""What single programs need besides endpoints and files: Patroni a restart, APISIX a server name,
-and all of them a role for their prefix."""
+"""Knows what single consumers need besides endpoints and files.
+
+Patroni needs a restart, APISIX a server name, and all of them a role for their prefix.
+"""
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -26,6 +28,7 @@ from etcdpilot.rendering.consumers import ConsumerAccess, common_server_name, ha
 def access_for(
     consumer: ConsumerSpec, observed: ConsumerObservation, inputs: PlanningInput
 ) -> ConsumerAccess:
+    """Return the endpoints, files, login and TLS server name that a consumer should use."""
     access = access_of(consumer, observed, inputs.wanted, inputs.recorded)
     if not needs_server_name(consumer, observed, inputs):
         return access
@@ -33,10 +36,12 @@ def access_for(
 
 
 def settings_now(consumer: ConsumerSpec, observed: ConsumerObservation) -> ConsumerAccess:
-    """Without URLs if they cannot be read."""
+    """Parse the etcd settings in a consumer's present file. If that fails, they have no URLs."""
     with suppress(ValueError):
-        if found := consumer_settings.read_settings(consumer.program, observed.text(consumer.file)):
-            return found
+        if settings := consumer_settings.read_settings(
+            consumer.program, observed.text(consumer.file)
+        ):
+            return settings
     return ConsumerAccess(())
 
 
@@ -46,8 +51,10 @@ def settings_now(consumer: ConsumerSpec, observed: ConsumerObservation) -> Consu
 def needs_restart(
     consumer: ConsumerSpec, observed: ConsumerObservation, access: ConsumerAccess
 ) -> bool:
-    """Whether it would not read these settings at a reload. Patroni then takes only user and
-    password (patroni/dcs/etcd.py, `reload_config`)."""
+    """Tell whether the consumer is a Patroni that takes these new settings only at a restart.
+
+    At a reload, Patroni takes only user and password (patroni/dcs/etcd.py, `reload_config`).
+    """
     if consumer.program is not Program.PATRONI:
         return False
     without_login = replace(access, user="", password="")
@@ -55,11 +62,12 @@ def needs_restart(
 
 
 def awaits_restart(consumer: ConsumerSpec, observed: ConsumerObservation) -> bool:
-    """After an interruption, its file has the new settings, and its process the old ones."""
+    """Tell whether an interrupted update wrote a consumer's settings, but did not restart it."""
     return consumer.may_restart and observed.text(consumer.waiting) == RESTART_NEEDED
 
 
 def restart_warning(consumer: ConsumerSpec) -> Advice:
+    """Word the warning that the user must restart Patroni, which etcdpilot may only reload."""
     return (
         f"{consumer.title} reads new endpoints and paths only at a restart, and is only reloaded, because "
         f"{consumer.why_no_restart}. To restart it without stopping PostgreSQL: "
@@ -70,6 +78,7 @@ def restart_warning(consumer: ConsumerSpec) -> Advice:
 
 
 def no_restart_refusal(consumer: ConsumerSpec) -> Refusal:
+    """Build the refusal for a Patroni that we cannot restart, and whose endpoints all leave."""
     return Refusal(
         f"{consumer.title} would lose etcd, because all members that it knows leave.",
         f"It reads new endpoints only at a restart, and {consumer.why_no_restart}.",
@@ -85,8 +94,11 @@ def no_restart_refusal(consumer: ConsumerSpec) -> Refusal:
 def needs_server_name(
     consumer: ConsumerSpec, observed: ConsumerObservation, inputs: PlanningInput
 ) -> bool:
-    """nginx compares only the DNS names of a certificate, even if the URL has an IP address
-    (ngx_ssl_check_host). One name counts for all endpoints."""
+    """Tell whether the consumer is an APISIX that needs a TLS server name (SNI) to verify etcd.
+
+    nginx compares only the DNS names of a certificate, even if the URL has an IP address
+    (ngx_ssl_check_host). One name counts for all endpoints.
+    """
     if consumer.program is not Program.APISIX or not inputs.wanted.encrypted:
         return False
     has_one = bool(settings_now(consumer, observed).server_name)
@@ -98,25 +110,34 @@ def needs_server_name(
 def server_name(
     consumer: ConsumerSpec, observed: ConsumerObservation, inputs: PlanningInput
 ) -> str:
-    """Empty if there is none. One that the certificates have already comes first."""
-    members, present = inputs.wanted.members, settings_now(consumer, observed).server_name
-    now = [names for each in members if (names := present_names(each, inputs)) is not None]
-    later = [names for each in members if (names := coming_names(each, inputs)) is not None]
+    """Choose a DNS name that all members' server certificates will have, or return an empty text.
+
+    One that the certificates have already comes first.
+    """
+    present = settings_now(consumer, observed).server_name
+    now, later = [], []
+    for member in inputs.wanted.members:
+        names_now = present_names(member, inputs)
+        if names_now is not None:
+            now.append(names_now)
+        names_later = coming_names(member, inputs)
+        if names_later is not None:
+            later.append(names_later)
     return common_server_name([*later, *now], present) or common_server_name(later, present)
 
 
 def can_verify_now(
     consumer: ConsumerSpec, observed: ConsumerObservation, inputs: PlanningInput
 ) -> bool:
-    """Whether the members have the server name of its settings."""
+    """Tell whether the members' present certificates all have the consumer's TLS server name."""
     name = settings_now(consumer, observed).server_name
-    seen = (present_names(member, inputs) for member in inputs.wanted.members)
-    now = [names for names in seen if names is not None]
+    per_member = (present_names(member, inputs) for member in inputs.wanted.members)
+    now = [names for names in per_member if names is not None]
     return bool(name and now) and common_server_name(now, name) == name
 
 
 def present_names(member: MemberSpec, inputs: PlanningInput) -> tuple[str, ...] | None:
-    """The DNS names of its server certificate. None if that was not seen."""
+    """Return the DNS names in a member's present server certificate, or None if it was not read."""
     host = inputs.observed.reachable.get(member.name)
     path = inputs.wanted.certificate_paths(member).server_cert
     facts = host.certificate(path) if host else None
@@ -124,7 +145,7 @@ def present_names(member: MemberSpec, inputs: PlanningInput) -> tuple[str, ...] 
 
 
 def coming_names(member: MemberSpec, inputs: PlanningInput) -> tuple[str, ...] | None:
-    """The same after the plan."""
+    """Return the DNS names in a member's server certificate after the plan, if known."""
     if inputs.wanted.issues_certificates:
         return server_certificate(inputs.wanted, member).dns_names
     for pair in inputs.recorded.given.pairs:
@@ -134,8 +155,9 @@ def coming_names(member: MemberSpec, inputs: PlanningInput) -> tuple[str, ...] |
 
 
 def no_server_name_refusal(consumer: ConsumerSpec, inputs: PlanningInput) -> Refusal:
+    """Build the refusal for an APISIX that finds no DNS name common to all server certificates."""
     name = f"{inputs.wanted.name}.etcd.internal"
-    cure = (
+    fix = (
         f"Add one to `tls.extra-names` in the cluster file, such as {name}."
         if inputs.wanted.issues_certificates
         else f"Give all members a server certificate that also has one such name, for example {name}."
@@ -143,7 +165,7 @@ def no_server_name_refusal(consumer: ConsumerSpec, inputs: PlanningInput) -> Ref
     return Refusal(
         f"{consumer.title} cannot verify the members: no DNS name is in all their server certificates.",
         "APISIX ignores IP addresses in certificates, and `deployment.etcd.tls.sni` is one name for all endpoints.",
-        f"{cure} The name does not have to resolve. To change the cluster before that, remove {consumer.name} from "
+        f"{fix} The name does not have to resolve. To change the cluster before that, remove {consumer.name} from "
         "`consumers`.",
         "I28",
     )
@@ -155,7 +177,7 @@ def no_server_name_refusal(consumer: ConsumerSpec, inputs: PlanningInput) -> Ref
 def denied_prefix(
     consumer: ConsumerSpec, observed: ConsumerObservation, inputs: PlanningInput
 ) -> str:
-    """The prefix in its settings, if the roles of its user give it no access to any key there."""
+    """Return the consumer's key prefix if its user may read no key there, or else an empty text."""
     auth = inputs.wanted.auth
     user = auth.user(consumer.etcd_user) if auth and auth.enabled else None
     prefix = consumer_settings.prefix_in(consumer.program, observed.text(consumer.file))
@@ -166,7 +188,10 @@ def denied_prefix(
 
 
 def overlapping(grants: Iterable[Grant], prefix: str) -> Iterator[Grant]:
-    """Those that let it read some keys with the prefix. Users may know that these are enough."""
+    """Yield the grants that allow reading at least some keys with this prefix.
+
+    Users may know that these are enough.
+    """
     for grant in grants:
         has_start = grant.key <= prefix and (grant.end == "\0" or prefix < grant.end)
         if grant.access is not Access.WRITE and (has_start or grant.key.startswith(prefix)):
@@ -174,6 +199,7 @@ def overlapping(grants: Iterable[Grant], prefix: str) -> Iterator[Grant]:
 
 
 def denied_refusal(consumer: ConsumerSpec, prefix: str) -> Refusal:
+    """Build the refusal for a consumer whose user's roles do not permit its key prefix."""
     user = consumer.etcd_user
     return Refusal(
         f"{consumer.title} keeps its keys below {prefix}, which the roles of the user {user} do not permit.",

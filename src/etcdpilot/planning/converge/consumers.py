@@ -50,15 +50,16 @@ from etcdpilot.rendering.consumers import ConsumerAccess
 
 
 def reachable(inputs: PlanningInput) -> Iterator[tuple[ConsumerSpec, ConsumerObservation]]:
+    """Yield each consumer whose host has answered, with what was observed there."""
     observed = dict(inputs.observed.consumers)
     for consumer in inputs.wanted.consumers:
-        found = observed.get(consumer.title)
-        if isinstance(found, Known):
-            yield consumer, found.value
+        observation = observed.get(consumer.title)
+        if isinstance(observation, Known):
+            yield consumer, observation.value
 
 
 def with_consumers(inputs: PlanningInput, steps: Sequence[Step]) -> tuple[Step, ...]:
-    """The steps, and where it is safe among them those for the programs.
+    """Insert the steps that update the consumers' settings at a safe place among the other steps.
 
     New members are given to them once they vote: a learner rejects requests. Programs have the new
     list before the last member leaves that is in the old one.
@@ -66,8 +67,8 @@ def with_consumers(inputs: PlanningInput, steps: Sequence[Step]) -> tuple[Step, 
     updates = tuple(updates_due(inputs))
     if not updates:
         return tuple(steps)
-    joined = [at + 1 for at, step in enumerate(steps) if isinstance(step, PromoteLearner)]
-    lost = [at for at, step in enumerate(steps) if isinstance(step, RemoveMember)]
+    joined = [index + 1 for index, step in enumerate(steps) if isinstance(step, PromoteLearner)]
+    lost = [index for index, step in enumerate(steps) if isinstance(step, RemoveMember)]
     lost += address_changes(inputs, steps)
     alone = len(inputs.observed.membership.voters) < 2  # nothing else answers during its restart
     place = len(steps) if alone else max((*joined, *lost), default=len(steps))
@@ -75,21 +76,21 @@ def with_consumers(inputs: PlanningInput, steps: Sequence[Step]) -> tuple[Step, 
 
 
 def address_changes(inputs: PlanningInput, steps: Sequence[Step]) -> list[int]:
-    """The places of the restarts with which members change their client URLs."""
+    """Return the indexes of the restarts with which members change their client URLs."""
     restarts = [
-        (step.member, at) for at, step in enumerate(steps) if isinstance(step, RestartMember)
+        (step.member, index) for index, step in enumerate(steps) if isinstance(step, RestartMember)
     ]
     if inputs.wanted.encrypted or not needs_tls_migration(inputs):
         moving = {member.name for member in inputs.wanted.before}
-        return [at for name, at in restarts if name in moving]
+        return [index for name, index in restarts if name in moving]
     # On the way to http, members restart twice, and use http from the first time on.
     first = dict(reversed(restarts))
-    secure = [name for name, how in peer_schemes(inputs).items() if how is PeerScheme.HTTPS]
-    return [first[name] for name in secure if name in first] or [at for _, at in restarts[:1]]
+    secure = [name for name, scheme in peer_schemes(inputs).items() if scheme is PeerScheme.HTTPS]
+    return [first[name] for name in secure if name in first] or [index for _, index in restarts[:1]]
 
 
 def without_settings(update: UpdateConsumer, inputs: PlanningInput) -> UpdateConsumer:
-    """Then only an interrupted restart is left."""
+    """Strip the new endpoints from a consumer's update. It restarts only if that is still due."""
     awaiting = {
         each.title for each, observed in reachable(inputs) if awaits_restart(each, observed)
     }
@@ -97,6 +98,7 @@ def without_settings(update: UpdateConsumer, inputs: PlanningInput) -> UpdateCon
 
 
 def updates_due(inputs: PlanningInput) -> Iterator[UpdateConsumer]:
+    """Yield an update step for each consumer whose files or settings are out of date."""
     for consumer, observed in reachable(inputs):
         access = access_for(consumer, observed, inputs)
         files = files_due(consumer, observed, access, inputs)
@@ -135,15 +137,18 @@ def files_due(
     access: ConsumerAccess,
     inputs: PlanningInput,
 ) -> tuple[FileSpec, ...]:
-    """Files that are missing or differ. Existing ones keep their owner and mode."""
+    """Return the consumer's certificate and key files that are missing or differ.
+
+    Existing ones keep their owner and mode.
+    """
     files = tuple(
         with_present_attributes(file, observed)
         for file in consumer_files(consumer, access, inputs.wanted)
         if not belongs_to_member(file, consumer, inputs)
     )
     due = differing(files, observed, inputs.recorded, inputs.now)
-    there = observed.file(consumer.combined)
-    if there is not None and there.text == combined_file(
+    combined = observed.file(consumer.combined)
+    if combined is not None and combined.text == combined_file(
         consumer, observed, inputs.wanted, inputs.recorded
     ):
         return tuple(file for file in due if file.path != consumer.combined)
@@ -151,29 +156,37 @@ def files_due(
 
 
 def with_present_attributes(file: FileSpec, observed: ConsumerObservation) -> FileSpec:
-    there = observed.file(file.path)
-    if is_unreadable(file, observed) or (there is None and is_key_of_reader(file, observed)):
+    """Give a wanted file the owner and mode that it has on the consumer's host now.
+
+    A key is made readable for the consumer's user, and is never left open to everybody.
+    """
+    on_host = observed.file(file.path)
+    if is_unreadable(file, observed) or (on_host is None and is_key_of_reader(file, observed)):
         return replace(file, owner=observed.reader)
-    if there is None:
+    if on_host is None:
         return file
-    is_open = not file.mode & 0o007 and there.mode & 0o007
-    return replace(file, owner=there.owner, mode=file.mode if is_open else there.mode)
+    is_open = not file.mode & 0o007 and on_host.mode & 0o007
+    return replace(file, owner=on_host.owner, mode=file.mode if is_open else on_host.mode)
 
 
 def is_key_of_reader(file: FileSpec, observed: ConsumerObservation) -> bool:
+    """Tell whether this file is a private key, and the consumer's system user is known."""
     return bool(observed.reader) and isinstance(file.content, LeafKey)
 
 
 def is_unreadable(file: FileSpec, observed: ConsumerObservation) -> bool:
-    """A key that its group may read is left as the user has arranged it."""
-    there = observed.file(file.path)
-    if there is None or not is_key_of_reader(file, observed):
+    """Tell whether this is a key on the host that the consumer's system user cannot read.
+
+    A key that its group may read is left as the user has arranged it.
+    """
+    on_host = observed.file(file.path)
+    if on_host is None or not is_key_of_reader(file, observed):
         return False
-    return observed.reader not in ("root", there.owner) and not there.mode & 0o040
+    return observed.reader not in ("root", on_host.owner) and not on_host.mode & 0o040
 
 
 def belongs_to_member(file: FileSpec, consumer: ConsumerSpec, inputs: PlanningInput) -> bool:
-    """Whether a member on the same host has this file: it is written there already."""
+    """Tell whether a member on the consumer's host has the same file, and so writes it already."""
     return any(
         consumer.host in (member.host, *member.addresses)
         and any(file.path == other.path for other in inputs.files[member.name])
@@ -182,17 +195,23 @@ def belongs_to_member(file: FileSpec, consumer: ConsumerSpec, inputs: PlanningIn
 
 
 def text_of_settings(consumer: ConsumerSpec, observed: ConsumerObservation) -> str | None:
-    """None if the program has no settings on its host yet. A template creates them."""
-    there = observed.file(consumer.file) if consumer.file else None
-    if there is None:
+    """Return the text of the consumer's settings file, or None if it has none yet.
+
+    With a template, a missing file counts as empty, because the template creates it.
+    """
+    on_host = observed.file(consumer.file) if consumer.file else None
+    if on_host is None:
         return "" if consumer.template else None
-    return there.text
+    return on_host.text
 
 
 def settings_differ(
     consumer: ConsumerSpec, observed: ConsumerObservation, access: ConsumerAccess
 ) -> bool:
-    """False also if they cannot be changed, which is a warning."""
+    """Tell whether the consumer's settings file must change for this access to the cluster.
+
+    One that cannot be changed does not count, and gets a warning instead.
+    """
     text = text_of_settings(consumer, observed)
     if text is None:
         return False
@@ -203,15 +222,16 @@ def settings_differ(
 
 
 def new_settings(consumer: ConsumerSpec, template: str, text: str, access: ConsumerAccess) -> str:
-    """ValueError if they cannot be written."""
+    """Return the consumer's settings text with this access written in, or raise ValueError."""
     if consumer.template:
         return from_template(consumer.template, template, access)
     return with_settings(consumer.program, text, access)
 
 
 def reason_of(consumer: ConsumerSpec, observed: ConsumerObservation, access: ConsumerAccess) -> str:
-    there = read_settings(consumer.program, text_of_settings(consumer, observed) or "")
-    if there is not None and means_the_same(there, replace(access, urls=there.urls)):
+    """Say why a consumer's settings change: only its URLs, or more."""
+    present = read_settings(consumer.program, text_of_settings(consumer, observed) or "")
+    if present is not None and means_the_same(present, replace(access, urls=present.urls)):
         return "the client URLs of the cluster differ from those in its settings"
     return "its settings do not match the cluster"
 
@@ -222,7 +242,10 @@ def reason_of(consumer: ConsumerSpec, observed: ConsumerObservation, access: Con
 def updates_of_phase(
     inputs: PlanningInput, *, leaves: bool, because: str
 ) -> Iterator[UpdateConsumer]:
-    """For every program its new certificate, or the authorities that it must trust now."""
+    """Yield each consumer's update for one phase of a CA rotation.
+
+    With `leaves` it gets its new certificate, and otherwise the CAs that it must trust now.
+    """
     for consumer, observed in reachable(inputs):
         access = access_of(consumer, observed, inputs.wanted, inputs.recorded)
         files = tuple(
@@ -237,20 +260,20 @@ def updates_of_phase(
 
 
 def unreachable_consumers(inputs: PlanningInput) -> Iterator[Refusal]:
-    """A program that cannot be updated would be locked out at the end of a rotation."""
-    for title, found in inputs.observed.consumers:
-        if isinstance(found, Unknown):
+    """Refuse a CA rotation while a consumer is unreachable: it would be locked out at the end."""
+    for title, observation in inputs.observed.consumers:
+        if isinstance(observation, Unknown):
             yield Refusal(
                 f"{title} cannot be updated, so the CAs are not replaced now.",
-                f"{found.why}\nAt the end of the rotation, members would reject it.",
-                found.remedy
+                f"{observation.why}\nAt the end of the rotation, members would reject it.",
+                observation.remedy
                 or "Start its host. If the consumer is no longer used, remove it from `consumers` in the cluster file.",
                 "I28",
             )
 
 
 def stranded_consumers(inputs: PlanningInput) -> Iterator[Refusal]:
-    """A program would be locked out if it goes on reading a file of CAs that is not updated."""
+    """Refuse a CA rotation if a consumer would go on reading a CA file that is not updated."""
     for consumer, observed in reachable(inputs):
         access = access_of(consumer, observed, inputs.wanted, inputs.recorded)
         text = text_of_settings(consumer, observed)
@@ -276,7 +299,10 @@ def stranded_consumers(inputs: PlanningInput) -> Iterator[Refusal]:
 
 
 def consumer_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Refusal]:
-    """Only if these steps cause the harm. What is wrong already must not block a repair."""
+    """Refuse steps that would lock a consumer out of the cluster.
+
+    What is wrong already does not count, because it must not block a repair.
+    """
     moved = {step.consumer for step in steps if isinstance(step, UpdateConsumer) and step.urls}
     removes = any(isinstance(step, RemoveMember) for step in steps)
     enables = any(isinstance(step, EnableAuthentication) for step in steps)
@@ -297,6 +323,7 @@ def consumer_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[
 def lacks_server_name(
     consumer: ConsumerSpec, observed: ConsumerObservation, inputs: PlanningInput
 ) -> bool:
+    """Tell whether the consumer needs a TLS server name, and the certificates share none."""
     is_needed = observed.file(consumer.file) and needs_server_name(consumer, observed, inputs)
     return bool(is_needed) and not access_for(consumer, observed, inputs).server_name
 
@@ -305,10 +332,11 @@ def lacks_server_name(
 
 
 def consumer_warnings(inputs: PlanningInput) -> Iterator[Advice]:
-    for title, found in inputs.observed.consumers:
-        if isinstance(found, Unknown):
+    """Warn of consumers that are unreachable, cannot be updated, or cannot use the cluster."""
+    for title, observation in inputs.observed.consumers:
+        if isinstance(observation, Unknown):
             yield (
-                f"{title} keeps its present settings: {found.why} Run "
+                f"{title} keeps its present settings: {observation.why} Run "
                 + Command("apply")
                 + " again when it can be reached."
             )
@@ -322,11 +350,15 @@ def consumer_warnings(inputs: PlanningInput) -> Iterator[Advice]:
 
 
 def as_warning(refusal: Refusal) -> Advice:
+    """Word a refusal as a warning: what is wrong, and its remedy."""
     return f"{refusal.what} " + refusal.remedy
 
 
 def unchecked_warnings(inputs: PlanningInput) -> Iterator[Advice]:
-    """One for all hosts of a program. Settings that get endpoints can be checked afterwards."""
+    """Warn once for each updated consumer of which only the service, not its access, is checked.
+
+    Settings that get endpoints can be checked afterwards.
+    """
     due = {step.consumer: step for step in updates_due(inputs) if step.reloads}
     names = (
         consumer.name
@@ -346,6 +378,7 @@ def unchecked_warnings(inputs: PlanningInput) -> Iterator[Advice]:
 def settings_warnings(
     consumer: ConsumerSpec, observed: ConsumerObservation, inputs: PlanningInput
 ) -> Iterator[Advice]:
+    """Warn if a consumer's settings are missing, cannot be changed, or need a restart by hand."""
     access = access_of(consumer, observed, inputs.wanted, inputs.recorded)
     text = text_of_settings(consumer, observed)
     usual = default_paths(consumer)[0]
@@ -370,7 +403,7 @@ def settings_warnings(
 
 
 def consumer_changes(steps: Sequence[Step], inputs: PlanningInput) -> Iterator[FileChange]:
-    """The files that are written, without their contents: settings may contain secrets."""
+    """List the consumers' files that the steps write, without contents, which may have secrets."""
     consumers = {consumer.title: (consumer, observed) for consumer, observed in reachable(inputs)}
     for step in steps:
         if isinstance(step, UpdateConsumer) and step.consumer in consumers:
@@ -388,4 +421,5 @@ def consumer_changes(steps: Sequence[Step], inputs: PlanningInput) -> Iterator[F
 
 
 def copy_note(path: str, consumer: ConsumerSpec, observed: ConsumerObservation) -> str:
+    """Return the remark that a copy of the user's own file is kept, or an empty text."""
     return f"; a copy stays in {copy_of(path)}" if is_of_user(path, consumer, observed) else ""

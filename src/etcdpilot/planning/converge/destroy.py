@@ -1,4 +1,4 @@
-"""Plans the removal of a cluster: all members stop together, their data is renamed, and what
+"""Plans `destroy`: all members stop together, their data is renamed, and what
 etcdpilot has installed is removed.
 
 A host is touched only if its marker says that it belongs to this cluster. The marker is removed
@@ -41,10 +41,15 @@ def destroy_plan(
     only_host: bool = False,
     has_begun: bool = False,
 ) -> Plan:
-    """`gone`: members whose machines are gone for good. `contained`: all files of the members are
-    in the state directory, which is renamed as a whole afterwards. `only_host`: the cluster may
-    keep running without this host. `has_begun`: no member can be restarted any more, so an adopted
-    one without etcdpilot's files is stopped and its data renamed, and it keeps its own files."""
+    """Plan `destroy`: stop all members, rename their data, and remove what etcdpilot installed.
+
+    `gone` names members whose machines are gone for good. With `contained`, all files of the
+    members are in the state directory, which is renamed as a whole afterwards. With `only_host`,
+    the cluster may keep running without this host.
+
+    With `has_begun`, no member can be restarted any more. So an adopted one without etcdpilot's
+    files is stopped and its data renamed, and it keeps its own files.
+    """
     from etcdpilot.planning.checks.old_chart import takeover_refusals
 
     wanted, hosts = inputs.wanted, inputs.observed.reachable
@@ -85,8 +90,10 @@ def data_that_ends(inputs: PlanningInput, stopping: list[MemberSpec]) -> Iterato
 def is_ours(
     wanted: ClusterSpec, member: MemberSpec, host: HostObservation, recorded: RecordedState
 ) -> bool:
-    """Decided by the marker on the host; without the state directory, by the name of the
-    cluster."""
+    """Tell whether the member on this host belongs to this cluster, by the marker file there.
+
+    Without the state directory, the name of the cluster decides.
+    """
     match host.marker:
         case Known(marker):
             return marker.cluster == wanted.name and not (
@@ -101,22 +108,27 @@ def is_ours(
 
 
 def stop(wanted: ClusterSpec, ours: list[MemberSpec], observed: Observation) -> Iterator[Step]:
+    """Yield one step that stops all these members together, if any of them runs."""
     started = tuple(
         member.name for member in ours if is_started(wanted, observed.reachable[member.name])
     )
     if not started:
         return
     why = "the cluster is not needed any more"
-    yield (StopAndDisable if wanted.abilities.starts_at_boot else StopMembers)(started, why)
+    if wanted.abilities.starts_at_boot:
+        yield StopAndDisable(started, why)
+    else:
+        yield StopMembers(started, why)
 
 
 def free(
     inputs: PlanningInput, ours: list[MemberSpec], untouched: list[MemberSpec]
 ) -> Iterator[Step]:
+    """Yield the steps that rename the members' data, and remove etcdpilot's files from `ours`."""
     hosts = inputs.observed.reachable
-    there = [member for member in (*ours, *untouched) if hosts[member.name].data.has_files]
+    with_data = [member for member in (*ours, *untouched) if hosts[member.name].data.has_files]
     platform = platform_of(inputs.wanted)
-    data = tuple((member.name, platform.data_place(member)) for member in there)
+    data = tuple((member.name, platform.data_place(member)) for member in with_data)
     for member in ours:  # another cluster there would delete old snapshots
         if timer := platform.backup_timer(member):
             data += ((member.name, timer.snapshots),)
@@ -128,7 +140,7 @@ def free(
 
 
 def free_hosts(inputs: PlanningInput, machines: list[MemberSpec]) -> FreeHosts:
-    """Remove everything that etcdpilot may have written for these members."""
+    """Return the step that removes everything etcdpilot may have written for these members."""
     installed = platform_of(inputs.wanted).installed_paths
     return FreeHosts(
         tuple((each.name, installed(each, inputs.files[each.name])) for each in machines),
@@ -139,6 +151,7 @@ def free_hosts(inputs: PlanningInput, machines: list[MemberSpec]) -> FreeHosts:
 def refused(
     inputs: PlanningInput, machines: list[MemberSpec], gone: frozenset[str]
 ) -> Iterator[Refusal]:
+    """Refuse `destroy` for hosts that may not be ours, or if the file lacks running members."""
     wanted, recorded = inputs.wanted, inputs.recorded
     for member in machines:
         host = inputs.observed.reachable[member.name]
@@ -161,7 +174,7 @@ def refused(
 
 
 def missing_member_refusals(inputs: PlanningInput, machines: list[MemberSpec]) -> Iterator[Refusal]:
-    """Refused if the cluster file contains only some of the members."""
+    """Refuse `destroy` if the cluster file has only some of the running cluster's members."""
     wanted = inputs.wanted
     of_the_cluster: set[str] = set()
     stops = []
@@ -179,16 +192,15 @@ def missing_member_refusals(inputs: PlanningInput, machines: list[MemberSpec]) -
         stops.append(platform_of(wanted).stop_command(member, host))
         if not inputs.recorded.formed:  # the state directory, which knows the members, is missing
             of_the_cluster |= dict(host.marker.value.member_ids).keys()
-    if missing := sorted(of_the_cluster - wanted.names):
-        former = (
-            ""
-            if inputs.recorded.formed or not wanted.abilities.has_separate_machines
-            else Remedy(
+    missing = sorted(of_the_cluster - wanted.names)
+    if missing:
+        former = Remedy()
+        if not inputs.recorded.formed and wanted.abilities.has_separate_machines:
+            former = Remedy(
                 "If the member that runs there was removed from the cluster before, stop it on its host:",
                 *dict.fromkeys(stops),
                 "Then run this again.",
             )
-        )
         yield Refusal(
             f"The running cluster {wanted.name} has members that the cluster file lacks: {listed(tuple(missing))}.",
             "This might stop only a part of a running cluster. Nothing was changed.",
@@ -205,27 +217,29 @@ def missing_member_refusals(inputs: PlanningInput, machines: list[MemberSpec]) -
 
 
 def not_reached(observed: Observation, gone: frozenset[str]) -> Iterator[str]:
+    """Warn of each unreachable host that was not declared gone: nothing is changed there."""
     for name, why in observed.unreachable.items():
         if name not in gone:
             yield f"The host of {name} cannot be reached, so nothing is changed there: {why}"
 
 
 def ownership_warnings(inputs: PlanningInput, ours: list[MemberSpec]) -> Iterator[str]:
-    """Without the state directory, only the name shows that these are the right hosts."""
-    markers = [
-        host.marker.value
-        for each in ours
-        if isinstance((host := inputs.observed.reachable[each.name]).marker, Known)
-    ]
-    found = sorted({marker.cluster_id for marker in markers if marker.cluster_id})
-    if found and not inputs.recorded.formed:
+    """Ask the user to check the cluster ID, if there is no state directory to prove it is ours."""
+    ids = set()
+    for member in ours:
+        marker = inputs.observed.reachable[member.name].marker
+        if isinstance(marker, Known) and marker.value.cluster_id:
+            ids.add(marker.value.cluster_id)
+    cluster_ids = sorted(ids)
+    if cluster_ids and not inputs.recorded.formed:
         yield (
-            f"Make sure that this is the right cluster {inputs.wanted.name}: its ID is {listed(tuple(found))}. "
+            f"Make sure that this is the right cluster {inputs.wanted.name}: its ID is {listed(tuple(cluster_ids))}. "
             "There are no records of it here."
         )
 
 
 def of_other_clusters(inputs: PlanningInput, machines: list[MemberSpec]) -> Iterator[str]:
+    """Warn of each host that belongs to a cluster of another name, and is therefore left alone."""
     for member in machines:
         marker = inputs.observed.reachable[member.name].marker
         if isinstance(marker, Known) and marker.value.cluster != inputs.wanted.name:

@@ -29,8 +29,8 @@ HIDDEN = r"\1…"
 
 
 def file_changes(inputs: PlanningInput, steps: Iterable[Step]) -> tuple[FileChange, ...]:
-    """One for every file that a step writes, compared with its present content."""
-    found: dict[tuple[str, str], FileChange] = {}
+    """Describe for each file that the steps write how it differs from the one on the host."""
+    changes: dict[tuple[str, str], FileChange] = {}
     for step in steps:
         if isinstance(step, WriteFiles):
             for member, files in step.files:
@@ -39,40 +39,43 @@ def file_changes(inputs: PlanningInput, steps: Iterable[Step]) -> tuple[FileChan
                     continue
                 for file in files:
                     change = change_of(member, file, host, inputs.recorded, inputs.now)
-                    found.setdefault((member, file.path), change)
-    return tuple(found.values())
+                    changes.setdefault((member, file.path), change)
+    return tuple(changes.values())
 
 
 def change_of(
     member: str, file: FileSpec, host: HostObservation, recorded: RecordedState, now: datetime
 ) -> FileChange:
-    there = host.file(file.path)
-    if there is None:
+    """Describe how one wanted file differs from that on the host: in content, mode or owner."""
+    on_host = host.file(file.path)
+    if on_host is None:
         return FileChange(member, file.path, "new")
     match file.content:
-        case Text(text) if text != there.text:
-            also = f", was {attributes(there)}" if attributes_differ(file, there) else ""
-            before = without_last_run(there.text) if is_marker(text) else there.text
+        case Text(text) if text != on_host.text:
+            also = f", was {attributes(on_host)}" if attributes_differ(file, on_host) else ""
+            before = without_last_run(on_host.text) if is_marker(text) else on_host.text
             return FileChange(member, file.path, f"changed{also}", unified(file.path, before, text))
         case LeafCertificate(spec) if why := due(spec, host.certificate(file.path), recorded, now):
             return FileChange(member, file.path, f"replaces the present certificate, because {why}")
-        case ProvidedFile(path) as given if not recorded.given.is_installed(given, there):
+        case ProvidedFile(path) as given if not recorded.given.is_installed(given, on_host):
             return FileChange(member, file.path, f"changed: {path}")
-        case AuthorityBundle() if not attributes_differ(file, there):
+        case AuthorityBundle() if not attributes_differ(file, on_host):
             return FileChange(member, file.path, "changed: the trusted CAs")
-        case _ if attributes_differ(file, there):
+        case _ if attributes_differ(file, on_host):
             return FileChange(
-                member, file.path, f"was {attributes(there)}, becomes {attributes(file)}"
+                member, file.path, f"was {attributes(on_host)}, becomes {attributes(file)}"
             )
         case _:
             return FileChange(member, file.path, "replaced")
 
 
 def attributes(file: FileObservation | FileSpec) -> str:
+    """Format a file's mode and owner, such as `0600 etcd`."""
     return f"{file.mode:04o} {file.owner}".rstrip()
 
 
 def unified(path: str, before: str, after: str) -> str:
+    """Return a unified diff between two texts of a file, with secrets hidden."""
     old, new = (SECRET.sub(HIDDEN, text).splitlines() for text in (before, after))
     lines = list(
         difflib.unified_diff(old, new, f"{path} (on the host)", f"{path} (new)", lineterm="", n=1)

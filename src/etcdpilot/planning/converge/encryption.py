@@ -28,19 +28,23 @@ from etcdpilot.rendering.process_options import options_in_force
 
 
 class PeerScheme(Enum):
+    """Says how far a member has come between plain http and https."""
+
     HTTP = "http, and has no certificates"
     HTTP_WITH_CERTIFICATES = "http, and has certificates"
     HTTPS = "https"
 
 
 def peer_schemes(inputs: PlanningInput, *, leaving: bool = False) -> dict[str, PeerScheme]:
-    """The scheme of each voter that stays, or else of each that is `leaving`; for one that does not
-    run, from the member list."""
-    found = {}
+    """Return for each voter that stays whether it uses http or https towards its peers.
+
+    With `leaving`, return that for the voters that leave instead. For a member that does not run,
+    the member list decides.
+    """
+    schemes = {}
     for name, entry in inputs.entries.items():
-        if (
-            name in inputs.wanted.names
-        ) is leaving or name not in inputs.observed.membership.voters:
+        is_leaving = name not in inputs.wanted.names
+        if is_leaving != leaving or name not in inputs.observed.membership.voters:
             continue
         host = inputs.observed.reachable.get(name)
         if host is None or not host.runs:
@@ -50,49 +54,53 @@ def peer_schemes(inputs: PlanningInput, *, leaving: bool = False) -> dict[str, P
             urls = (options.get("listen-peer-urls", entry.peer_urls[0]),)
             has_certificates = "peer-cert-file" in options
         if any(url.startswith("https:") for url in urls):
-            found[name] = PeerScheme.HTTPS
+            schemes[name] = PeerScheme.HTTPS
         elif has_certificates:
-            found[name] = PeerScheme.HTTP_WITH_CERTIFICATES
+            schemes[name] = PeerScheme.HTTP_WITH_CERTIFICATES
         else:
-            found[name] = PeerScheme.HTTP
-    return found
+            schemes[name] = PeerScheme.HTTP
+    return schemes
 
 
 def needs_tls_migration(inputs: PlanningInput) -> bool:
-    """Whether a voter still has to change its scheme."""
-    found = peer_schemes(inputs)
-    if not inputs.wanted.encrypted and PeerScheme.HTTPS not in found.values():
+    """Tell whether a voter still has to change from http to https, or back."""
+    schemes = peer_schemes(inputs)
+    if not inputs.wanted.encrypted and PeerScheme.HTTPS not in schemes.values():
         # If the voters do not run, it is unknown whether they had certificates.
-        found = {name: how for name, how in found.items() if is_running(name, inputs)}
-    return any(how is not goal(inputs) for how in found.values())
+        schemes = {name: scheme for name, scheme in schemes.items() if is_running(name, inputs)}
+    return any(scheme is not goal(inputs) for scheme in schemes.values())
 
 
 def are_replaced_voters_behind(inputs: PlanningInput) -> bool:
-    """Whether all voters are replaced, and one of them uses the other scheme."""
+    """Tell whether all voters are being replaced, and one of them still uses the other scheme."""
     schemes = () if peer_schemes(inputs) else peer_schemes(inputs, leaving=True).values()
-    return any((how is PeerScheme.HTTPS) is not inputs.wanted.encrypted for how in schemes)
+    return any((scheme is PeerScheme.HTTPS) is not inputs.wanted.encrypted for scheme in schemes)
 
 
 def goal(inputs: PlanningInput) -> PeerScheme:
+    """Return the scheme that the cluster file asks for: https or http."""
     return PeerScheme.HTTPS if inputs.wanted.encrypted else PeerScheme.HTTP
 
 
 def is_running(name: str, inputs: PlanningInput) -> bool:
+    """Tell whether this member's host is reachable, and its etcd process runs."""
     host = inputs.observed.reachable.get(name)
     return host is not None and host.runs
 
 
 def transitional_spec(wanted: ClusterSpec) -> ClusterSpec:
-    """The cluster in between: all members have certificates, and use http."""
+    """Return the cluster halfway between http and https: with certificates, but with http URLs."""
     members = tuple(with_plain_urls(member) for member in wanted.members)
     return replace(with_certificates(wanted), members=members)
 
 
 def plain(urls: tuple[str, ...]) -> tuple[str, ...]:
+    """Rewrite these URLs to http, without duplicates."""
     return tuple(dict.fromkeys("http://" + url.partition("://")[2] for url in urls))
 
 
 def with_plain_peers(member: MemberSpec) -> MemberSpec:
+    """Return the member with its peer URLs rewritten to http."""
     return replace(
         member,
         listen_peer_urls=plain(member.listen_peer_urls),
@@ -101,6 +109,7 @@ def with_plain_peers(member: MemberSpec) -> MemberSpec:
 
 
 def with_plain_urls(member: MemberSpec) -> MemberSpec:
+    """Return the member with its peer and client URLs rewritten to http."""
     return replace(
         with_plain_peers(member),
         listen_client_urls=plain(member.listen_client_urls),
@@ -109,8 +118,10 @@ def with_plain_urls(member: MemberSpec) -> MemberSpec:
 
 
 def changed_to_http(wanted: ClusterSpec, observed: Observation) -> Iterator[MemberSpec]:
-    """The members that run with http although the cluster file has TLS, with their present URLs."""
-    for member in wanted.members if wanted.encrypted else ():
+    """Yield the members that serve http although the cluster file has TLS, with their http URLs."""
+    if not wanted.encrypted:
+        return
+    for member in wanted.members:
         host = observed.reachable.get(member.name)
         urls = options_in_force(host).get("advertise-client-urls", "") if host else ""
         if urls and "https:" not in urls:
@@ -118,7 +129,10 @@ def changed_to_http(wanted: ClusterSpec, observed: Observation) -> Iterator[Memb
 
 
 def transition_steps(inputs: PlanningInput) -> tuple[tuple[Step, ...], Files]:
-    """Restart all voters that have not reached this state, with their new files."""
+    """Return the restarts that bring all voters to http with certificates, and the files written.
+
+    That is the state halfway between http and https, in either direction.
+    """
     middle = transitional_spec(inputs.wanted)
     if inputs.wanted.encrypted:
         behind, why = PeerScheme.HTTP, "it needs certificates before the members change to https"
@@ -126,12 +140,11 @@ def transition_steps(inputs: PlanningInput) -> tuple[tuple[Step, ...], Files]:
         behind = PeerScheme.HTTPS
         why = "it changes to http, and keeps its certificates until all members use http"
     files: Files = {}
-    for name, how in peer_schemes(inputs).items():
-        if how is behind:
+    for name, scheme in peer_schemes(inputs).items():
+        if scheme is behind:
             files[name] = wanted_files(middle, middle.member(name), inputs.recorded)
-            if (
-                not inputs.wanted.encrypted
-            ):  # they keep their certificates, although the cluster file has none
+            if not inputs.wanted.encrypted:
+                # They keep their certificates, although the cluster file has none.
                 files[name] = tuple(file for file in files[name] if isinstance(file.content, Text))
     changes = all_changes(inputs, files)
     restarts = rolling_steps(replace(inputs, wanted=middle), changes, dict.fromkeys(files, why))
@@ -139,41 +152,48 @@ def transition_steps(inputs: PlanningInput) -> tuple[tuple[Step, ...], Files]:
 
 
 def steps_after_transition(
-    changes: Files, brought: Files, inputs: PlanningInput
+    changes: Files, written: Files, inputs: PlanningInput
 ) -> tuple[Files, dict[str, str]]:
-    """The files for the last part, and why each member restarts."""
-    left = {name: without(files, brought.get(name, ())) for name, files in changes.items()}
+    """Return the files still to write after the halfway state, and why each member restarts."""
+    remaining = {name: without(files, written.get(name, ())) for name, files in changes.items()}
     why = "all members use http, so it does not need certificates any more"
     if inputs.wanted.encrypted:
         why = "it changes to https"
-    return left, {
-        name: why for name, how in peer_schemes(inputs).items() if how is not goal(inputs)
+    return remaining, {
+        name: why for name, scheme in peer_schemes(inputs).items() if scheme is not goal(inputs)
     }
 
 
 def tls_migration_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """Members cannot join meanwhile, because they would need both schemes. They can leave."""
+    """Refuse a change between http and https while a member joins, moves its data or is away.
+
+    Members cannot join meanwhile, because they would need both schemes. They can leave.
+    """
     if not needs_tls_migration(inputs) and not are_replaced_voters_behind(inputs):
         return
     towards = "https" if inputs.wanted.encrypted else "http"
     observed, names = inputs.observed.membership, inputs.wanted.names
     later = {each.name for each in out_of_reach(inputs) if not each.retire}
     # A voter that leaves waits for those, and would keep the old scheme meanwhile.
-    is_waiting = any(observed.state_of(x) is MemberState.VOTING for x in observed.names - names)
+    is_waiting = any(
+        observed.state_of(name) is MemberState.VOTING for name in observed.names - names
+    )
     absent = names - observed.names - (set() if is_waiting else later)
     if joining := sorted(absent | (names & observed.learners)):
-        yield Refusal(
-            f"The cluster cannot change to {towards} while {', '.join(joining)} joins.",
-            "A member that joins must reach all others at once, but during the change some use http and some https.",
-            Remedy(
+        if len(names) > 1:
+            remedy = Remedy(
                 "Add it again after this change. Remove it first, also if it replaces a member that is gone for good:",
                 Command("member remove {}", joining[0]),
             )
-            if len(names) > 1
-            else Remedy(
+        else:
+            remedy = Remedy(
                 "Set tls.mode back in the cluster file, and change it when the member has joined. Then:",
                 Command("apply", resumes=True),
-            ),
+            )
+        yield Refusal(
+            f"The cluster cannot change to {towards} while {', '.join(joining)} joins.",
+            "A member that joins must reach all others at once, but during the change some use http and some https.",
+            remedy,
             "I4",
         )
     if places := data_elsewhere(inputs.wanted, inputs.observed):
@@ -204,23 +224,26 @@ def tls_migration_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 
 
 def tls_migration_warnings(inputs: PlanningInput) -> Iterator[Advice]:
+    """Warn what clients need when the cluster changes between http and https."""
     if not needs_tls_migration(inputs):
         return
     old, new = ("http", "https") if inputs.wanted.encrypted else ("https", "http")
-    served = {url.partition(":")[0] for x in inputs.entries.values() for url in x.client_urls}
+    served = {
+        url.partition(":")[0] for entry in inputs.entries.values() for url in entry.client_urls
+    }
     if inputs.wanted.encrypted and served == {new}:  # only the peers change
         return
     yield (
         f"During these steps, one member after the other changes from {old} to {new}, at the same port. Before you "
         f"continue, add the {new} URLs to the settings of your clients. Remove the {old} URLs afterwards."
     )
-    if inputs.wanted.encrypted:
+    if inputs.wanted.encrypted and inputs.wanted.tls.issuer.issues_here:
         yield (
             "Clients need certificates, too. If they have none yet, answer no, and create them before you go "
             "on:\n      " + Command("pki client NAME --out DIR")
-            if inputs.wanted.tls.issuer.issues_here
-            else "Clients need certificates of your CA, too."
         )
+    elif inputs.wanted.encrypted:
+        yield "Clients need certificates of your CA, too."
     has_users = inputs.wanted.auth is not None and inputs.wanted.auth.enabled
     if not inputs.wanted.encrypted and not has_users:
         yield "Without certificates, every client that can reach a port can read and write all data."

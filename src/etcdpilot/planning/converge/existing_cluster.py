@@ -105,7 +105,10 @@ def change_steps(before: PlanningInput, *, only_starting: bool = False) -> Itera
 def without_untouched_adopted(
     inputs: PlanningInput, changes: Files, reasons: dict[str, str]
 ) -> Files:
-    """Leave an adopted member its own files, unless it restarts or cannot start with them."""
+    """Drop the file changes of adopted members that can keep running with their own files.
+
+    They get ours only if they restart anyway, or cannot start with theirs.
+    """
     return {
         name: files
         for name, files in changes.items()
@@ -177,10 +180,9 @@ def last_successor(steps: tuple[Step, ...]) -> str:
 
 
 def peer_url_updates(inputs: PlanningInput, reasons: dict[str, str]) -> Iterator[UpdateMember]:
-    """Update the peer URLs of members that already use the new ones, or will after their next
-    start.
+    """Yield a step for each member whose listed peer URLs differ from the cluster file.
 
-    For members that restart, this is done right before the restart.
+    Members that restart are left out: theirs are updated right before the restart.
     """
     for member in inputs.wanted.members:
         entry = inputs.entries.get(member.name)
@@ -215,8 +217,8 @@ def start_stopped_members(
     wanted = inputs.wanted
     observed = inputs.observed
     silent = {
-        name: each
-        for name, each in changes.items()
+        name: files
+        for name, files in changes.items()
         if observed.membership.state_of(name) is MemberState.DOWN
     }
     # A member without its data keeps its release, too: its disk may only be missing. But the
@@ -246,8 +248,7 @@ def start_stopped_members(
 def stop_outdated(
     inputs: PlanningInput, silent: Files, old_runs: dict[str, LastRun]
 ) -> Iterator[StopMembers]:
-    """Stop members that run with outdated files and do not answer: starting them would change
-    nothing.
+    """Stop members that run with outdated files and do not answer, so that a start takes effect.
 
     For example, a host that was down during a change of addresses comes back with the old ones.
     """
@@ -281,8 +282,8 @@ def writes_without_restart(
 ) -> Iterator[Step]:
     """Write the files of running members that need no restart for them."""
     writes = {
-        name: each
-        for name, each in changes.items()
+        name: files
+        for name, files in changes.items()
         if name not in reasons and observed.membership.state_of(name) is not MemberState.DOWN
     }
     if writes:
@@ -292,8 +293,7 @@ def writes_without_restart(
 def installs_without_restart(
     wanted: ClusterSpec, reasons: dict[str, str], observed: Observation
 ) -> Iterator[Step]:
-    """Install the right release on hosts where it still runs, but another program was put in its
-    place."""
+    """Reinstall the wanted release where it still runs, but another binary has taken its place."""
     hosts = {name: host for name, host in observed.reachable.items() if name in wanted.names}
     running = [name for name in voting(observed) if name in hosts and name not in reasons]
     changed = tuple(

@@ -11,18 +11,20 @@ from etcdpilot.rendering.consumer_files import access_of, named_paths
 
 
 def kubeadm_updates(inputs: PlanningInput) -> Iterator[UpdateKubeadm]:
-    """One for each Kubernetes cluster. Not while a static pod stays a member: kubeadm would stop
-    renewing its certificates."""
+    """Yield a step for each Kubernetes cluster whose kubeadm configuration has other endpoints.
+
+    There is none while a static pod stays a member: kubeadm would stop renewing its certificates.
+    """
     wanted = inputs.wanted
     if any(member.is_static_pod for member in wanted.members):
         return
-    seen: set[str] = set()
+    handled: set[str] = set()
     for consumer, observed in reachable(inputs):
-        if not isinstance(observed.kubeadm, Known) or observed.kubeadm.value.cluster in seen:
+        if not isinstance(observed.kubeadm, Known) or observed.kubeadm.value.cluster in handled:
             continue
         config = observed.kubeadm.value
         access = access_of(consumer, observed, wanted, inputs.recorded)
-        seen.add(config.cluster)
+        handled.add(config.cluster)
         paths: tuple[str, ...] = access.paths
         if wanted.encrypted and not wanted.issues_certificates:
             paths = named_paths(consumer, observed.files)
@@ -31,9 +33,10 @@ def kubeadm_updates(inputs: PlanningInput) -> Iterator[UpdateKubeadm]:
 
 
 def kubeadm_warnings(inputs: PlanningInput) -> Iterator[Advice]:
-    found = [observed.kubeadm for _, observed in reachable(inputs)]
-    unread = next((each for each in found if isinstance(each, Unknown)), None)
-    if unread is not None and not any(isinstance(each, Known) for each in found):
+    """Warn if no API server could show kubeadm's configuration."""
+    configs = [observed.kubeadm for _, observed in reachable(inputs)]
+    unread = next((each for each in configs if isinstance(each, Unknown)), None)
+    if unread is not None and not any(isinstance(each, Known) for each in configs):
         yield (
             f"It is not known whether kubeadm's configuration names the members: {unread.why} Run "
             + Command("apply")

@@ -27,12 +27,16 @@ RENEWS_FIRST = (
 
 
 def has_last_certificates(inputs: PlanningInput) -> bool:
+    """Tell whether members still use certificates although the cluster file turns TLS off."""
     return bool(last_certificates(inputs.wanted, inputs.observed))
 
 
 def first_renewal(inputs: PlanningInput) -> Plan | None:
-    """What must come before the rest of the change to http, if certificates are about to expire."""
-    if not has_last_certificates(inputs) or not (why := next(expiring(inputs), "")):
+    """Plan a renewal before the rest of the change to http, if certificates are about to expire."""
+    if not has_last_certificates(inputs):
+        return None
+    why = next(expiring(inputs), "")
+    if not why:
         return None
     if not can_renew(inputs):
         return plan_of(inputs, refusals=[cannot_renew(inputs, why)])
@@ -44,28 +48,33 @@ def first_renewal(inputs: PlanningInput) -> Plan | None:
 def last_renewal_plan(
     inputs: PlanningInput, afterwards: Iterable[Step] = (), *, everything: bool = False
 ) -> Plan:
-    """Renew those that are due, or `everything`."""
+    """Plan to renew the certificates that members still use on their way to http.
+
+    It renews those that are due, or `everything`, and then takes the steps `afterwards`.
+    """
     if not can_renew(inputs):
         return plan_of(inputs, refusals=[cannot_renew(inputs, next(expiring(inputs), ""))])
     return plan_of(inputs, (*renewal_steps(inputs, everything=everything), *afterwards))
 
 
 def renewal_steps(inputs: PlanningInput, *, everything: bool = False) -> Iterator[Step]:
+    """Yield the steps that renew the due certificates of etcdpilot and the members, or all."""
     if everything or operator_due(inputs):
         yield IssueOperatorCertificate(STILL_NEEDED)
     files = replaceable(inputs)
-    if due := files if everything else all_changes(inputs, files):
+    due = files if everything else all_changes(inputs, files)
+    if due:
         yield WriteFiles(tuple(due.items()), because=STILL_NEEDED)
 
 
 def replaceable(inputs: PlanningInput) -> Files:
-    """The certificates whose successors would have the same names, with their keys."""
+    """Return the certificates and keys in use that can be reissued with the same names."""
     files = last_certificates(inputs.wanted, inputs.observed)
     return with_files({name: replaceable_files(each, name, inputs) for name, each in files.items()})
 
 
 def expiring(inputs: PlanningInput) -> Iterator[str]:
-    """A sentence for each certificate that has expired or is about to."""
+    """Yield a sentence for each certificate still in use that has expired, or is about to."""
     for name in last_certificates(inputs.wanted, inputs.observed):
         for path, facts in inputs.observed.reachable[name].certificates:
             if is_ending(facts, inputs.now):
@@ -76,8 +85,11 @@ def expiring(inputs: PlanningInput) -> Iterator[str]:
 
 
 def can_renew(inputs: PlanningInput) -> bool:
-    """Not if the CA has expired or is somebody else's, or if the settings with which the
-    certificates were issued have been deleted from the cluster file."""
+    """Tell whether etcdpilot can renew all expiring certificates that are still in use.
+
+    It cannot if the CA has expired or is somebody else's, or if the settings with which they were
+    issued have been deleted from the cluster file.
+    """
     wanted, hosts = inputs.wanted, inputs.observed.reachable
     signers = [inputs.recorded.authority(name) for name in authority_names(wanted)]
     can_sign = all(each and not is_ending(each.facts, inputs.now) for each in signers)
@@ -85,19 +97,17 @@ def can_renew(inputs: PlanningInput) -> bool:
     rotation = inputs.recorded.rotation
     if rotation and rotation.phase is RotationPhase.RESCUING:  # no member trusts the new CA yet
         return False
-    return (
-        wanted.tls.issuer.issues_here
-        and can_sign
-        and all(
-            (name, path) in paths
-            for name in last_certificates(wanted, inputs.observed)
-            for path, facts in hosts[name].certificates
-            if is_ending(facts, inputs.now)
-        )
-    )
+    if not (wanted.tls.issuer.issues_here and can_sign):
+        return False
+    for name in last_certificates(wanted, inputs.observed):
+        for path, facts in hosts[name].certificates:
+            if is_ending(facts, inputs.now) and (name, path) not in paths:
+                return False
+    return True
 
 
 def cannot_renew(inputs: PlanningInput, why: str) -> Refusal:
+    """Build the refusal for certificates still in use that this cluster file cannot renew."""
     return Refusal(
         f"Members of {inputs.wanted.name} still use certificates, which cannot be renewed with this cluster file.",
         f"{why} They are needed until all members have changed to http.".strip(),

@@ -47,7 +47,9 @@ PeerUrls = dict[str, tuple[str, ...]]
 
 
 def membership_steps(inputs: PlanningInput, prepared: Sequence[Step] = ()) -> Iterator[Step]:
-    """Stopped members and learners leave first. Then each new member replaces one that leaves.
+    """Yield the steps that add, replace and remove members, in an order that keeps the quorum.
+
+    Stopped members and learners leave first. Then each new member replaces one that leaves.
 
     A stopped voter still counts: with 2 of 3 running, adding a member first would need 3 of 4 for
     the next change. A healthy voter leaves only after its replacement votes, and before the next
@@ -60,21 +62,21 @@ def membership_steps(inputs: PlanningInput, prepared: Sequence[Step] = ()) -> It
         yield from departure_of(name, inputs, why).steps
         inputs = replace(inputs, observed=without_member(name, inputs))
     peers: PeerUrls = {name: entry.peer_urls for name, entry in inputs.entries.items()}
-    away = out_of_reach(inputs)
-    first, last = leaving(inputs)
-    last = [name for name in last if not any(replaces(member, name, inputs) for member in away)]
-    for name in first:
+    unreachable = out_of_reach(inputs)
+    leave_first, leave_last = leaving(inputs)
+    leave_last = [name for name in leave_last if not waits_for(name, unreachable, inputs)]
+    for name in leave_first:
         yield from leave(name, inputs)
         peers.pop(name, None)
     joined: list[str] = []
-    voters = len(inputs.observed.membership.voters - set(first))
+    voters = len(inputs.observed.membership.voters - set(leave_first))
     for member in in_joining_order(inputs.wanted.members, inputs.observed.membership):
-        if member in away:
+        if member in unreachable:
             continue
-        if last and voters > len(inputs.wanted.members):
-            gone = last.pop(0)
-            yield from leave(gone, inputs, joined)
-            peers.pop(gone, None)
+        if leave_last and voters > len(inputs.wanted.members):
+            replaced = leave_last.pop(0)
+            yield from leave(replaced, inputs, joined)
+            peers.pop(replaced, None)
             voters -= 1
         peers[member.name] = member.advertise_peer_urls
         if inputs.observed.membership.state_of(member.name) is not MemberState.LEARNING:
@@ -83,17 +85,16 @@ def membership_steps(inputs: PlanningInput, prepared: Sequence[Step] = ()) -> It
         yield from rejoin_steps(inputs.observed.membership, (), OwnJoiner(member, peers, inputs))
         joined.append(member.name)
         voters += 1
-    for name in last:
+    for name in leave_last:
         yield from leave(name, inputs, joined)
 
 
 def out_of_reach(inputs: PlanningInput) -> list[MemberSpec]:
-    """Members that are not in the cluster yet, and whose hosts cannot be reached. The others do not
-    wait for them: after a recovery, several hosts may be gone for good, and are replaced one by
-    one.
+    """Return the members that have yet to join, and whose hosts cannot be reached.
 
-    A member that was already added is waited for, because no other member restarts during that
-    time.
+    The others do not wait for them: after a recovery, several hosts may be gone for good, and are
+    replaced one by one. A member that was already added is waited for, because no other member
+    restarts during that time.
     """
     return [
         member
@@ -104,7 +105,7 @@ def out_of_reach(inputs: PlanningInput) -> list[MemberSpec]:
 
 
 def replaces(member: MemberSpec, leaving: str, inputs: PlanningInput) -> bool:
-    """Whether the healthy member `leaving` stays until `member` votes.
+    """Tell whether the healthy member `leaving` must stay until the new `member` votes.
 
     That is the case for the member that it replaces. If that one has already stopped, the cluster
     has lost a voter, so no other member leaves before the new one votes.
@@ -115,13 +116,18 @@ def replaces(member: MemberSpec, leaving: str, inputs: PlanningInput) -> bool:
     return role_of(leaving) is not MemberRole.RETIRED
 
 
+def waits_for(name: str, newcomers: Sequence[MemberSpec], inputs: PlanningInput) -> bool:
+    """Tell whether this leaving member must stay until one of the `newcomers` votes."""
+    return any(replaces(member, name, inputs) for member in newcomers)
+
+
 def learners_to_add_again(inputs: PlanningInput) -> dict[str, str]:
-    """Stopped learners that cannot continue, and why.
+    """Return the stopped learners that must be removed and added again, each with the reason.
 
     The leader knows how much data a learner had, and etcd exits if it has less. Its address cannot
     be updated: older releases then list it as a voter, and never promote it (etcd#21694).
     """
-    found = {}
+    reasons = {}
     for member in sorted(inputs.wanted.members, key=lambda each: each.name):
         name, host = member.name, inputs.observed.reachable.get(member.name)
         entry = inputs.entries.get(name)
@@ -130,22 +136,24 @@ def learners_to_add_again(inputs: PlanningInput) -> dict[str, str]:
             continue
         # Only a member that has run before has a name in the list.
         if entry.name and not has_own_data(name, host, inputs):
-            found[name] = "it has lost the data that it copied"
+            reasons[name] = "it has lost the data that it copied"
         elif not entry.is_at(member.advertise_peer_urls):
-            found[name] = "its address has changed before it could vote"
-    return found
+            reasons[name] = "its address has changed before it could vote"
+    return reasons
 
 
 def has_own_data(name: str, host: HostObservation, inputs: PlanningInput) -> bool:
-    """False also if the data is that of a removed member, in whose place somebody has added this
-    one."""
+    """Tell whether the host has data that belongs to this member's present ID.
+
+    The data of a removed member, in whose place somebody has added this one, does not count.
+    """
     entry = inputs.entries.get(name)
     own = ("", as_hex(entry.id)) if entry else ("",)
     return host.data.has_member and host.data.member_id in own
 
 
 def without_member(name: str, inputs: PlanningInput) -> Observation:
-    """The expected state after this member was removed."""
+    """Predict the observation after this member has been removed from the member list."""
     observed, gone = inputs.observed, inputs.entries[name]
     assert isinstance(observed.etcd.members, Known)
     left = Known(tuple(entry for entry in observed.etcd.members.value if entry != gone))
@@ -154,7 +162,7 @@ def without_member(name: str, inputs: PlanningInput) -> Observation:
 
 
 def leaving(inputs: PlanningInput) -> tuple[list[str], list[str]]:
-    """Members that leave before others join, and those that leave afterwards.
+    """Split the members that must leave: those that go before others join, and those that go after.
 
     Learners and stopped members leave first, and also a healthy one if its replacement needs the
     same host, which the user has confirmed.
@@ -176,7 +184,7 @@ def leaving(inputs: PlanningInput) -> tuple[list[str], list[str]]:
 
 
 def replaces_on_same_host(member: MemberSpec, inputs: PlanningInput) -> bool:
-    """Whether a member needs the host on which the one that it replaces still runs."""
+    """Tell whether a new member needs the very host of the member that it replaces."""
     if not member.retire:
         return False
     host = inputs.observed.reachable.get(member.name)
@@ -186,10 +194,13 @@ def replaces_on_same_host(member: MemberSpec, inputs: PlanningInput) -> bool:
 
 
 def in_joining_order(members: Sequence[MemberSpec], observed: Membership) -> list[MemberSpec]:
-    """Members that do not vote yet. Learners first, because etcd allows one at a time."""
-    far = {MemberState.LEARNING: 0, MemberState.ADDED: 1, MemberState.ABSENT: 2}
-    joining = [member for member in members if observed.state_of(member.name) in far]
-    return sorted(joining, key=lambda member: (far[observed.state_of(member.name)], member.name))
+    """Return the members that do not vote yet, in the order in which they join.
+
+    Learners come first, because etcd allows one at a time.
+    """
+    rank = {MemberState.LEARNING: 0, MemberState.ADDED: 1, MemberState.ABSENT: 2}
+    joining = [member for member in members if observed.state_of(member.name) in rank]
+    return sorted(joining, key=lambda member: (rank[observed.state_of(member.name)], member.name))
 
 
 class OwnJoiner(Joiner):
@@ -202,18 +213,21 @@ class OwnJoiner(Joiner):
         self.is_enabled = self.host is not None and self.host.is_enabled
 
     def vacate(self, state: MemberState) -> Iterator[Step]:
+        """Yield the steps that prepare the member's host, and note if they disable its service."""
         for step in prepare(self.member, self.peers, self.host, state, self.inputs):
             if isinstance(step, DisableService):
                 self.is_enabled = False
             yield step
 
     def admit(self, *, as_voter: bool) -> Iterator[Step]:
+        """Yield the steps that probe the member's peer connections, and add it as a learner."""
         voters = peers_when_joining(self.member, self.peers, self.inputs)
         if voters and self.inputs.wanted.abilities.has_shell:
             yield ProbePeer(self.name, self.member.advertise_peer_urls, voters)
         yield AddLearner(self.name, self.member.advertise_peer_urls)
 
     def start(self, state: MemberState) -> Iterator[Step]:
+        """Yield the steps that enable and start the learner, unless it runs already."""
         if state is MemberState.LEARNING:
             return
         if self.inputs.wanted.abilities.starts_at_boot and not self.is_enabled:
@@ -224,13 +238,16 @@ class OwnJoiner(Joiner):
 def peers_when_joining(
     member: MemberSpec, peers: PeerUrls, inputs: PlanningInput
 ) -> tuple[tuple[str, tuple[str, ...]], ...]:
-    """Its peers when it joins: the present voters, and members that join before it."""
+    """Return the names and peer URLs of the members that vote when this one joins.
+
+    These are the present voters, and members that join before it.
+    """
     observed = inputs.observed.membership
     ours = {each.name for each in (*inputs.wanted.members, *inputs.wanted.former)} - {member.name}
-    there = (name for name in sorted(peers) if name in ours)
+    listed_peers = (name for name in sorted(peers) if name in ours)
     return tuple(
         (name, peers[name])
-        for name in there
+        for name in listed_peers
         if observed.state_of(name) in (MemberState.VOTING, MemberState.ABSENT)
     )
 
@@ -242,7 +259,7 @@ def prepare(
     state: MemberState,
     inputs: PlanningInput,
 ) -> Iterator[Step]:
-    """Prepare its host before it is added: rename old data, install etcd, and write the files."""
+    """Yield the steps that prepare a joiner's host: rename old data, install, write files."""
     if host is None:
         return  # the plan refuses steps on hosts that cannot be reached
     absent = state is MemberState.ABSENT
@@ -275,8 +292,10 @@ def prepare(
 def joining_files(
     member: MemberSpec, peers: PeerUrls, inputs: PlanningInput
 ) -> tuple[FileSpec, ...]:
-    """Without a member ID in the marker, because it is not known yet. So the guard lets the member
-    start without data."""
+    """Return the files with which a new member joins the existing cluster.
+
+    Its marker has no member ID, which is not known yet. So the guard lets it start without data.
+    """
     ids = tuple(pair for pair in inputs.recorded.member_ids if pair[0] != member.name)
     initial = InitialCluster("existing", inputs.recorded.token, tuple(sorted(peers.items())))
     recorded = replace(inputs.recorded, member_ids=ids)
@@ -284,6 +303,7 @@ def joining_files(
 
 
 def needs_binary(wanted: ClusterSpec, host: HostObservation) -> bool:
+    """Tell whether etcdpilot must install the wanted etcd release on this host."""
     return (
         wanted.abilities.installs_binaries
         and wanted.version is not None
@@ -292,10 +312,9 @@ def needs_binary(wanted: ClusterSpec, host: HostObservation) -> bool:
 
 
 def leave(name: str, inputs: PlanningInput, joined: Sequence[str] = ()) -> Iterator[Step]:
-    """Remove a member from the list. If its host can be reached, also stop its service and rename
-    its data.
+    """Yield the steps that remove a member from the cluster, and clean up its host if reachable.
 
-    `joined`: new members that vote by then.
+    `joined` names the new members that vote by then, and so can take over as leader.
     """
     entry = inputs.entries.get(name)
     is_replaced = entry is None or role_of(name) is MemberRole.RETIRED
@@ -309,6 +328,7 @@ def leave(name: str, inputs: PlanningInput, joined: Sequence[str] = ()) -> Itera
 def departure_of(
     name: str, inputs: PlanningInput, because: str, joined: Sequence[str] = ()
 ) -> Departure:
+    """Plan a member's removal: a handover if it leads, the removal, and its host's clean-up."""
     entry = inputs.entries.get(name)
     # If no member answers, the list is the recorded one, and `proof.py` refuses the removal.
     member_id = as_hex(entry.id) if entry else dict(inputs.recorded.member_ids).get(name, "")
@@ -320,7 +340,11 @@ def departure_of(
 
 
 def clear(name: str, inputs: PlanningInput) -> Iterator[Step]:
-    """Stop and disable the service: systemd would keep restarting a removed member."""
+    """Yield the steps that clean a removed member's host: disable etcd, rename data, delete files.
+
+    Otherwise systemd would keep restarting the removed member. A host that is used again is left
+    alone.
+    """
     host = inputs.observed.reachable.get(name)
     if (
         host is None
@@ -343,8 +367,10 @@ def clear(name: str, inputs: PlanningInput) -> Iterator[Step]:
 def is_used_again(
     name: str, host: HostObservation, wanted: ClusterSpec, recorded: RecordedState
 ) -> bool:
-    """Whether the service and the data belong to another member of the cluster file, which may be
-    the same one with a new name, or to another cluster."""
+    """Tell whether the service and the data of a former member now belong to somebody else.
+
+    That is another member of the cluster file, perhaps the same one renamed, or another cluster.
+    """
     machine = wanted.machine(name)
     if any(platform_of(wanted).is_same_place(machine, member) for member in wanted.members):
         return True
@@ -354,7 +380,7 @@ def is_used_again(
 
 
 def is_left_behind(machine: MemberSpec, host: HostObservation, inputs: PlanningInput) -> bool:
-    """Whether the host still has files of this member that no other member needs."""
+    """Tell whether the host still has files of this former member that no other member needs."""
     if not platform_of(inputs.wanted).needs_freeing(machine):
         return False
     from etcdpilot.planning.converge.destroy import is_ours
@@ -363,7 +389,7 @@ def is_left_behind(machine: MemberSpec, host: HostObservation, inputs: PlanningI
 
 
 def leftovers(inputs: PlanningInput) -> Iterator[Step]:
-    """Clean up hosts of members that an interrupted run has removed."""
+    """Yield the steps that clean up hosts of members which an interrupted run has removed."""
     members = {as_hex(entry.id) for entry in inputs.entries.values()}
     for member in inputs.wanted.former:
         host = inputs.observed.reachable.get(member.name)
@@ -376,6 +402,7 @@ def leftovers(inputs: PlanningInput) -> Iterator[Step]:
 
 
 def leads(name: str, inputs: PlanningInput) -> bool:
+    """Tell whether this member is the leader, counting a handover that is already planned."""
     if inputs.handed_to:
         return name == inputs.handed_to
     entry = inputs.entries.get(name)
@@ -384,29 +411,37 @@ def leads(name: str, inputs: PlanningInput) -> bool:
 
 
 def successor(name: str, inputs: PlanningInput, joined: Sequence[str] = ()) -> str | None:
-    """The member that takes over from a leader: one that stays and votes.
+    """Choose the member that takes over from this leader: one that stays and votes, if any.
 
     A member that will leave takes over only if there is no other, for example because its
     replacement cannot join yet.
     """
-    down = [each for each, state in inputs.observed.membership.states if state is MemberState.DOWN]
-    started = [each for each in down if each in inputs.observed.reachable]
-    away = out_of_reach(inputs)
-    names = {member.name for member in away}
-    now = [each for each in voting(inputs.observed) if each != name]
-    by_then = [each for each in (*now, *joined, *started) if each != name and each not in names]
-    staying = [each for each in by_then if each in inputs.wanted.names]
-    waiting = [each for each in now if any(replaces(member, each, inputs) for member in away)]
-    return next(iter((*staying, *waiting)), None)
+    observed = inputs.observed
+    down = [other for other, state in observed.membership.states if state is MemberState.DOWN]
+    started = [other for other in down if other in observed.reachable]
+    unreachable = out_of_reach(inputs)
+    excluded = {name, *(member.name for member in unreachable)}
+    voting_now = [other for other in voting(observed) if other != name]
+    for candidate in (*voting_now, *joined, *started):
+        if candidate not in excluded and candidate in inputs.wanted.names:
+            return candidate
+    for candidate in voting_now:
+        if waits_for(candidate, unreachable, inputs):
+            return candidate
+    return None
 
 
 def leader_last(names: Iterable[str], inputs: PlanningInput) -> list[str]:
+    """Sort these members by name, with the leader at the end."""
     return sorted(names, key=lambda name: (leads(name, inputs), name))
 
 
 def hand_over(name: str, inputs: PlanningInput, joined: Sequence[str] = ()) -> Iterator[MoveLeader]:
-    """If it leads, another member takes over first. Otherwise writes would wait for an election.
-    An old release cannot be asked for that, but does it by itself when it is stopped."""
+    """Yield a step that moves the leadership away from this member, if it is the leader.
+
+    Otherwise writes would wait for an election. An old release cannot be asked for that, but does
+    it by itself when it is stopped.
+    """
     hands_over = leads(name, inputs) and can_hand_over(name, inputs)
     if hands_over and (to := successor(name, inputs, joined)):
         answers = inputs.observed.etcd.answers
@@ -416,9 +451,11 @@ def hand_over(name: str, inputs: PlanningInput, joined: Sequence[str] = ()) -> I
 
 
 def can_hand_over(name: str, inputs: PlanningInput) -> bool:
+    """Tell whether this member's etcd release supports `move-leader`."""
     release = releases(inputs).get(name)
     return release is None or not Capability.MOVE_LEADER.is_missing_in(release)
 
 
 def voting(observed: Observation) -> list[str]:
+    """Name the voters that are up and answer."""
     return [name for name, state in observed.membership.states if state is MemberState.VOTING]

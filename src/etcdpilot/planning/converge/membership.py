@@ -29,6 +29,7 @@ ABSENT = "absent"  # members that are to join may be out of reach although nothi
 
 
 def membership_refusals(inputs: PlanningInput, waived: frozenset[str]) -> Iterator[Refusal]:
+    """Yield every reason why the members cannot be changed as the cluster file asks."""
     yield from duplicate_name_refusals(inputs)
     yield from removal_refusals(inputs)
     yield from foreign_cluster_refusals(inputs)
@@ -43,20 +44,22 @@ def membership_refusals(inputs: PlanningInput, waived: frozenset[str]) -> Iterat
 
 
 def client_urls(inputs: PlanningInput) -> set[str]:
-    """Those of the running cluster; empty if no member answers."""
+    """Return the client URLs in etcd's member list. There are none if no member answers."""
     return {url for entry in inputs.entries.values() for url in entry.client_urls}
 
 
 def changes_client_urls(inputs: PlanningInput, steps: tuple[Step, ...]) -> bool:
+    """Tell whether clients need other URLs after these steps."""
     known = client_urls(inputs)
     wanted = {url for member in inputs.wanted.members for url in member.advertise_client_urls}
     if inputs.wanted.abilities.balances_clients:  # their address stays, so only the scheme counts
-        known, wanted = ({url.partition(":")[0] for url in urls} for urls in (known, wanted))
+        known = {url.partition(":")[0] for url in known}
+        wanted = {url.partition(":")[0] for url in wanted}
     return bool(steps and known) and known != wanted
 
 
 def client_warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Advice]:
-    """About programs that have a list of the client URLs."""
+    """Warn if the client URLs change, or if a learner starts at a URL that clients already use."""
     if changes_client_urls(inputs, steps):
         others = " that are not listed under `consumers`" if inputs.wanted.consumers else ""
         yield f"The client URLs change. Clients{others} need the new ones: " + Command("env")
@@ -64,9 +67,10 @@ def client_warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[
         return
     known = client_urls(inputs)
     for step in steps:
-        if isinstance(step, StartLearner) and known & set(
-            inputs.wanted.member(step.member).advertise_client_urls
-        ):
+        if not isinstance(step, StartLearner):
+            continue
+        learner = inputs.wanted.member(step.member)
+        if known.intersection(learner.advertise_client_urls):
             yield (
                 f"Clients already use the address of {step.member}. While it copies the data, it rejects their requests "
                 "(rpc not supported for learner). They must then use another member."
@@ -74,7 +78,7 @@ def client_warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[
 
 
 def removal_warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[str]:
-    """If the host of a removed member cannot be reached, its service is still enabled there."""
+    """Warn of each removed member whose host is unreachable, so that its service stays enabled."""
     for step in steps:
         if isinstance(step, RemoveMember) and step.member in inputs.observed.unreachable:
             yield (
@@ -84,8 +88,10 @@ def removal_warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator
 
 
 def removal_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """Without a quorum, no member can be removed. The members start first, even those that
-    leave."""
+    """Refuse to remove members from a stopped cluster that cannot regain its quorum.
+
+    Otherwise the members start first, even those that leave.
+    """
     gone = sorted(inputs.observed.membership.names - inputs.wanted.names)
     lost = lost_data(inputs)
     stopped = inputs.recorded.formed and not isinstance(inputs.observed.etcd.members, Known)
@@ -105,7 +111,7 @@ def removal_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 
 
 def unreachable_joiner_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """The only remaining change is to add members whose hosts cannot be reached."""
+    """Yield a refusal for each member that cannot join because its host is unreachable."""
     for member in out_of_reach(inputs):
         yield Refusal(
             f"{member.name} cannot join the cluster, because its {inputs.wanted.abilities.machine} cannot be reached.",
@@ -116,13 +122,13 @@ def unreachable_joiner_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 
 
 def duplicate_name_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """The cluster file gives a member the name of another one that is still in the cluster."""
+    """Refuse a cluster file that gives a member the name of another one in the cluster."""
     if not isinstance(inputs.observed.etcd.members, Known):
         return
-    called: dict[str, list[str]] = {}
+    ids_by_name: dict[str, list[str]] = {}
     for entry in inputs.observed.etcd.members.value:
-        called.setdefault(inputs.wanted.roster.name_of(entry), []).append(as_hex(entry.id))
-    for name, ids in sorted(called.items()):
+        ids_by_name.setdefault(inputs.wanted.roster.name_of(entry), []).append(as_hex(entry.id))
+    for name, ids in sorted(ids_by_name.items()):
         if len(ids) == 1:
             continue
         yield Refusal(
@@ -145,7 +151,10 @@ def is_added_by_others(name: str, inputs: PlanningInput) -> bool:
 
 
 def unknown_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """Members that etcdpilot did not add are never removed without asking."""
+    """Refuse to go on while the cluster has a member that etcdpilot did not add.
+
+    Such a member is never removed without asking.
+    """
     for name, entry in inputs.entries.items():
         if is_added_by_others(name, inputs):
             remove = Remedy(
@@ -172,7 +181,7 @@ def unknown_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 
 
 def moved_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """A member runs on another host than the cluster file says."""
+    """Refuse if a member runs on another host than the cluster file says."""
     for member in inputs.wanted.members:
         host = inputs.observed.reachable.get(member.name)
         state = inputs.observed.membership.state_of(member.name)
@@ -201,7 +210,7 @@ def moved_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 
 
 def occupied_host_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """A new member needs the host on which another one still votes."""
+    """Refuse a new member on a host where another member of the cluster still is."""
     observed = inputs.observed.membership
     for member in inputs.wanted.members:
         if observed.state_of(member.name) is not MemberState.ABSENT:
@@ -223,8 +232,7 @@ def occupied_host_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 
 
 def members_on_same_host(member: MemberSpec, inputs: PlanningInput) -> frozenset[str]:
-    """Members that run on the host of `member`, according to an earlier cluster file and to the
-    data."""
+    """Name the members that occupy the host of `member`, by an earlier file or by its data."""
     former, host = inputs.wanted.former, inputs.observed.reachable.get(member.name)
     places = {old.name for old in former if platform_of(inputs.wanted).is_same_place(old, member)}
     data = host.data.member_id if host is not None else ""
@@ -251,7 +259,7 @@ def lives_elsewhere(owner: str, member: MemberSpec, inputs: PlanningInput) -> bo
 
 
 def stopped_cluster_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """A stopped cluster may need the member that will be replaced, so it must start first."""
+    """Refuse to replace a member that a stopped cluster needs to regain its quorum."""
     lost = lost_data(inputs)
     needed = leaving_but_needed(inputs, lost, ())
     for member in inputs.wanted.members:
@@ -266,7 +274,7 @@ def stopped_cluster_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 
 
 def only_voter_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """The only voter cannot leave before the one that replaces it has joined."""
+    """Refuse to replace the only voter on its own host, which would lose all data."""
     for member in inputs.wanted.members:
         only = inputs.observed.membership.voters == {retired(member.name)}
         if only and replaces_on_same_host(member, inputs):
@@ -283,7 +291,10 @@ def only_voter_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 
 
 def loopback_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """A cluster with one member may have begun on the loopback address, as in a quick start."""
+    """Refuse a member with only loopback peer URLs in a cluster that spans several hosts.
+
+    A cluster with one member may have begun on the loopback address, as in a quick start.
+    """
     members = inputs.wanted.members
     if (
         not inputs.wanted.abilities.has_separate_machines
@@ -304,54 +315,68 @@ def loopback_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 
 
 def same_host_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """A running member that is replaced on its own host must leave before the new one joins."""
+    """Refuse to replace a running member on its own host, which lowers the fault tolerance.
+
+    It would have to leave before the new one joins. `--allow-reduced-redundancy` waives this.
+    """
     observed = inputs.observed.membership
     if len(observed.voters) == 1:
         return
     for member in inputs.wanted.members:
-        old = retired(member.name)
-        if observed.state_of(old) is not MemberState.VOTING or not replaces_on_same_host(
-            member, inputs
-        ):
+        old_one_votes = observed.state_of(retired(member.name)) is MemberState.VOTING
+        if not (old_one_votes and replaces_on_same_host(member, inputs)):
             continue
         if observed.unusable:
-            yield Refusal(
-                f"{member.name} is running, and cannot be replaced {in_place(inputs)} while {described(observed.unusable)}.",
-                f"{observed.directly_reached.quorum.counted}, and one less would answer meanwhile.",
-                Remedy(
-                    f"Keep {member.name} for now: remove `retire` from its entry in the cluster file, then run:",
-                    Command("apply"),
-                    edits=[SpecEdit("retire", None, member.name)],
-                )
-                if inputs.wanted.abilities.retires_in_file
-                else Remedy("First see what the other members need:", Command("doctor")),
-                "I3",
-            )
+            yield degraded_cluster_refusal(member, inputs)
         else:
-            elsewhere: Advice = Remedy(
-                "Replace it on another host:",
-                Command("member replace {} HOST", member.name),
-                "Or accept",
-            )
-            if not inputs.wanted.abilities.needs_host:
-                elsewhere = "Accept"
-            yield Refusal(
-                f"{member.name} is running. Replacing it {in_place(inputs)} lowers the fault tolerance for a while.",
-                f"It must leave before the new one can start there. The other {len(observed.voters) - 1} voters tolerate "
-                f"{max(0, len(observed.voters) - 1 - majority(len(observed.voters) - 1))} failures meanwhile.",
-                Remedy(
-                    elsewhere + " the lower fault tolerance:",
-                    Command(
-                        "member replace {} --allow-reduced-redundancy", member.name, again=True
-                    ),
-                    "To keep the member, change nothing. If its entry in the cluster file contains `retire`, remove "
-                    "that."
-                    if inputs.wanted.abilities.retires_in_file
-                    else "",
-                ),
-                "I3",
-            )
+            yield reduced_redundancy_refusal(member, inputs)
+
+
+def degraded_cluster_refusal(member: MemberSpec, inputs: PlanningInput) -> Refusal:
+    """Build the refusal to replace a running member in place while other members are down."""
+    observed = inputs.observed.membership
+    remedy = Remedy("First see what the other members need:", Command("doctor"))
+    if inputs.wanted.abilities.retires_in_file:
+        remedy = Remedy(
+            f"Keep {member.name} for now: remove `retire` from its entry in the cluster file, then run:",
+            Command("apply"),
+            edits=[SpecEdit("retire", None, member.name)],
+        )
+    return Refusal(
+        f"{member.name} is running, and cannot be replaced {in_place(inputs)} while {described(observed.unusable)}.",
+        f"{observed.directly_reached.quorum.counted}, and one less would answer meanwhile.",
+        remedy,
+        "I3",
+    )
+
+
+def reduced_redundancy_refusal(member: MemberSpec, inputs: PlanningInput) -> Refusal:
+    """Build the refusal that asks for `--allow-reduced-redundancy` to replace a member in place."""
+    other_voters = len(inputs.observed.membership.voters) - 1
+    tolerated = max(0, other_voters - majority(other_voters))
+    opening: Advice = "Accept"
+    if inputs.wanted.abilities.needs_host:
+        opening = Remedy(
+            "Replace it on another host:",
+            Command("member replace {} HOST", member.name),
+            "Or accept",
+        )
+    to_keep = ""
+    if inputs.wanted.abilities.retires_in_file:
+        to_keep = "To keep the member, change nothing. If its entry in the cluster file contains `retire`, remove that."
+    return Refusal(
+        f"{member.name} is running. Replacing it {in_place(inputs)} lowers the fault tolerance for a while.",
+        f"It must leave before the new one can start there. The other {other_voters} voters tolerate "
+        f"{tolerated} failures meanwhile.",
+        Remedy(
+            opening + " the lower fault tolerance:",
+            Command("member replace {} --allow-reduced-redundancy", member.name, again=True),
+            to_keep,
+        ),
+        "I3",
+    )
 
 
 def in_place(inputs: PlanningInput) -> str:
+    """Return this platform's words for "on the same host", for a message."""
     return platform_of(inputs.wanted).wording.same_place

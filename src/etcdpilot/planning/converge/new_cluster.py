@@ -109,13 +109,13 @@ def discovery_options(options: Mapping[str, str]) -> dict[str, str]:
 
 
 def hardware_warnings(wanted: ClusterSpec, observed: Observation) -> Iterator[str]:
-    """Warn once about each thing that machines lack, and name their members."""
+    """Warn of unsuitable hardware: once for each shortcoming, with the members that it affects."""
     for names, shortcoming in hardware_shortcomings(wanted, observed):
         yield f"{names}: {shortcoming}"
 
 
 def hardware_shortcomings(wanted: ClusterSpec, observed: Observation) -> Iterator[tuple[str, str]]:
-    """Yield each thing that machines lack, after the names of the members that it affects."""
+    """Yield each shortcoming of the hardware as a pair: the affected members, and its text."""
     if not (wanted.abilities.has_separate_machines and wanted.abilities.has_shell):
         return
     affected: dict[str, list[str]] = {}

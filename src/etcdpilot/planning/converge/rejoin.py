@@ -25,7 +25,10 @@ from etcdpilot.model.steps.steps import Step
 
 @dataclass(frozen=True, slots=True)
 class Departure:
-    """Takes an ID out of the member list. `clean_up` frees a host that no member uses again."""
+    """The steps that take a member's ID out of the member list.
+
+    `clean_up` frees a host that no member uses again.
+    """
 
     hand_over: tuple[MoveLeader, ...]
     removal: RemoveMember
@@ -33,16 +36,21 @@ class Departure:
 
     @property
     def steps(self) -> tuple[Step, ...]:
+        """Return the steps in order: hand over the leadership, remove the member, clean up."""
         return (*self.hand_over, self.removal, *self.clean_up)
 
 
 class Joiner(ABC):
-    """Has the steps of one platform for each stage. `state` is where the plan begins."""
+    """Supplies one platform's steps for each stage of a member's join.
+
+    In its methods, `state` is the member's state when the plan begins.
+    """
 
     name: str
     can_learn = True  # False if its platform would take a learner for a voter
 
     def resumes_from(self, listed: MemberState) -> MemberState:
+        """Return the state from which the join goes on: by default, the listed one."""
         return listed
 
     @abstractmethod
@@ -51,24 +59,32 @@ class Joiner(ABC):
 
     @abstractmethod
     def admit(self, *, as_voter: bool) -> Iterable[Step]:
-        """Give it a new ID. `as_voter` is never set for one that `can_learn`."""
+        """Return the steps that add the member to the cluster under a new ID.
+
+        `as_voter` is never set for one that `can_learn`.
+        """
 
     @abstractmethod
     def start(self, state: MemberState) -> Iterable[Step]:
-        """Start it with that ID, unless that is done."""
+        """Return the steps that start the member with its new ID, unless that is done."""
 
     def promote(self) -> Iterable[Step]:
+        """Return the step that promotes the learner to a voter."""
         return (PromoteLearner(self.name),)
 
 
 def rejoin_steps(
     members: Membership, departures: Sequence[Departure], joiner: Joiner | None
 ) -> Iterator[Step]:
-    """Yield the remaining steps. Without a `joiner`, a later plan adds the member."""
+    """Yield the remaining steps of a rejoin: remove the old ID, empty, add, start and promote.
+
+    Without a `joiner`, only the departures are planned, and a later plan adds the member.
+    """
     working = members.quorum.answering
     for departure in departures:
         yield from departure.steps
-        working -= members.state_of(departure.removal.member) is MemberState.VOTING
+        if members.state_of(departure.removal.member) is MemberState.VOTING:
+            working -= 1
         members = departure.removal.after(members)
     if joiner is None:
         return

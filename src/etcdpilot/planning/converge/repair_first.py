@@ -38,18 +38,28 @@ REPAIR_FIRST = "These steps only deal with members that are down or missing. The
 
 
 def repair_first(refused: Plan, inputs: PlanningInput) -> Plan:
-    """Cut a plan that is refused, or would fail at a start, down to its repair, if it has one."""
+    """Cut a refused or doomed plan down to the removal of its dead members, if that is safe.
+
+    A plan is doomed if it would start a crashing member. If there is nothing to remove, the refusal
+    gets advice on which edit to revert.
+    """
     if not (inputs.has_formed and inputs.observed.membership.quorum.holds):
         return refused
     # An alarm stops all other changes, and NOSPACE is not repaired while a member is down.
     is_blocked = refused.refusals and (lost_members(inputs) or inputs.observed.etcd.alarms)
     would_fail = not refused.refusals and crashing_members(inputs) - lost_data(inputs).keys()
-    if (is_blocked or would_fail) and (steps := removals(inputs)):
+    steps = removals(inputs) if is_blocked or would_fail else ()
+    if steps:
         warnings = (*removal_warnings(inputs, steps), REPAIR_FIRST)
-        if not (repair := plan_of(inputs, steps, warnings=warnings)).refusals:
+        repair = plan_of(inputs, steps, warnings=warnings)
+        if not repair.refusals:
             return replace(repair, continues=True)
+
     waiting = members_to_repair(inputs)
-    if not (refused.refusals and waiting and (present := settings_to_take_back(inputs))):
+    if not (refused.refusals and waiting):
+        return refused
+    present = settings_to_take_back(inputs)
+    if not present:
         return refused
     first, *others = refused.refusals
     remedy = Remedy(first.remedy, way_to_take_back(waiting, present, inputs))
@@ -63,10 +73,8 @@ def without_failed_successors(inputs: PlanningInput) -> Plan | None:
     That loses nothing, and the quorum gets no larger. The next plan lets them rejoin.
     """
     observed = inputs.observed
-    failed = {
-        *lost_data(inputs),
-        *(x for x, on in observed.reachable.items() if on.is_between_crashes),
-    }
+    crashing = {name for name, host in observed.reachable.items() if host.is_between_crashes}
+    failed = crashing.union(lost_data(inputs))
     steps = [
         RemoveMember(
             name, as_hex(entry.id), because="it failed before the member that it replaces had left"
@@ -83,8 +91,11 @@ def without_failed_successors(inputs: PlanningInput) -> Plan | None:
 
 
 def before_other_removals(steps: Iterable[Step], inputs: PlanningInput) -> Plan | None:
-    """The steps before a running voter is given up, if they repair or add one. That removal needs a
-    confirmation which only `apply` takes, and `apply` is refused until the repair is done."""
+    """Plan only the steps before the first removal of a working voter, if they are a repair.
+
+    Otherwise return None. That removal needs a confirmation which only `apply` takes, and `apply`
+    is refused until the repair is done.
+    """
     head: list[Step] = []
     for step in steps:
         if isinstance(step, RemoveMember) and is_given_up(step.member, inputs):
@@ -106,12 +117,13 @@ def before_other_removals(steps: Iterable[Step], inputs: PlanningInput) -> Plan 
 
 
 def is_given_up(name: str, inputs: PlanningInput) -> bool:
+    """Tell whether removing this member gives up a working voter that no other one replaces."""
     is_running = inputs.observed.membership.state_of(name) is MemberState.VOTING
     return is_running and role_of(name) is not MemberRole.RETIRED
 
 
 def lost_members(inputs: PlanningInput) -> tuple[str, ...]:
-    """Voters of the cluster file that cannot be started."""
+    """Name the cluster file's voters that are down, and whose host or data is gone."""
     observed, without_data = inputs.observed, lost_data(inputs)
     return tuple(
         member.name
@@ -122,7 +134,7 @@ def lost_members(inputs: PlanningInput) -> tuple[str, ...]:
 
 
 def leaving_down(inputs: PlanningInput) -> tuple[str, ...]:
-    """Voters and learners that are down, and are removed or replaced."""
+    """Name the voters and learners that are down, and are to be removed or replaced."""
     states = inputs.observed.membership.states
     return tuple(
         name
@@ -132,13 +144,17 @@ def leaving_down(inputs: PlanningInput) -> tuple[str, ...]:
 
 
 def removals(inputs: PlanningInput) -> tuple[Step, ...]:
-    """A voter that is down only raises the quorum, so it can leave whatever else is refused. One
-    that is replaced stays if no successor could join, which is so during a change of TLS."""
+    """Return the steps that remove the members which are down and no longer wanted.
+
+    A voter that is down only raises the quorum, so it can leave whatever else is refused. One that
+    is replaced stays if no successor could join, which is so during a change of TLS.
+    """
     may_join = not needs_tls_migration(inputs)
-    leaving = (
-        name for name in leaving_down(inputs) if may_join or role_of(name) is not MemberRole.RETIRED
-    )
-    return tuple(step for name in leaving for step in leave(name, inputs))
+    steps: list[Step] = []
+    for name in leaving_down(inputs):
+        if may_join or role_of(name) is not MemberRole.RETIRED:
+            steps += leave(name, inputs)
+    return tuple(steps)
 
 
 def members_to_repair(inputs: PlanningInput) -> tuple[str, ...]:
@@ -151,6 +167,7 @@ def members_to_repair(inputs: PlanningInput) -> tuple[str, ...]:
 def way_to_take_back(
     waiting: tuple[str, ...], present: dict[str, str], inputs: PlanningInput
 ) -> Remedy:
+    """Advise to revert these settings in the cluster file, until the `waiting` members are back."""
     edits = {key: f"{key} to {value}" for key, value in present.items()}
     if "etcd.version" in edits and isinstance(inputs.wanted.source, Directory):
         edits["etcd.version"] += " (and etcd.source as it was)"

@@ -23,8 +23,11 @@ from etcdpilot.platforms.registry import platform_of
 
 
 def returned_names(inputs: PlanningInput) -> tuple[str, ...]:
-    """Without voters of this cluster whose hosts have gone back to such data: they have lost their
-    own data, and must be replaced."""
+    """Name the members whose hosts are back with the data from before a restore.
+
+    Voters of this cluster whose hosts have gone back to such data are left out: they have lost
+    their own data, and must be replaced.
+    """
     wanted, recorded = inputs.wanted, inputs.recorded
     return tuple(
         name
@@ -36,6 +39,7 @@ def returned_names(inputs: PlanningInput) -> tuple[str, ...]:
 
 
 def set_aside_steps(inputs: PlanningInput) -> Iterator[Step]:
+    """Yield the steps that stop members with data from before a restore, and rename that data."""
     names = returned_names(inputs)
     for name in names:
         if is_started(inputs.wanted, inputs.observed.reachable[name]):
@@ -45,24 +49,26 @@ def set_aside_steps(inputs: PlanningInput) -> Iterator[Step]:
 
 
 def once_set_aside(inputs: PlanningInput) -> PlanningInput:
-    """The expected state after `set_aside_steps`."""
+    """Predict the inputs after the returned members have stopped and their data is renamed."""
     names = returned_names(inputs)
     if not names:
         return inputs
-    hosts = tuple(
-        (name, Known(emptied(host.value)) if name in names and isinstance(host, Known) else host)
-        for name, host in inputs.observed.hosts
-    )
-    return replace(inputs, observed=replace(inputs.observed, hosts=hosts))
+    hosts = []
+    for name, host in inputs.observed.hosts:
+        if name in names and isinstance(host, Known):
+            host = Known(emptied(host.value))
+        hosts.append((name, host))
+    return replace(inputs, observed=replace(inputs.observed, hosts=tuple(hosts)))
 
 
 def emptied(host: HostObservation) -> HostObservation:
+    """Predict a host's observation after its etcd has stopped and its data is renamed."""
     data = DataObservation(exists=False, has_member=False, foreign=False, last_index=0)
     return replace(host.once_stopped(), data=data)
 
 
 def returned_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """An adopted member may run without a service."""
+    """Refuse if a member with data from before a restore was started by hand: we cannot stop it."""
     for name in returned_names(inputs):
         if pid := platform_of(inputs.wanted).started_by_hand(inputs.observed.reachable[name]):
             yield Refusal(
@@ -78,6 +84,7 @@ def returned_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 
 
 def returned_warnings(inputs: PlanningInput) -> Iterator[str]:
+    """Warn that members are back with data from before a restore, which will be set aside."""
     if names := returned_names(inputs):
         yield (
             f"{listed(names)} {'is' if len(names) == 1 else 'are'} back with the data {BEFORE}. Writes that the old "

@@ -18,43 +18,43 @@ WHY = "members take backups on a schedule"
 
 
 def with_member_schedules(inputs: PlanningInput, steps: Sequence[Step]) -> tuple[Step, ...]:
-    """The steps, and those that keep the timers on all members, once `backup schedule --on-members`
-    has installed them.
+    """Append the steps that keep the backup timers installed and running on all members.
 
-    Last, because new members have etcdctl and their certificates by then.
+    This applies once `backup schedule --on-members` has installed them. They come last, because new
+    members have etcdctl and their certificates by then.
     """
     wanted, hosts = inputs.wanted, inputs.observed.reachable
     if not inputs.recorded.members_back_up:
         return tuple(steps)
-    timers = {
-        name: timer
-        for name, timer in timers_of(wanted).items()
-        if name in hosts
-        and (
-            wanted.abilities.follows_manager
-            or not (wanted.member(name).is_static_pod or is_as_found(wanted, hosts[name]))
-        )
-    }
-    kept = [*steps, *tool_steps(inputs)]
+    timers = {}
+    for name, timer in timers_of(wanted).items():
+        if name not in hosts:
+            continue
+        if wanted.abilities.follows_manager or not (
+            wanted.member(name).is_static_pod or is_as_found(wanted, hosts[name])
+        ):
+            timers[name] = timer
+    all_steps = [*steps, *tool_steps(inputs)]
     if changes := all_changes(inputs, {name: timer.files for name, timer in timers.items()}):
-        kept.append(WriteFiles(tuple(changes.items()), because=WHY))
+        all_steps.append(WriteFiles(tuple(changes.items()), because=WHY))
     stopped = {name: timer for name, timer in timers.items() if not hosts[name].file(timer.link)}
-    kept += [StartTimers(names, timer) for timer, names in by_name(stopped)]
-    return tuple(kept)
+    all_steps += [StartTimers(names, timer) for timer, names in by_name(stopped)]
+    return tuple(all_steps)
 
 
 def schedule_plan(inputs: PlanningInput, *, access_control: bool) -> Plan:
-    """Always starts the timers, because starting a running one changes nothing.
+    """Plan `backup schedule --on-members`: install and start a backup timer on each member.
 
-    `access_control`: whether etcd's auth is enabled, so that only its users may take snapshots.
+    The timers are always started, because starting a running one changes nothing. `access_control`
+    says that etcd's auth is enabled, so that only its users may take snapshots.
     """
     wanted = inputs.wanted
     timers = timers_of(wanted)
     files = {name: timer.files for name, timer in timers.items()}
-    steps: list[Step] = [StartTimers(names, timer) for timer, names in by_name(timers)]
+    steps: list[Step] = list(tool_steps(inputs))
     if changes := all_changes(inputs, files):
-        steps.insert(0, WriteFiles(tuple(changes.items()), because=WHY))
-    steps[:0] = tool_steps(inputs)
+        steps.append(WriteFiles(tuple(changes.items()), because=WHY))
+    steps += [StartTimers(names, timer) for timer, names in by_name(timers)]
     refusals = [
         not_taken_over(name, "Its backups need binaries and certificates that etcdpilot installs.")
         for name, host in inputs.observed.reachable.items()
@@ -66,20 +66,25 @@ def schedule_plan(inputs: PlanningInput, *, access_control: bool) -> Plan:
 
 
 def tool_steps(inputs: PlanningInput) -> Iterator[InstallBinaries]:
-    """Nodes whose etcd comes from an image have no etcdctl."""
+    """Yield the step that installs etcdctl on nodes whose etcd comes from a container image."""
     wanted, hosts = inputs.wanted, inputs.observed.reachable
-    lacking = tuple(x for x in hosts if x in wanted.names and needs_binary(wanted, hosts[x]))
+    lacking = tuple(
+        name for name in hosts if name in wanted.names and needs_binary(wanted, hosts[name])
+    )
     if wanted.abilities.follows_manager and lacking:
         yield InstallBinaries(lacking, str(wanted.version))
 
 
 def access_refusals(wanted: ClusterSpec) -> Iterator[Refusal]:
-    """The timers use the members' own certificates, which do not belong to a user of etcd."""
+    """Refuse backups on the members under authentication, unless they have a certificate for root.
+
+    The members' own certificates do not belong to a user of etcd.
+    """
     if wanted.tls.has_client_file:
         return
-    here = Remedy("Let this machine take the backups:", Command("upkeep install"))
+    remedy = Remedy("Let this machine take the backups:", Command("upkeep install"))
     if wanted.issues_certificates:
-        here = Remedy(
+        remedy = Remedy(
             "Put a client certificate for root on the hosts: write `client-file: client` below `tls` in the "
             "cluster file. Then run:",
             Command("apply"),
@@ -90,26 +95,27 @@ def access_refusals(wanted: ClusterSpec) -> Iterator[Refusal]:
     yield Refusal(
         "The members are not allowed to take snapshots.",
         "etcd's access control is on, and only a user with the role root may take snapshots.",
-        here,
+        remedy,
         "REF-032",
     )
 
 
 def unschedule_plan(inputs: PlanningInput) -> Plan:
-    """Only stops the timers. Their snapshots and files stay."""
+    """Plan to stop the backup timers on all members. Their snapshots and files stay."""
     return plan_of(
         inputs, [StopTimers(names, timer) for timer, names in by_name(timers_of(inputs.wanted))]
     )
 
 
 def timers_of(wanted: ClusterSpec) -> dict[str, BackupTimer]:
+    """Return the backup timer of each member, if its platform has one."""
     platform = platform_of(wanted)
     return {each.name: timer for each in wanted.members if (timer := platform.backup_timer(each))}
 
 
 def by_name(timers: dict[str, BackupTimer]) -> list[tuple[str, tuple[str, ...]]]:
-    """Each timer's name, and the members that have it."""
-    found: dict[str, tuple[str, ...]] = {}
+    """Group the members by the name of their backup timer."""
+    members_of_timer: dict[str, tuple[str, ...]] = {}
     for member, timer in timers.items():
-        found[timer.name] = (*found.get(timer.name, ()), member)
-    return list(found.items())
+        members_of_timer[timer.name] = (*members_of_timer.get(timer.name, ()), member)
+    return list(members_of_timer.items())

@@ -58,10 +58,12 @@ def start_steps(inputs: PlanningInput) -> Iterator[StartMembers]:
 
 
 def installs_of_leaving(inputs: PlanningInput) -> Iterator[InstallBinaries]:
-    """Give a leaving member that must start its last release, if another one is in its place."""
+    """Reinstall the last release of a leaving member that must start, if it was replaced."""
     if not inputs.wanted.abilities.installs_binaries:
         return
-    starting = {name for step in start_steps(inputs) for name in step.members}
+    starting: set[str] = set()
+    for step in start_steps(inputs):
+        starting.update(step.members)
     for name in sorted(starting - inputs.wanted.names):
         host = inputs.observed.reachable[name]
         run = last_run_of(inputs, name)
@@ -75,7 +77,7 @@ def installs_of_leaving(inputs: PlanningInput) -> Iterator[InstallBinaries]:
 def leaving_but_needed(
     inputs: PlanningInput, lost: Collection[str], started: tuple[str, ...]
 ) -> tuple[str, ...]:
-    """Stopped members that will leave, but are needed for a majority to agree to it."""
+    """Name the stopped members that will leave, but must start for a quorum to agree to that."""
     observed = inputs.observed
     leaving = sorted(observed.membership.voters - inputs.wanted.names - set(lost))
     if not leaving or once_others_run({*lost, *leaving, *crashing_members(inputs)}, observed).holds:
@@ -85,15 +87,18 @@ def leaving_but_needed(
         for name in leaving
         if observed.membership.state_of(name) is MemberState.DOWN and can_start(name, observed)
     ]
-    return tuple(host for name in stopped if (host := host_name(name, observed)) not in started)
+    hosts = [host_name(name, observed) for name in stopped]
+    return tuple(host for host in hosts if host not in started)
 
 
 def is_silent(member: MemberSpec, observed: Observation) -> bool:
+    """Tell whether a member is down while its host is reachable, so that it can be started."""
     is_down = observed.membership.state_of(member.name) is MemberState.DOWN
     return is_down and member.name in observed.reachable
 
 
 def enable_steps(inputs: PlanningInput) -> Iterator[EnableServices]:
+    """Yield the step that makes the voters' services start at boot, where they would not."""
     wanted, observed = inputs.wanted, inputs.observed
     if not wanted.abilities.starts_at_boot or wanted.abilities.stays_stopped:
         return
@@ -110,7 +115,10 @@ def enable_steps(inputs: PlanningInput) -> Iterator[EnableServices]:
 
 
 def is_voter_or_unknown(name: str, observed: Observation) -> bool:
-    """New members are enabled when they join, except on a first start, which has no voters yet."""
+    """Tell whether this member is a voter, or no voter is known yet, as on a first start.
+
+    Other new members are enabled when they join.
+    """
     voters = observed.membership.voters
     return not voters or name in voters
 
@@ -123,7 +131,8 @@ def rolling_steps(inputs: PlanningInput, changes: Files, reasons: dict[str, str]
     one is wrong, members that crash meanwhile still have their old files. Members that may still
     have a failed change go first, because the quorum cannot rest on them.
     """
-    elsewhere, names = data_elsewhere(inputs.wanted, inputs.observed), sorted(inputs.wanted.names)
+    elsewhere = data_elsewhere(inputs.wanted, inputs.observed)
+    names = sorted(inputs.wanted.names)
     rollout = inputs.recorded.rollout
     unreliable = rollout.unreliable(inputs.wanted) if rollout else set()
     for name in sorted(leader_last(reasons, inputs), key=lambda name: name not in unreliable):
@@ -157,9 +166,10 @@ def rolling_steps(inputs: PlanningInput, changes: Files, reasons: dict[str, str]
 def restarts_alone(
     inputs: PlanningInput, reasons: dict[str, str], changes: Files
 ) -> Iterator[Step]:
-    """Without other changes of the cluster file, such as another release, which need `apply`.
+    """Restart these members one at a time, the leader last, without applying other changes.
 
-    `changes`: files of members that still run as they were found, which they get at this restart.
+    Another release, for example, needs `apply`. `changes` has the files of adopted members that
+    still run as they were found, which they get at this restart.
     """
     for name in leader_last(reasons, inputs):
         host = inputs.observed.reachable[name]
@@ -176,7 +186,7 @@ def restarts_alone(
 
 
 def reason_to_restart(inputs: PlanningInput, name: str, changed: tuple[FileSpec, ...]) -> str:
-    """Why a running member must restart, as a text; empty if it need not.
+    """Say why a running member must restart to match the cluster file, or return an empty text.
 
     The options of its process are compared, not its files: a file that was changed and restored
     needs no restart, but a member that did not restart after a change does. `initial-*` and
@@ -206,7 +216,10 @@ def reason_to_restart(inputs: PlanningInput, name: str, changed: tuple[FileSpec,
 
 
 def reason_in_files(inputs: PlanningInput, name: str, changed: tuple[FileSpec, ...]) -> str:
-    """Files that are read only when the member starts."""
+    """Say which change of files needs a restart of this member, or return an empty text.
+
+    CAs, configuration and units are read only when the member starts.
+    """
     host = inputs.observed.reachable[name]
     if any(map(is_authority, changed)) or newer_bundle(inputs, name):
         return "its trusted CAs have changed"
@@ -216,7 +229,7 @@ def reason_in_files(inputs: PlanningInput, name: str, changed: tuple[FileSpec, .
 
 
 def differing_options(inputs: PlanningInput, name: str) -> tuple[str, ...]:
-    """Options that a restart would change."""
+    """Name the etcd options in which the running process differs from the cluster file."""
     wanted, member = inputs.wanted, inputs.wanted.member(name)
     options = member_options(wanted, member, initial_cluster(wanted, inputs.recorded))
     host = inputs.observed.reachable[name]
@@ -231,15 +244,20 @@ SAME_MOMENT = 0.05
 
 
 def newer_bundle(inputs: PlanningInput, name: str) -> FileSpec | None:
-    """A file of authorities that is newer than the process, after an interruption before the
-    restart."""
+    """Return a CA bundle of this member that was written after its process started, or None.
+
+    That happens if a change was interrupted before its restart.
+    """
     host = inputs.observed.reachable[name]
     bundles = filter(is_authority, inputs.files[name])
     return next((file for file in bundles if is_newer_than_process(file.path, host)), None)
 
 
 def awaits_restart(inputs: PlanningInput, name: str) -> bool:
-    """Whether a change was interrupted before its restart. A process does not show its unit."""
+    """Tell whether an interrupted rollout has written this member's files, but not restarted it.
+
+    This goes by the files' times, because a process does not show its unit.
+    """
     rollout, host = inputs.recorded.rollout, inputs.observed.reachable[name]
     member = rollout.current(inputs.wanted).get(name) if rollout else None
     if member is None or member.has_answered:
@@ -248,12 +266,14 @@ def awaits_restart(inputs: PlanningInput, name: str) -> bool:
 
 
 def is_newer_than_process(path: str, host: HostObservation) -> bool:
-    there = host.file(path)
-    if there is None or not host.started:
+    """Tell whether this file on the host was modified after the member's etcd started."""
+    on_host = host.file(path)
+    if on_host is None or not host.started:
         return False
-    return host.started + SAME_MOMENT < there.modified <= host.machine.clock
+    return host.started + SAME_MOMENT < on_host.modified <= host.machine.clock
 
 
 def is_authority(file: FileSpec) -> bool:
+    """Tell whether this file holds CA certificates, ours or those that the user provides."""
     is_provided = isinstance(file.content, ProvidedFile) and file.content.is_authority
     return is_provided or isinstance(file.content, AuthorityBundle)

@@ -24,18 +24,26 @@ ACCESS = "`repair` changes no users or roles."
 
 
 def configures(plan: Plan) -> bool:
+    """Tell whether the plan writes etcd settings, or changes a running member."""
     steps = [each.step for each in plan.steps]
-    written = (on for step in steps if isinstance(step, WriteFiles) for _, on in step.files)
-    has_settings = any(setting_lines(file) for files in written for file in files)
-    return has_settings or any(map(changes_running_member, steps))
+    for step in steps:
+        if not isinstance(step, WriteFiles):
+            continue
+        for _, files in step.files:
+            if any(setting_lines(file) for file in files):
+                return True
+    return any(map(changes_running_member, steps))
 
 
 def unfinished_change(plan: Plan, inputs: PlanningInput, move: Move) -> Refusal | None:
-    """Refuse to go on with an upgrade, or with the removal of a member that works."""
+    """Refuse a repair whose plan would also finish an upgrade, or remove a member that works."""
     running = {name: str(release) for name, release in running_releases(inputs.observed).items()}
     others = set(voting(inputs.observed)) - set(move.members)
     staying = {as_hex(entry.id) for name, entry in inputs.entries.items() if name in others}
-    for step in (each.step for each in plan.steps if move.cure is not Cure.REBUILD):
+    if move.cure is Cure.REBUILD:
+        return None
+    for planned in plan.steps:
+        step = planned.step
         upgrades = isinstance(step, InstallBinaries) and any(
             running.get(name, step.version) != step.version
             for name in step.members
@@ -50,6 +58,7 @@ def unfinished_change(plan: Plan, inputs: PlanningInput, move: Move) -> Refusal 
 
 
 def edit_refusal(edits: Iterable[SettingChange], by_hand: Remedy) -> Refusal:
+    """Build the refusal of a repair that would also apply pending edits of the cluster file."""
     lines = list(edit_lines(edits))
     return Refusal(
         "This repair would also apply edits of the cluster file that were never applied.",
@@ -66,18 +75,24 @@ def edit_refusal(edits: Iterable[SettingChange], by_hand: Remedy) -> Refusal:
 
 
 def changes_access(step: Step) -> bool:
+    """Tell whether a step changes etcd's users, roles or authentication."""
     return Trait.FOLLOWS_AUTH in step.traits
 
 
 def without_user_changes(plan: Plan, inputs: PlanningInput, by_hand: Remedy) -> Plan:
-    """Leave out the steps for users and roles. Refuse if no other is left, or one needs them."""
+    """Remove the steps for users and roles from a repair's plan.
+
+    The plan is refused instead if no other step is left, or if a later one needs them.
+    """
     steps = [each.step for each in plan.steps]
     changes = list(filter(changes_access, steps))
     if not changes:
         return plan
     kept = [each for each in steps if not changes_access(each)]
     later = steps[steps.index(changes[0]) :]
-    is_needed = any(isinstance(x, UpdateConsumer) or Trait.PAUSES_MEMBER in x.traits for x in later)
+    is_needed = any(
+        isinstance(step, UpdateConsumer) or Trait.PAUSES_MEMBER in step.traits for step in later
+    )
     if is_needed or all(Trait.SWITCHES_FAILOVER in each.traits for each in kept):
         refusal = Refusal(
             f"Users or roles differ from the cluster file. {ACCESS}",

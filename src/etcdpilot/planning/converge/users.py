@@ -45,8 +45,10 @@ WITHOUT_MEMBER_LIST = (Version(3, 4, 42), Version(3, 5, 28), Version(3, 6, 9))
 
 
 def present(inputs: PlanningInput) -> AuthObservation | None:
-    """None if the cluster file says nothing about users, or etcd could not be asked. A new cluster
-    has none."""
+    """Return the users and roles that etcd has now. A new cluster has none.
+
+    Returns None if the cluster file says nothing about users, or etcd could not be asked.
+    """
     if inputs.wanted.auth is None:
         return None
     if not inputs.has_formed:
@@ -55,7 +57,7 @@ def present(inputs: PlanningInput) -> AuthObservation | None:
 
 
 def with_users(inputs: PlanningInput, steps: Sequence[Step]) -> tuple[Step, ...]:
-    """The steps, and those for users and roles."""
+    """Insert the steps for users, roles and authentication at safe places among the other steps."""
     observed, auth = present(inputs), inputs.wanted.auth
     if observed is None or auth is None:
         return tuple(steps)
@@ -65,13 +67,17 @@ def with_users(inputs: PlanningInput, steps: Sequence[Step]) -> tuple[Step, ...]
     first += role_changes(auth, observed)
     last: list[Step] = []
     for step in user_changes(inputs, auth, observed):
-        (last if ends_password(step) else first).append(step)
+        if ends_password(step):
+            last.append(step)
+        else:
+            first.append(step)
     last += removals(inputs, auth, observed)
     if auth.enabled and not (observed.enabled and observed.checked):
         last.append(EnableAuthentication(tuple(each.title for each in inputs.wanted.consumers)))
     to_http = changes_to_http(inputs)  # from its first restart on, a certificate is no login
 
     def needs_users(step: Step) -> bool:
+        """Tell whether the new users and roles must exist before this step."""
         return isinstance(step, UpdateConsumer) or (to_http and is_part_of_restart(step))
 
     place = next((place for place, step in enumerate(steps) if needs_users(step)), len(steps))
@@ -79,49 +85,56 @@ def with_users(inputs: PlanningInput, steps: Sequence[Step]) -> tuple[Step, ...]
 
 
 def changes_to_http(inputs: PlanningInput) -> bool:
+    """Tell whether the cluster is to change from TLS to plain http."""
     return not inputs.wanted.encrypted and needs_tls_migration(inputs)
 
 
 def is_part_of_restart(step: Step) -> bool:
-    """The peer URL of a member changes right before its restart."""
+    """Tell whether a step restarts a member, or updates its peer URL right before that."""
     return isinstance(step, UpdateMember) or Trait.PAUSES_MEMBER in step.traits
 
 
 def role_changes(auth: AuthSpec, observed: AuthObservation) -> Iterator[UserStep]:
-    there = {role.name: role for role in observed.roles}
+    """Yield a step for each role of the cluster file that is missing, or has other permissions."""
+    existing = {role.name: role for role in observed.roles}
     for role in auth.roles:
-        before = there.get(role.name, RoleSpec(role.name, ()))
+        before = existing.get(role.name, RoleSpec(role.name, ()))
         grants = tuple(grant for grant in role.grants if grant not in before.grants)
         kept = {grant.keys for grant in role.grants}
         # Another kind of access to the same keys replaces the one before.
         revokes = tuple(grant for grant in before.grants if grant.keys not in kept)
-        if role.name not in there or grants or revokes:
-            ends = users_with(role.name, observed) if revokes else ()
-            yield SaveRole(role.name, role.name not in there, grants, revokes, ends)
+        if role.name not in existing or grants or revokes:
+            affected_users = users_with(role.name, observed) if revokes else ()
+            yield SaveRole(role.name, role.name not in existing, grants, revokes, affected_users)
 
 
 def user_changes(
     inputs: PlanningInput, auth: AuthSpec, observed: AuthObservation
 ) -> Iterator[SaveUser]:
-    there = dict(observed.users)
+    """Yield a step for each user that is missing, or whose login or roles must change."""
+    existing = dict(observed.users)
     for user in (operator_user(inputs.wanted.encrypted), *auth.users):
-        before = there.get(user.name, ())
+        before = existing.get(user.name, ())
         grants = tuple(role for role in user.roles if role not in before)
         revokes = tuple(role for role in before if role not in user.roles)
-        new = user.name not in there
+        new = user.name not in existing
         login = user.login if new or user.name in observed.logins_due else None
         if new or login or grants or revokes:
             yield SaveUser(user.name, new, login, grants, revokes)
 
 
 def ends_password(step: SaveUser) -> bool:
-    """Whether it does nothing else. Programs keep the password until they have a certificate."""
+    """Tell whether this step only switches an existing user from a password to a certificate.
+
+    Such a step comes last: clients keep the password until they have a certificate.
+    """
     return step.login is Login.CERTIFICATE and not (step.new or step.grants or step.revokes)
 
 
 def removals(
     inputs: PlanningInput, auth: AuthSpec, observed: AuthObservation
 ) -> Iterator[UserStep]:
+    """Yield the steps that remove users and roles which the cluster file does not list."""
     for name, _ in observed.users:
         if name != ROOT and auth.user(name) is None:
             yield RemoveUser(name, tuple(using(name, inputs, observed)))
@@ -132,11 +145,12 @@ def removals(
 
 
 def users_with(role: str, observed: AuthObservation) -> tuple[str, ...]:
+    """Name the users that have this role now."""
     return tuple(name for name, roles in observed.users if role in roles)
 
 
 def using(user: str, inputs: PlanningInput, observed: AuthObservation) -> Iterator[str]:
-    """Programs and certificates with which somebody logs in as this user."""
+    """Yield the known clients and certificates that log in as this user."""
     yield from dict(observed.programs).get(user, ())
     for client in inputs.recorded.clients:
         if client.common_name == user:
@@ -147,6 +161,7 @@ def using(user: str, inputs: PlanningInput, observed: AuthObservation) -> Iterat
 
 
 def user_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Refusal]:
+    """Refuse changes of users and authentication that would lock out a client, or etcdpilot."""
     auth = inputs.wanted.auth
     observed = present(inputs)
     if auth is None or observed is None:
@@ -161,19 +176,22 @@ def user_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Refu
     yield from release_refusals(inputs.wanted)
     if not any(isinstance(step, EnableAuthentication) for step in steps):
         return
-    for title, found in inputs.observed.consumers:
-        if isinstance(found, Unknown):
+    for title, consumer in inputs.observed.consumers:
+        if isinstance(consumer, Unknown):
             yield Refusal(
                 f"{title} cannot be reached, so authentication is not enabled now.",
-                f"{found.why}\nWithout a user, etcd would reject it.",
-                found.remedy
+                f"{consumer.why}\nWithout a user, etcd would reject it.",
+                consumer.remedy
                 or "Start its host. If the consumer is no longer used, remove it from `consumers` in the cluster file.",
                 "REF-029",
             )
 
 
 def unknown_user_refusals(auth: AuthSpec, observed: AuthObservation) -> Iterator[Refusal]:
-    """Users from before the section `auth` was written: somebody may depend on them."""
+    """Refuse to remove users that existed before the cluster file had `auth`.
+
+    Somebody may depend on them.
+    """
     others = tuple(
         name
         for name, _ in observed.users
@@ -194,7 +212,10 @@ def unknown_user_refusals(auth: AuthSpec, observed: AuthObservation) -> Iterator
 def unknown_password_refusals(
     inputs: PlanningInput, auth: AuthSpec, observed: AuthObservation, steps: Sequence[Step]
 ) -> Iterator[Refusal]:
-    """etcd tells no password, and a new one would lock out whoever uses the present one."""
+    """Refuse if the plan needs a user's password, and this machine does not have it.
+
+    etcd tells no password, and a new one would lock out whoever uses the present one.
+    """
     needs = {each.etcd_user: f"{each.title} logs in with it" for each in inputs.wanted.consumers}
     if any(isinstance(step, EnableAuthentication) for step in steps):
         why = "Any client could have set it, because authentication is not enabled yet"
@@ -211,6 +232,7 @@ def unknown_password_refusals(
 
 
 def way_to_password(names: Sequence[str]) -> Remedy:
+    """Advise how to supply these users' present passwords, or to set new ones."""
     files = listed(tuple(f"passwords/{password_file_name(name)}" for name in names))
     return Remedy(
         f"Write the present password into {files} in the state directory, with mode 0600. Or set a new one:",
@@ -219,8 +241,10 @@ def way_to_password(names: Sequence[str]) -> Remedy:
 
 
 def removal(others: Sequence[str]) -> Command:
-    """The etcdctl command that removes one of them. It names only plain users: one that is called
-    `--endpoints=…` would be an option of etcdctl."""
+    """Return the command that deletes one of these users, as an example for the advice.
+
+    It names only plain users: one that is called `--endpoints=…` would be an option of etcdctl.
+    """
     plain = next((name for name in others if PLAIN_NAME.fullmatch(name)), None)
     return Command("ctl -- user delete {}", plain) if plain else Command("ctl -- user list")
 
@@ -228,6 +252,7 @@ def removal(others: Sequence[str]) -> Command:
 def operator_refusals(
     inputs: PlanningInput, operator: CertificateFacts | None
 ) -> Iterator[Refusal]:
+    """Refuse authentication if etcdpilot's own client certificate is not for the user root."""
     if inputs.wanted.encrypted and operator is not None and operator.common_name != ROOT:
         yield Refusal(
             "With authentication, etcdpilot would lose its access to the cluster.",
@@ -238,6 +263,7 @@ def operator_refusals(
 
 
 def release_refusals(wanted: ClusterSpec) -> Iterator[Refusal]:
+    """Refuse authentication with an etcd release that then shows the member list only to root."""
     if wanted.version in WITHOUT_MEMBER_LIST:
         yield Refusal(
             f"Clients could not work with etcd {wanted.version} once authentication is enabled.",
@@ -248,7 +274,7 @@ def release_refusals(wanted: ClusterSpec) -> Iterator[Refusal]:
 
 
 def member_backup_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """The backups that members take of themselves."""
+    """Refuse authentication if the members could no longer take their scheduled backups."""
     wanted = inputs.wanted
     asked = wanted.backup is not None and wanted.backup.on_members.scheduled
     if (asked or inputs.recorded.members_back_up) and not wanted.tls.has_client_file:
@@ -264,7 +290,7 @@ def member_backup_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 
 
 def password_warnings(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Advice]:
-    """etcd accepts only one password for each user."""
+    """Warn that setting an existing user's password locks out clients that have another one."""
     changed = tuple(
         quoted(step.user)
         for step in steps
@@ -289,6 +315,7 @@ def password_warnings(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[
 
 
 def user_warnings(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Advice]:
+    """Yield the warnings about users and authentication, such as who loses access."""
     wanted = inputs.wanted
     if wanted.auth is None:
         return
