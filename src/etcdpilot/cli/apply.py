@@ -1,4 +1,4 @@
-"""`apply`: makes the cluster match its file."""
+"""The `apply` command, which makes the cluster match its file."""
 
 from pathlib import Path
 
@@ -64,9 +64,9 @@ def apply(
     change_cluster(call, cluster, change, confirm_removals(remove, yes=call.yes))
 
 
-def apply_proposal(call: Invocation, plan: Plan, proposed: AutomaticChange) -> None:
+def apply_proposal(call: Invocation, plan: Plan, proposal: AutomaticChange) -> None:
     """Carry out a plan that `upkeep run` has saved. Its cluster may be an external one."""
     cluster = call.select_cluster(needs_hosts=False)
-    with applying_proposal(cluster, plan, proposed) as change:
+    with applying_proposal(cluster, plan, proposal) as change:
         target = from_file(str(cluster.file), str(cluster.state), call.external)
         maintain(call, target, change)

@@ -23,6 +23,7 @@ SIGNER = "tls.signer"
 
 
 def keep_applied(state: StateFolder, applied: AppliedFile, text: str) -> None:
+    """Save the applied cluster file in the state, without the sections that may have secrets."""
     if kept_file(state, applied) is None:
         keep_file(state, applied, with_sections(text, "{}", NOT_KEPT))
 
@@ -59,7 +60,11 @@ def as_applied(wanted: ClusterSpec, state: StateFolder) -> ClusterSpec:
 
 
 def applied_text(file: FileText, settings: Settings, kept: str | None, wanted: ClusterSpec) -> str:
-    """Write a cluster file with these settings. Without a `kept` one, they may come from a host."""
+    """Rebuild the text of the cluster file with the last applied `settings`.
+
+    The `kept` copy of that file is the base, if there is one. Without it the settings may come from
+    a host, so values that only the cluster file may give are not taken from them.
+    """
     if kept is not None:
         return with_settings(with_sections(kept, file.text, NOT_KEPT), settings)
     if not wanted.abilities.needs_host:
@@ -72,7 +77,7 @@ def applied_text(file: FileText, settings: Settings, kept: str | None, wanted: C
 
 
 def with_working_signer(text: str, file: FileText, state: StateFolder) -> str:
-    """Take the signer of the present file if it is only another way to the CAs that sign now."""
+    """Put the present file's `tls.signer` into `text`, if it leads to the CAs that sign now."""
     with suppress(SpecError):
         other = with_sections(text, file.text, [SIGNER])
         if is_signing(interpret(other, Path(file.path))[0], state):

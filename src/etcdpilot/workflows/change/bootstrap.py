@@ -14,7 +14,10 @@ from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 
 async def settle_bootstrap(context: ClusterContext) -> None:
-    """Before a first start with discovery or DNS: find out the token or the names."""
+    """Resolve the discovery token or the DNS names before a first start that needs them.
+
+    The result goes into `context.wanted`. A static or formed cluster is left as it is.
+    """
     written, identity = context.written or context.wanted, context.state.identity()
     if isinstance(written.bootstrap, Static) or (identity is not None and identity.formed):
         return

@@ -28,13 +28,15 @@ def tell_on_stderr(text: str) -> None:
 
 
 @asynccontextmanager
-async def at_work(context: ClusterContext, doing: str) -> AsyncIterator[LockedContext]:
-    """Hold both locks while the block runs, for work that needs no agreement. Refused names the
-    command that holds one of them."""
-    with locked(context.state, doing, context.clock.now()) as held:
-        async with hosts_locked(context, held) as working:
-            keep_findings(working)
-            yield working
+async def at_work(context: ClusterContext, command: str) -> AsyncIterator[LockedContext]:
+    """Lock the state directory and the hosts while the block runs, for work that asks no question.
+
+    If another command holds one of the locks, Refused names it.
+    """
+    with locked(context.state, command, context.clock.now()) as state:
+        async with hosts_locked(context, state) as locked_context:
+            keep_findings(locked_context)
+            yield locked_context
 
 
 @asynccontextmanager
@@ -48,22 +50,22 @@ async def hosts_locked(
     Every change on hosts or through etcd then first checks the lock, and raises LockLost if it is
     lost. `without`: members whose machines are gone, which do not count for the majority.
     """
-    doing = state.command
-    async with lock_of(context, doing, without) as held:
-        if held.before is not None:
-            then = (
+    command = state.command
+    async with platform_lock(context, command, without) as lock:
+        if lock.before is not None:
+            consequence = (
                 "This command continues it."
-                if held.before.command == doing
+                if lock.before.command == command
                 else "If its result is missing afterwards, run it again."
             )
             tell_on_stderr(
-                f"An earlier command ({held.before.owner}) {interrupted(held.before)}. {then}"
+                f"An earlier command ({lock.before.owner}) {interrupted(lock.before)}. {consequence}"
             )
             # A lock of the kernel was held from this state directory, whose journal has the step.
             if context.wanted.abilities.lock is not LockPlace.KERNEL:
-                context.taken_over = held.before
-        context.lock, context.connection.before_change = held, held.confirm
-        context.hosts.before_change = held.require
+                context.taken_over = lock.before
+        context.lock, context.connection.before_change = lock, lock.confirm
+        context.hosts.before_change = lock.require
         try:
             yield with_lock(context, state)
         finally:
@@ -71,15 +73,16 @@ async def hosts_locked(
             context.hosts.before_change = None
 
 
-def lock_of(
-    context: ClusterContext, doing: str, without: frozenset[str]
+def platform_lock(
+    context: ClusterContext, command: str, without: frozenset[str]
 ) -> AbstractAsyncContextManager[HeldLock]:
-    owner = owner_line(doing, context.clock.now())
+    """Return the cluster lock that fits the platform: files on hosts, a key in etcd, or a Lease."""
+    owner = owner_line(command, context.clock.now())
     match context.wanted.abilities.lock:
         case LockPlace.KERNEL:
-            return lock_on_hosts(context, doing, owner, without, expires=False)
+            return lock_on_hosts(context, command, owner, without, expires=False)
         case LockPlace.HOSTS:
-            return lock_on_hosts(context, doing, owner, without, expires=True)
+            return lock_on_hosts(context, command, owner, without, expires=True)
         case LockPlace.ETCD:
             from etcdpilot.workflows.change.key_lock import locked_cluster
 
@@ -95,11 +98,14 @@ def lock_of(
 
 
 def lock_on_hosts(
-    context: ClusterContext, doing: str, owner: str, without: frozenset[str], *, expires: bool
+    context: ClusterContext, command: str, owner: str, without: frozenset[str], *, expires: bool
 ) -> AbstractAsyncContextManager[HeldLock]:
+    """Return a context manager that holds a lock on the hosts of a majority of the voters."""
     identity = context.state.identity()
-    voters = frozenset(dict(identity.member_ids) if identity and identity.formed else ())
-    if not voters and doing in RECOVERIES:  # without records, the cluster file must do
+    voters: frozenset[str] = frozenset()
+    if identity and identity.formed:
+        voters = frozenset(dict(identity.member_ids))
+    if not voters and command in RECOVERIES:  # without records, the cluster file must do
         voters = context.wanted.names
     controller = context.state.read(CONTROLLER).line(context.identity.cluster_id)
     return locked_hosts(
@@ -109,24 +115,32 @@ def lock_on_hosts(
         without,
         voters=voters,
         expires=expires,
-        way_out=way_without_hosts(context, doing),
+        way_out=command_without_hosts(context, command),
     )
 
 
-def way_without_hosts(context: ClusterContext, doing: str) -> Command:
-    """The command that goes on without most hosts, and that no open operation refuses."""
-    if doing == "destroy" or context.state.is_being_destroyed:
+def command_without_hosts(context: ClusterContext, command: str) -> Command:
+    """Return the command to suggest when too few hosts are reachable to take the lock.
+
+    It works without them, and no open operation refuses it.
+    """
+    if command == "destroy" or context.state.is_being_destroyed:
         return DESTROY
     with suppress(SpecError):  # a damaged record: the commands that depend on it report that
         if restore := begun(context.state):
             return replace(Command.recorded(restore.verb), again=True)
-    return replace(Command.recorded(doing), again=True) if doing in RECOVERIES else RECOVER
+    if command in RECOVERIES:
+        return replace(Command.recorded(command), again=True)
+    return RECOVER
 
 
 def keep_findings(context: LockedContext) -> None:
-    """Record what was found out so far. Only after the user has agreed."""
+    """Write the records that were only kept in memory, and journal a takeover of the lock.
+
+    Call this only after the user has agreed.
+    """
     context.state.keep_assumed()
-    if before := context.taken_over:
-        what = f"from {before.owner}, which {interrupted(before)}"
+    if last_holder := context.taken_over:
+        what = f"from {last_holder.owner}, which {interrupted(last_holder)}"
         journal_of(context).write("lock taken over", what, context.clock.now())
         context.taken_over = None

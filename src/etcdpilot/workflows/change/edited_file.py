@@ -32,23 +32,33 @@ class EditedFile:
 
     @property
     def differs(self) -> bool:
+        """Tell whether the command has edited the text of the cluster file."""
         return self.text != self.before
 
     @property
     def users_file(self) -> FileText:
-        """Return the text that can be outdated. The goal of a repair is older on purpose."""
+        """Return the cluster file as it is on the disk, for the check whether it is outdated.
+
+        The text that a repair plans from is older on purpose.
+        """
         return FileText(str(self.path), self.on_disk)
 
     def to_write(self, text: str) -> str:
-        """Return the file on the disk, with what `text` has changed."""
-        if self.on_disk == self.before or text == self.before:
-            return self.on_disk if text == self.before else text
+        """Return the text to save: the file on the disk, with the edits that `text` has made.
+
+        The user's own edits that are not applied yet are kept.
+        """
+        if text == self.before:
+            return self.on_disk
+        if self.on_disk == self.before:
+            return text
         from etcdpilot.clusterfile.edit import with_same_edits
 
         return with_same_edits(self.on_disk, self.before, text, self.place)
 
     @property
     def place(self) -> FilePlace:
+        """Return the file's path and folder, for error messages and for relative paths in it."""
         return FilePlace(str(self.path), str(folder_of(self.path)))
 
 

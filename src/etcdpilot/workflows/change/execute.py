@@ -5,7 +5,7 @@
 cluster changed in the meantime (`plan_loop.py`), and judges the result (`final_checks.py`).
 Until the user has agreed, the cluster file, the state directory and the hosts stay as they were.
 
-A change may have further stages (`Change.then`). Each is planned from a new look at the cluster,
+A change may have further stages (`Change.then`). Each is planned from a new observation,
 and all of them run under the same lock.
 """
 
@@ -44,8 +44,10 @@ async def execute(
     dialog: Dialog,
     show_outcome: Callable[[ChangeOutcome], None] = lambda outcome: None,
 ) -> ChangeOutcome:
-    """Change the cluster of the file at `path`, whose state directory is `root`. `show_outcome` is
-    called after each stage. Returns the outcome of the last one.
+    """Lock the cluster, then plan and apply each stage of a change. Return the last outcome.
+
+    `path` is the cluster file, and `root` the state directory. `show_outcome` is called after each
+    stage.
 
     Raises Refused if another controller is at work, if the plan is not safe, or if the user
     declines; StalePlanError if the cluster or its file keep changing; HostFailed and ClusterFailed
@@ -57,23 +59,23 @@ async def execute(
         later = "This is the first stage. Any further ones are planned when it is done."
         raise DryRunEnded(later if change.then else "", plan)
     clock = SystemClock()
-    async with AsyncExitStack() as held:
-        state = held.enter_context(locked(StateFolder(root), change.title, clock.now()))
-        record = held.enter_context(recorded(state, change.title, clock.now))
+    async with AsyncExitStack() as exit_stack:
+        state = exit_stack.enter_context(locked(StateFolder(root), change.title, clock.now()))
+        record = exit_stack.enter_context(recorded(state, change.title, clock.now))
         file = await read_and_edit(path, state, change)
-        context = await open_and_lock(held, file, state, change)
-        steps = 0
+        context = await open_and_lock(exit_stack, file, state, change)
+        steps_done = 0
         while True:
             # "Nothing to do" is only said if it is true of all stages.
-            shows_empty = change.then is None and not steps
+            shows_empty = change.then is None and not steps_done
             stage = Stage(context, change, dialog, record, shows_empty)
             outcome = await run_stage(stage, file)
             show_outcome(outcome)
-            steps += outcome.steps
+            steps_done += outcome.steps
 
             next_change = await change_after(stage, outcome)
             if next_change is None:
-                if not steps and not shows_empty:
+                if not steps_done and not shows_empty:
                     dialog.show_plan(outcome.last)
                 return outcome
             change = replace(
@@ -83,41 +85,48 @@ async def execute(
                 basis=change.basis and file.text,
             )
             file = await read_and_edit(path, state, change)
-            context = await reopen(held, file, context)
+            context = await reopen(exit_stack, file, context)
 
 
 async def open_and_lock(
-    held: AsyncExitStack, file: EditedFile, state: LockedState, change: Change
+    exit_stack: AsyncExitStack, file: EditedFile, state: LockedState, change: Change
 ) -> LockedContext:
-    """Connect to the cluster and lock its hosts, until `held` is closed."""
+    """Connect to the cluster and lock its hosts, until `exit_stack` is closed."""
     cluster = cluster_context.open_cluster(file.wanted, state, file.warnings)
-    context = await held.enter_async_context(cluster)
+    context = await exit_stack.enter_async_context(cluster)
     await context.hosts.watch_lost(change.lost)
     async with outdated_first(file.wanted_before, file.users_file, state, change.waived, context):
         lock = hosts_locked(context, state, without=change.lost)
-        return await held.enter_async_context(lock)
+        return await exit_stack.enter_async_context(lock)
 
 
-async def reopen(held: AsyncExitStack, file: EditedFile, context: LockedContext) -> LockedContext:
+async def reopen(
+    exit_stack: AsyncExitStack, file: EditedFile, context: LockedContext
+) -> LockedContext:
     """Open the cluster as the file of the next stage describes it, and keep the lock."""
     cluster = cluster_context.open_again(context, file.wanted, file.warnings)
-    return await held.enter_async_context(cluster)
+    return await exit_stack.enter_async_context(cluster)
 
 
 async def change_after(stage: Stage, outcome: ChangeOutcome) -> Change | None:
     """Return the change of the next stage, if there is one. This stage must be complete first."""
     if stage.change.then is None:
-        return await next_step_of_ca(stage, outcome)
+        return await next_stage_of_ca_change(stage, outcome)
     if stage.change.goal is Goal.MATCH_FILE:
         require_complete(outcome)
     return await stage.change.then(stage.context, outcome)
 
 
-async def next_step_of_ca(stage: Stage, outcome: ChangeOutcome) -> Change | None:
-    """Repeat `apply` if its steps have made way for more of what `tls.secrets` has."""
+async def next_stage_of_ca_change(stage: Stage, outcome: ChangeOutcome) -> Change | None:
+    """Return another `apply` if more certificates from `tls.secrets` can be rolled out now.
+
+    A new CA in the user's Secrets takes several rounds, because the members must trust it before
+    they get its certificates. Returns None for other commands, saved plans and stages without
+    steps.
+    """
     change, context = stage.change, stage.context
-    given = context.wanted.tls.issuer.provided_files
-    if change.command != "apply" or change.expected or not (outcome.steps and given):
+    provided_files = context.wanted.tls.issuer.provided_files
+    if change.command != "apply" or change.expected or not (outcome.steps and provided_files):
         return None
     from etcdpilot.workflows.context.named_secrets import copy_certificates
 
@@ -128,7 +137,7 @@ async def next_step_of_ca(stage: Stage, outcome: ChangeOutcome) -> Change | None
 async def execute_external(
     config: ClientConfig, name: str, root: Path | None, change: Change, dialog: Dialog
 ) -> ChangeOutcome:
-    """Change an external cluster, which has no desired state in a cluster file."""
+    """Lock, plan and apply a change of an external cluster: one that has no cluster file."""
     assert change.then is None
     async with cluster_context.open_external(config, name, root) as opened:
         if IS_DRY_RUN.get():

@@ -1,5 +1,8 @@
-"""Adds to the evidence of `doctor` what the logs and the data of members say. Members that work
-get only a glance, unless they have just started or that shows signs of a fault."""
+"""Adds to the evidence of `doctor` what the logs and the data of the members say.
+
+A member that works gets only a quick probe, unless it has just started or that probe shows signs of
+a fault.
+"""
 
 from __future__ import annotations
 
@@ -39,10 +42,11 @@ Arguments = ParamSpec("Arguments")
 def again_after_restart(
     diagnose: Callable[Arguments, Coroutine[Any, Any, Diagnosis]],
 ) -> Callable[Arguments, Coroutine[Any, Any, Diagnosis]]:
-    """Repeat a diagnosis once if its probes have met different processes of one member."""
+    """Wrap a diagnosis so that it runs once more if a member restarted while it was probed."""
 
     @wraps(diagnose)
     async def settled(*arguments: Arguments.args, **options: Arguments.kwargs) -> Diagnosis:
+        """Diagnose, and if a member was restarting, wait a moment and diagnose again."""
         first = await diagnose(*arguments, **options)
         if not has_met_restart(first.evidence):
             return first
@@ -53,6 +57,10 @@ def again_after_restart(
 
 
 def has_met_restart(evidence: ClusterEvidence) -> bool:
+    """Tell whether a member was restarting or reconnecting while the evidence was collected.
+
+    A restart during one of our own changes does not count.
+    """
     from etcdpilot.diagnosing.peers import may_be_reconnecting  # `status` has to be quick
 
     if evidence.desired and evidence.desired.is_changing:
@@ -64,58 +72,81 @@ def has_met_restart(evidence: ClusterEvidence) -> bool:
 async def with_installed_starts(
     evidence: ClusterEvidence, earlier: Diagnosis | None
 ) -> ClusterEvidence:
-    """Of the members that something else has installed on the machines that were read."""
-    looks, servers = [], []
+    """Examine the logs and data of external members, and add the result to the evidence."""
+    member_probes, server_probes = [], []
     for etcd in members_with_shell(evidence):
         asked = question_about(etcd)
         is_alone = len(entries_of(evidence)) == 1 and "," in etcd.options.get("initial-cluster", "")
         is_due = not works(asked, evidence) or is_alone or has_just_started(asked, evidence)
-        looks.append((look if is_due else glance)(etcd.machine.run, asked, evidence, earlier))
+        probe = look if is_due else glance
+        member_probes.append(probe(etcd.machine.run, asked, evidence, earlier))
         if isinstance(etcd.manager, Embedded) and not etcd.log.unit and works(asked, evidence):
             of_unit = replace(asked, log=LogSource(etcd.manager.unit))
-            servers.append(glance(etcd.machine.run, of_unit, evidence, None))
-    seen = await asyncio.gather(asyncio.gather(*looks), asyncio.gather(*servers))
-    starts, of_servers = (tuple(filter(None, each)) for each in seen)
-    return with_starts(replace(evidence, servers=of_servers), starts)
+            server_probes.append(glance(etcd.machine.run, of_unit, evidence, None))
+    of_members, of_servers = await asyncio.gather(
+        asyncio.gather(*member_probes), asyncio.gather(*server_probes)
+    )
+    evidence = replace(evidence, servers=tuple(filter(None, of_servers)))
+    return with_starts(evidence, tuple(filter(None, of_members)))
 
 
 def with_starts(evidence: ClusterEvidence, starts: tuple[StartEvidence, ...]) -> ClusterEvidence:
-    """Also give the members that do not answer the connections that their hosts have counted."""
+    """Add the examinations of logs and data to the evidence.
+
+    A member that does not answer also gets the count of connections that its host has seen.
+    """
     evidence, members = replace(evidence, starts=starts), []
     for member in evidence.members:
-        seen = examination_of(member, evidence)
-        if seen and seen.connections and not (member.answers or lets_clients_queue(seen)):
-            member = replace(member, connections=seen.connections)
+        examination = examination_of(member, evidence)
+        if (
+            examination
+            and examination.connections
+            and not (member.answers or lets_clients_queue(examination))
+        ):
+            member = replace(member, connections=examination.connections)
         members.append(member)
     return replace(evidence, members=tuple(members))
 
 
 def members_with_shell(evidence: ClusterEvidence) -> list[InstalledMember]:
+    """Return the external members on whose hosts scripts can run. Pods are not among them."""
     if evidence.pods is not None:  # no script runs there, and Kubernetes has the logs
         return []
     return [each for each in evidence.installed if not each.is_hidden]
 
 
-def lets_clients_queue(seen: StartEvidence) -> bool:
-    """Then many connections are the consequence of its silence, and not the cause."""
-    return bool(seen.resume) or (isinstance(seen.log, Known) and seen.log.value.awaits_quorum)
+def lets_clients_queue(examination: StartEvidence) -> bool:
+    """Tell whether a member is suspended or waits for a quorum, so that connections pile up.
+
+    Then many connections are the consequence of its silence, and not the cause.
+    """
+    return bool(examination.resume) or (
+        isinstance(examination.log, Known) and examination.log.value.awaits_quorum
+    )
 
 
 def question_about(etcd: InstalledMember) -> StartQuestion:
+    """Describe where an external member's data, log and files are on its host."""
     options = {name: value for name, value in etcd.options.items() if value}
     if isinstance(etcd.manager, K3s):
         options["etcd-snapshot-dir"] = etcd.manager.snapshots
-    paths = (name for name in options if name.endswith("-file") or name == "wal-dir")
-    config = next(({"config-file": x.path} for x in etcd.files if x.role is FileRole.CONFIG), {})
-    outputs = (
-        x for x in etcd.urls("log-outputs") if x.startswith("/") and not x.startswith("/dev/")
+    for name in list(options):
+        if name.endswith("-file") or name == "wal-dir":
+            options[name] = etcd.path(name).rstrip("/")
+    config_files = [file.path for file in etcd.files if file.role is FileRole.CONFIG]
+    if config_files:
+        options["config-file"] = config_files[0]
+    log_files = (
+        output
+        for output in etcd.urls("log-outputs")
+        if output.startswith("/") and not output.startswith("/dev/")
     )
     is_supervised = etcd.manager.is_outside_systemd and etcd.manager.can_start
     return StartQuestion(
         etcd.name,
-        {**options, **{name: etcd.path(name).rstrip("/") for name in paths}, **config},
+        options,
         etcd.data.rstrip("/"),
-        replace(etcd.log, file=next(outputs, etcd.log.file)),
+        replace(etcd.log, file=next(log_files, etcd.log.file)),
         host=etcd.machine.name if etcd.machine.is_remote else "",
         user=etcd.user,
         where=etcd.where,
@@ -138,27 +169,37 @@ def is_started_indirectly(etcd: InstalledMember) -> bool:
 async def with_managed_starts(
     evidence: ClusterEvidence, context: ClusterContext, earlier: Diagnosis | None
 ) -> ClusterEvidence:
-    """Of the members of a cluster file. Those without data are judged by their records, and one
-    that a command is changing may be down for a moment."""
+    """Examine the logs and data of a cluster file's members, and add that to the evidence.
+
+    Members without data are judged by their records instead. Nothing is examined during a change,
+    when a member may be down for a moment.
+    """
 
     def looks() -> Iterator[Awaitable[StartEvidence | None]]:
+        """Yield a probe for each member: a full one if it fails, and a quick one if it works."""
         from etcdpilot.drivers.registry import driver_of
 
         for host in evidence.hosts:
-            seen = host.observed.value if isinstance(host.observed, Known) else None
-            if seen is None or not seen.service.fragment or seen.data.cluster_id in former:
+            observed = host.observed.value if isinstance(host.observed, Known) else None
+            if (
+                observed is None
+                or not observed.service.fragment
+                or observed.data.cluster_id in former
+            ):
                 continue
-            if not (desired and desired.exists) and not is_failing_first_start(seen):
+            if not (desired and desired.exists) and not is_failing_first_start(observed):
                 continue
             named = StartQuestion(host.name, {}, "", LogSource())
-            restarts = seen.service.restarts >= MANY_RESTARTS and has_just_started(named, evidence)
+            restarts = observed.service.restarts >= MANY_RESTARTS and has_just_started(
+                named, evidence
+            )
             driver = driver_of(context.wanted, host.name, context.hosts)
             if restarts or not works(named, evidence):
                 if context.wanted.abilities.has_shell:
                     yield look(driver.run_script, driver.start_question(), evidence, earlier)
                 else:
                     yield look_at_log(driver)
-            elif context.wanted.abilities.uses_ssh or seen.runs_on_deleted_data:
+            elif context.wanted.abilities.uses_ssh or observed.runs_on_deleted_data:
                 yield glance(driver.run_script, driver.start_question(), evidence, earlier)
 
     desired, former = evidence.desired, {each.cluster_id for each in evidence.returned}
@@ -168,33 +209,41 @@ async def with_managed_starts(
         return evidence
     starts = tuple(filter(None, await asyncio.gather(*looks())))
     if not desired.exists:  # only why its first start fails; nothing is known to be lost
-        starts = tuple(x for x in starts if isinstance(x.log, Known) and x.log.value.crash)
+        starts = tuple(
+            start for start in starts if isinstance(start.log, Known) and start.log.value.crash
+        )
     return with_starts(evidence, starts)
 
 
 def is_failing_first_start(host: HostObservation) -> bool:
+    """Tell whether a member that we have set up for a first start has crashed already."""
     return isinstance(host.marker, Known) and host.service.restarts > 0
 
 
 async def look_at_log(driver: Driver) -> StartEvidence:
-    """Of a member in a pod. Reading its data takes a pod of ours, and `doctor` creates none."""
+    """Examine only the log of a member in a pod.
+
+    Reading its data takes a pod of ours, and `doctor` creates none.
+    """
     from etcdpilot.observing.starts.log_endings import log_report, plain_lines
 
     asked, data = driver.start_question(), Unknown("only a recovery reads the volume of a pod")
     try:
-        seen = await driver.inspect(log=True)
+        host = await driver.inspect(log=True)
     except HostFailed as error:
         return StartEvidence(asked, Unknown(error.what.removesuffix(".")), data)
-    log = log_report(plain_lines("\n".join(seen.service.log_tail)))
-    return StartEvidence(asked, Known(log), data, runs=seen.runs)
+    log = log_report(plain_lines("\n".join(host.service.log_tail)))
+    return StartEvidence(asked, Known(log), data, runs=host.runs)
 
 
 def works(asked: StartQuestion, evidence: ClusterEvidence) -> bool:
+    """Tell whether the member at this location is known to the cluster, and works."""
     member = member_for(asked, evidence)
     return member is not None and bool(standing(member, evidence).works)
 
 
 def has_just_started(asked: StartQuestion, evidence: ClusterEvidence) -> bool:
+    """Tell whether the process of the member at this location has started only a moment ago."""
     return has_run_less(JUST_STARTED, member_for(asked, evidence), evidence)
 
 
@@ -204,6 +253,7 @@ async def shows_signs(run: RunScript, asked: StartQuestion) -> bool:
 
 
 async def look_for_signs(run: RunScript, asked: StartQuestion) -> Known[bool] | Unknown:
+    """Run a quick script on a member's host, and return whether it shows signs of a fault."""
     from etcdpilot.hosts.failed_start_scripts import GLANCE, arguments
 
     try:
@@ -216,6 +266,7 @@ async def look_for_signs(run: RunScript, asked: StartQuestion) -> Known[bool] | 
 
 
 async def runs_on_deleted_data(etcd: InstalledMember) -> bool:
+    """Probe whether an external member runs on a database file that has been deleted."""
     from etcdpilot.observing.starts.failed_starts import examine
 
     run, asked = etcd.machine.run, question_about(etcd)
@@ -227,21 +278,30 @@ async def runs_on_deleted_data(etcd: InstalledMember) -> bool:
 async def glance(
     run: RunScript, asked: StartQuestion, evidence: ClusterEvidence, earlier: Diagnosis | None
 ) -> StartEvidence | None:
-    """Examine a member that works only if it shows signs. Crashes that long ago are over."""
+    """Probe a working member quickly, and examine it fully only if it shows signs of a fault.
+
+    Returns None without such signs. Old crashes in its log are ignored, because they are over.
+    """
     signs = await look_for_signs(run, asked)
     if isinstance(signs, Unknown):
         return StartEvidence(asked, signs, signs)
     if not signs.value:
         return None
-    seen = await look(run, asked, evidence, earlier)
-    if isinstance(seen.log, Known):
-        return replace(seen, log=Known(replace(seen.log.value, repeated=None, waiting=None)))
-    return seen
+    examination = await look(run, asked, evidence, earlier)
+    if isinstance(examination.log, Known):
+        return replace(
+            examination, log=Known(replace(examination.log.value, repeated=None, waiting=None))
+        )
+    return examination
 
 
 async def look(
     run: RunScript, asked: StartQuestion, evidence: ClusterEvidence, earlier: Diagnosis | None
 ) -> StartEvidence:
+    """Examine a member's log and process on its host, and also its data if it does not work.
+
+    What the `earlier` diagnosis has read of it is used again.
+    """
     from etcdpilot.observing.starts.failed_starts import examine
 
     before = (each for each in earlier.evidence.starts if each.asked == asked) if earlier else ()

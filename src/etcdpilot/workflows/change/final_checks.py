@@ -16,7 +16,10 @@ SETTLING_SECONDS = 10.0  # for an election, or a busy member, right after the la
 
 
 async def final_status(stage: Stage, last: Plan, *, needs_more: bool = False) -> Status | None:
-    """Return the status that a stage ends with, if it has one. It is judged if steps were taken."""
+    """Return the cluster's status at the end of a stage, and judge its health if steps were taken.
+
+    Returns None after a stop, and if a command that ignores the cluster file had nothing to do.
+    """
     goal = stage.change.goal
     if stage.context.done and goal is not Goal.STOP:
         return await judge_health(stage, last, needs_more=needs_more)
@@ -54,7 +57,9 @@ def require_complete(outcome: ChangeOutcome) -> None:
     they are down for another reason, and StalePlanError if more steps have become necessary.
     """
     stopped = outcome.status.stopped if outcome.status else ()
-    if down := tuple(x for x in unfinished(outcome.wanted, outcome.last) if x not in stopped):
+    not_voting = unfinished(outcome.wanted, outcome.last)
+    down = tuple(name for name in not_voting if name not in stopped)
+    if down:
         if outcome.remaining is not None:
             require_no_refusals(outcome.remaining)  # such as a member that has lost its data
         verb = "does" if len(down) == 1 else "do"

@@ -1,4 +1,4 @@
-"""The gate that every plan passes before it stops, starts, fills or gives up a copy of the data.
+"""Checks every plan before it stops, starts, fills or gives up a copy of the data: the gate.
 
 It takes the inventory (`inventory.py`), and lets `planning/checks/copies.py` decide. A plan that
 would lose a write without consent gets a refusal, which names the answers.
@@ -55,7 +55,7 @@ STORE_SECONDS = 5.0  # a store that does not answer must not prolong an outage
 async def through_gate(
     plan: Plan, context: ClusterContext, consent: Consent, effort: Effort
 ) -> Plan:
-    """Return the plan with the steps that keep its data safe, or with a refusal.
+    """Check that a plan loses no write. Return it with protective steps, or with a refusal.
 
     The invariant: a write that one copy is known to have, and another lacks, is given up only with
     `consent`. Data that cannot be compared is copied before a leader may overwrite it, or named in
@@ -77,10 +77,11 @@ async def through_gate(
     copies = evidence.copies
 
     # 1. Between histories, only the user chooses.
-    if held_back := until_history_is_chosen(plan, affected, evidence, consent):
+    held_back = until_history_is_chosen(plan, affected, evidence, consent)
+    if held_back:
         return held_back
-    gone = [each for each in copies if affected.gives_up(each)]
-    context.given_up = tuple(given_up_beside(copies, gone, consent.keeps))
+    given_up = [each for each in copies if affected.gives_up(each)]
+    context.given_up = tuple(given_up_beside(copies, given_up, consent.keeps))
     plan = await with_unkept_named(plan, context)
 
     # 2. A cluster that is down must not start beside its predecessor, or behind its backups.
@@ -97,7 +98,9 @@ async def through_gate(
         plan = with_difference_settled(plan, affected, evidence)
 
     # 4. Data that could not be compared is named if it leaves, and copied if it starts.
-    leaving = affected.set_aside if evidence.managed else affected.set_aside | affected.removed
+    leaving = affected.set_aside
+    if not evidence.managed:
+        leaving |= affected.removed
     plan = replace(plan, warnings=(*plan.warnings, *checks.uncompared(leaving, copies)))
     if context.wanted.has_hosts and len(plan.start.names) < 2:
         return plan  # no leader could overwrite its only member
@@ -105,12 +108,18 @@ async def through_gate(
 
 
 async def with_unkept_named(plan: Plan, context: ClusterContext) -> Plan:
-    """Warn of a history that is given up while only a process has it."""
+    """Warn if the plan gives up a member's data of which no copy can be kept.
+
+    That is so if its files are deleted, and only the running process still has them open.
+    """
     wanted = context.wanted
     names = {plain_name(each.member) for each in context.given_up} & wanted.names
-    for name in sorted(names) if wanted.has_hosts and wanted.abilities.has_shell else ():
+    if not (wanted.has_hosts and wanted.abilities.has_shell):
+        return plan
+    for name in sorted(names):
         with suppress(HostFailed):
-            if (await driver_of(wanted, name, context.hosts).inspect()).runs_on_deleted_data:
+            host = await driver_of(wanted, name, context.hosts).inspect()
+            if host.runs_on_deleted_data:
                 warning = Remedy(
                     f"No copy of the data of {name} can be kept: its files are deleted. To save it first:",
                     Command("backup save given-up.db --member {}", name),
@@ -120,12 +129,20 @@ async def with_unkept_named(plan: Plan, context: ClusterContext) -> Plan:
 
 
 async def with_stops_judged(plan: Plan, context: ClusterContext) -> Plan:
-    """Judge the stops of other people's members. `plan_of` has seen those of a cluster file."""
-    steps, closing = [each.step for each in plan.steps], checks.affected_members(plan, ()).closing
-    installed = (each for each in context.installed if not each.is_hidden)
-    named = ((place_after_edits(each, steps).name, each) for each in installed)
-    seen = await asyncio.gather(*(perishable_data(name, x) for name, x in named if name in closing))
-    perishable = [each for each in seen if each is not None]
+    """Refuse or warn if the plan stops an external member whose data would not survive that.
+
+    For the members of a cluster file, `plan_of` has checked this already.
+    """
+    steps = [planned.step for planned in plan.steps]
+    closing = checks.affected_members(plan, ()).closing
+    probes = []
+    for member in context.installed:
+        if member.is_hidden:
+            continue
+        name = place_after_edits(member, steps).name
+        if name in closing:
+            probes.append(perishable_data(name, member))
+    perishable = [data for data in await asyncio.gather(*probes) if data is not None]
     return replace(
         plan,
         refusals=(*plan.refusals, *stops.stop_refusals(steps, plan.start, perishable)),
@@ -134,6 +151,7 @@ async def with_stops_judged(plan: Plan, context: ClusterContext) -> Plan:
 
 
 async def perishable_data(name: str, member: InstalledMember) -> stops.PerishableData | None:
+    """Probe whether a member's data would vanish with a stop. Return None if it would last."""
     if await runs_on_deleted_data(member):
         return stops.in_deleted_files(name)
     if member.engine and member.engine.is_up and member.engine.stop_deletes_data:
@@ -144,11 +162,17 @@ async def perishable_data(name: str, member: InstalledMember) -> stops.Perishabl
 async def with_clearance_checked(
     plan: Plan, affected: AffectedMembers, context: ClusterContext
 ) -> Plan:
-    """Judge a plan that gives up data as a whole. Only what its consent does not cover is read."""
+    """Refuse a plan that gives up data as a whole, unless the user's consent covers the loss.
+
+    Such plans are restores, rebuilds, `destroy` and compactions. Only the data of members that the
+    consent does not cover is read.
+    """
     clearance = context.clearance
     copies: Sequence[DataCopy] = ()
-    if names := checks.uncovered(affected, clearance):
-        copies = (await evidence_for_plan(context, AffectedMembers(set_aside=names))).copies
+    uncovered = checks.uncovered(affected, clearance)
+    if uncovered:
+        evidence = await evidence_for_plan(context, AffectedMembers(set_aside=uncovered))
+        copies = evidence.copies
     if refusal := checks.clearance_refusal(affected, clearance, copies):
         return replace(plan, refusals=(refusal,))
     if clearance and clearance.unread:
@@ -166,8 +190,10 @@ async def affected_members(plan: Plan, context: ClusterContext) -> AffectedMembe
     affected = checks.affected_members(plan, context.done)
     if context.wanted.abilities.has_shell or not context.wanted.has_hosts:
         return affected
+    if context.lock is None:  # a preview
+        return replace(affected, starting=frozenset())
     scaled_down = set()
-    for name in affected.starting if context.lock is not None else ():
+    for name in affected.starting:
         host = await driver_of(context.wanted, name, context.hosts).inspect()
         if host.service.has_ended and host.data.has_member:
             scaled_down.add(name)
@@ -177,7 +203,11 @@ async def affected_members(plan: Plan, context: ClusterContext) -> AffectedMembe
 def until_history_is_chosen(
     plan: Plan, affected: AffectedMembers, evidence: ClusterEvidence, consent: Consent
 ) -> Plan | None:
-    """Refuse or shorten a plan that may give up writes without consent. None lets it pass."""
+    """Hold back a plan that would choose between diverged histories without the user's consent.
+
+    Returns the plan with a refusal, or cut off after the old cluster has stopped. None lets it
+    pass.
+    """
     histories = checks.open_choice(affected, evidence.copies)
     given_up = checks.given_up_with(consent, histories, affected) if histories else []
     if given_up is not None:
@@ -192,18 +222,21 @@ def until_history_is_chosen(
 def choice_refusal(
     histories: Sequence[History], affected: AffectedMembers, evidence: ClusterEvidence
 ) -> Refusal:
+    """Build the refusal that shows the diverged histories, and the commands to choose one."""
     split = split_finding(histories, evidence)
     leaving: list[DataCopy] = []
     for history in histories:  # one that serves and stays may need each of its voters
-        if all(map(affected.gives_up, history)) or not any(each.leader for each in history):
+        leaves_entirely = all(map(affected.gives_up, history))
+        is_serving = any(copy.leader for copy in history)
+        if leaves_entirely or not is_serving:
             leaving += filter(affected.gives_up, history)
-    remedy = Remedy(
-        ways_to_choose(histories, evidence),
-        "Or, if you do not need the data that this command gives up, run this first, then repeat the command."
-        if leaving
-        else None,
-        *(giving_up(each, evidence) for each in leaving),
-    )
+    remedy = Remedy(ways_to_choose(histories, evidence))
+    if leaving:
+        remedy = Remedy(
+            remedy,
+            "Or, if you do not need the data that this command gives up, run this first, then repeat the command.",
+            *(giving_up(copy, evidence) for copy in leaving),
+        )
     return Refusal(split.what, split.why, remedy, split.rule, facts={"topic": Topic.HISTORY.value})
 
 
@@ -219,10 +252,13 @@ async def with_backups_compared(
         gaps = stored.unexamined.items()
         warnings = (f"The members were not compared with {place}. {why}" for place, why in gaps)
         return replace(plan, warnings=(*plan.warnings, *warnings))
-    is_recorded = newer.kind is CopyKind.RECORDING
+    if newer.kind is CopyKind.RECORDING:
+        restore = Command("restore --at latest")
+    else:
+        restore = Command("restore {}", newer.name)
     remedy = Remedy(
         "To get these writes back:",
-        Command("restore --at latest") if is_recorded else Command("restore {}", newer.name),
+        restore,
         "To start the members without them:",
         Command("repair --accept-data-loss"),
     )
@@ -236,13 +272,16 @@ async def with_backups_compared(
 def with_difference_settled(
     plan: Plan, affected: AffectedMembers, evidence: ClusterEvidence
 ) -> Plan:
-    """Let a member be filled only from data on which a majority of the staying members agrees.
+    """Keep a joining member from copying wrong data, if the members' data differs.
 
-    The leader sends its database, so one that the others contradict hands over first.
+    The plan is refused unless a majority of the staying members agrees. The leader sends its
+    database, so one that the others contradict hands over first.
     """
-    gone = set(map(plain_name, affected.removed_first))
+    removed_first = set(map(plain_name, affected.removed_first))
     for difference, finding in zip(differences_in(evidence), different_data(evidence), strict=True):
-        staying = [side for side in difference.sides if not gone.issuperset(map(plain_name, side))]
+        staying = [
+            side for side in difference.sides if not removed_first.issuperset(map(plain_name, side))
+        ]
         if len(staying) < 2:
             continue
         wrong = [each for each in evidence.copies if each.name in difference.outliers]
@@ -252,13 +291,15 @@ def with_difference_settled(
             facts = {"topic": Topic.HISTORY.value}
             refusal = Refusal(finding.what, why, finding.remedy, finding.rule, facts=facts)
             return replace(plan, refusals=(refusal,))
-        for leader in (each for each in wrong if as_hex(each.leader) == each.member_id):
-            plan = preceded_by(plan, [MoveLeader(leader.name, right[0].name)])
+        for outlier in wrong:
+            is_leader = as_hex(outlier.leader) == outlier.member_id
+            if is_leader:
+                plan = preceded_by(plan, [MoveLeader(outlier.name, right[0].name)])
     return replace(plan, warnings=(*plan.warnings, *skipped_comparison(affected, evidence)))
 
 
 def skipped_comparison(affected: AffectedMembers, evidence: ClusterEvidence) -> list[Remedy]:
-    """Warn if the hashes of the members are missing, as for a large database."""
+    """Return a warning if the members' data hashes were not compared, as for a large database."""
     serving = [each for each in evidence.members if isinstance(each.read, Known)]
     hashes = [each.hash for each in serving if isinstance(each.hash, Unknown)]
     if len(serving) < 2 or not hashes:
@@ -276,28 +317,42 @@ async def evidence_for_plan(
     *,
     reads_volumes: bool = False,
 ) -> ClusterEvidence:
-    """Ask the members, and read the files of the silent ones among the `affected`."""
+    """Collect the members' answers and the inventory of data copies, by which a plan is judged.
+
+    Files are read only of members that do not respond.
+    """
     wanted = context.wanted
     evidence = await look_at_members(context.connection, wanted.roster, effort=effort)
     evidence = replace(evidence, managed=wanted.has_hosts, installed=context.installed)
     evidence = replace(evidence, shown_manager=wanted.manager if wanted.has_hosts else None)
     may_mount = reads_volumes or bool(affected.starting)
     inventory = Inventory(evidence, context.connection, context, may_mount)
-    steps = [each.step for each in plan.steps] if plan else []
+    steps = [planned.step for planned in plan.steps] if plan else []
+
+    probes = []
     if wanted.has_hosts:
         names = members_to_read(affected, evidence, context, reads_volumes=reads_volumes)
-        places = inventory.places_of(names)
-        moved = {each.member: each.before for each in steps if isinstance(each, MoveData)}
-        places = [replace(each, data=moved.get(each.name, each.data)) for each in places]
-        processes = [process_of(each, context) for each in silent(places, evidence)]
+        places = before_moves(inventory.places_of(names), steps)
+        for place in silent(places, evidence):
+            probes.append(process_of(place, context))
     else:
-        installed = [each for each in context.installed if not each.is_hidden]
-        pairs = [(each, place_after_edits(each, steps)) for each in installed]
-        processes = [installed_process(x, place) for x, place in pairs if silent([place], evidence)]
-    copies = await inventory.take(await asyncio.gather(*processes))
+        for member in context.installed:
+            if member.is_hidden:
+                continue
+            place = place_after_edits(member, steps)
+            if silent([place], evidence):
+                probes.append(installed_process(member, place))
+    silent_members = await asyncio.gather(*probes)
+    copies = await inventory.take(silent_members)
     in_volumes = {each.name for each in context.volume_copies}
     others = (each for each in copies if each.url or each.name not in in_volumes)
     return replace(evidence, copies=(*others, *context.volume_copies))
+
+
+def before_moves(places: Sequence[StartQuestion], steps: Sequence[object]) -> list[StartQuestion]:
+    """Point each place to where the data is now, if one of the steps is going to move it."""
+    moved_from = {step.member: step.before for step in steps if isinstance(step, MoveData)}
+    return [replace(place, data=moved_from.get(place.name, place.data)) for place in places]
 
 
 def members_to_read(
@@ -307,10 +362,14 @@ def members_to_read(
     *,
     reads_volumes: bool,
 ) -> list[str]:
-    """Name those at stake. Without a quorum to compare them with, all others are needed too."""
+    """Name the members whose data files must be read: those that the plan starts or sets aside.
+
+    Without a quorum to compare them with, all others are needed too.
+    """
     wanted = context.wanted
-    reads_all = wanted.abilities.has_shell or reads_volumes
-    names = affected.starting | affected.set_aside if reads_all else affected.starting
+    names = affected.starting
+    if wanted.abilities.has_shell or reads_volumes:
+        names |= affected.set_aside
     has_quorum = any(isinstance(each.read, Known) for each in evidence.members)
     if names and not has_quorum:
         names = names.union(wanted.names, wanted.former_names)
@@ -318,14 +377,23 @@ def members_to_read(
 
 
 def silent(places: Sequence[StartQuestion], evidence: ClusterEvidence) -> list[StartQuestion]:
-    """Drop the members that respond. A successor does not speak for its predecessor's host."""
+    """Return the data locations of those members that do not respond.
+
+    A successor does not speak for its predecessor's host.
+    """
     answering = {each.name for each in evidence.members if isinstance(each.read, Known)}
     answering |= set(map(plain_name, answering))
-    others = (x for x in places if not (evidence.managed and x.name in answering))
-    return [each for each in others if not failed_member(unread(each), evidence).works]
+    silent_places = []
+    for place in places:
+        if evidence.managed and place.name in answering:
+            continue
+        if not failed_member(unread(place), evidence).works:
+            silent_places.append(place)
+    return silent_places
 
 
 async def process_of(place: StartQuestion, context: ClusterContext) -> StartEvidence:
+    """Ask the host of a cluster file's member whether its etcd runs. No data is read."""
     try:
         host = await driver_of(context.wanted, place.name, context.hosts).inspect()
     except HostFailed:
@@ -334,18 +402,22 @@ async def process_of(place: StartQuestion, context: ClusterContext) -> StartEvid
 
 
 async def installed_process(member: InstalledMember, place: StartQuestion) -> StartEvidence:
-    seen = await examine(member.machine.run, place, with_data=False)
-    return replace(unread(place), runs=seen.runs)
+    """Ask the host of an external member whether its etcd runs. No data is read."""
+    examination = await examine(member.machine.run, place, with_data=False)
+    return replace(unread(place), runs=examination.runs)
 
 
 def place_after_edits(member: InstalledMember, steps: Sequence[object]) -> StartQuestion:
-    """Return the data with which the member will start, under the name that it has in the plan."""
+    """Return the name and data directory of an external member once the plan has corrected it."""
     place = question_about(member)
-    records = (each for each in steps if isinstance(each, RecordCorrections))
-    for correction in (each for step in records for each in step.corrections):
-        if correction.target.is_for(member):
-            options = {**place.options, "wal-dir": correction.wal}
+    for step in steps:
+        if not isinstance(step, RecordCorrections):
+            continue
+        for correction in step.corrections:
+            if not correction.target.is_for(member):
+                continue
             if correction.data != place.data:
+                options = {**place.options, "wal-dir": correction.wal}
                 place = replace(place, data=correction.data, options=options)
             return replace(place, name=correction.name)
     return place

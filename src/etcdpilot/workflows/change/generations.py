@@ -1,4 +1,8 @@
-"""Records the generations of a change: first in the state, then on the hosts. With both locks."""
+"""Records each change as a new generation: first in the state, then on the hosts.
+
+Another machine compares its generation with theirs, and so notices that its copy of the state or of
+the cluster file is outdated. Both locks are held meanwhile.
+"""
 
 from __future__ import annotations
 
@@ -47,8 +51,11 @@ NOT_RECORDED = (
 
 @dataclass
 class StageGenerations:
-    """Of one stage of a change. `files`: the cluster file before and after its edit, if the stage
-    applies it. `on_hosts`: what the check before its plan has found."""
+    """Records the generations of one stage of a change, so that other machines notice it.
+
+    `files` has the cluster file before and after its edit, if the stage applies it. `on_hosts` has
+    the generations that the hosts had before the plan.
+    """
 
     context: LockedContext
     on_hosts: HostGenerations
@@ -60,26 +67,35 @@ class StageGenerations:
 
     @property
     def applied_files(self) -> tuple[FileText, ...]:
-        """`up` leaves the changes of the cluster file to `apply`."""
+        """Return the versions of the cluster file that count as applied by this stage.
+
+        There are none if changes are left for a later `apply`, as by `up`.
+        """
         if self.needs_steps and not self.has_begun:
             return ()
         return self.files if self.context.waiting is None else ()
 
     async def begin(self) -> None:
-        """Before the first step. From now on, every other copy of the state is outdated."""
+        """Record an unfinished generation before the first step. It outdates other states."""
         if not self.has_begun:
             before = self.context.state.read(GENERATION)
             self.has_begun, self.copied = True, before.parts if before else {}
             await self._record(self.applied_files, is_finished=False)
 
     async def after_step(self) -> None:
-        """A new CA is in the backups before a member depends on it. A snapshot gets a copy too."""
+        """Renew the state's copy in the backups if the last step changed a CA or saved a snapshot.
+
+        So a new CA is in the backups before a member depends on it.
+        """
         if isinstance(self.context.done[-1], SaveSnapshot):
             self.copied = self.copied | {CAS: ""}
         await self._copy_state(CAS)
 
     async def finish(self, file: FileText | None) -> None:
-        """After the last step, or if there is none. `file`: the cluster file as it is now."""
+        """Record the finished generation, and renew the state's copy in the backups if needed.
+
+        This is also called if there was no step. `file` is the cluster file as it is now.
+        """
         last = (file,) if self.applied_files and file is not None else ()
         first = () if self.has_begun else self.applied_files
         await self._record((*first, *last), is_finished=True)
@@ -91,8 +107,11 @@ class StageGenerations:
             await self._copy_state(CAS, CLUSTER_ID, LOGINS)
 
     async def _copy_state(self, *parts: str) -> None:
-        """If one of these parts has changed, because the hosts cannot tell it to a machine that
-        takes over."""
+        """Store a new encrypted copy of the state beside the backups, if one of these parts
+        changed.
+
+        A machine that takes over cannot learn these parts from the hosts.
+        """
         wanted, state = self.context.wanted, self.context.state
         if wanted.backup is None or not wanted.backup.recovery_key or state.command == "destroy":
             return
@@ -103,14 +122,20 @@ class StageGenerations:
             can_be_cancelled = restore and restore.replaced and has_switched(state, restore)
             if can_be_cancelled and not state.command.startswith("pki"):
                 return  # the store would name a successor that may never exist
-        now = digests_of_parts(state)
-        if self.context.identity.formed and any(self.copied.get(x) != now[x] for x in parts):
+        digests = digests_of_parts(state)
+        if self.context.identity.formed and any(
+            self.copied.get(part) != digests[part] for part in parts
+        ):
             from etcdpilot.workflows.change.state_in_backups import renew_state_copy
 
-            self.copied = self.copied | {each: now[each] for each in parts}
+            self.copied = self.copied | {each: digests[each] for each in parts}
             await renew_state_copy(wanted, state, waits=state.command not in RESTORES)
 
     async def _record(self, files: tuple[FileText, ...], *, is_finished: bool) -> None:
+        """Write the generation, with these files as applied, to the state and then to the hosts.
+
+        A new one is made only if steps have begun, or the file or the state has changed.
+        """
         context, state = self.context, self.context.state
         if state.identity() is None or state.command == "destroy":
             return
@@ -121,8 +146,9 @@ class StageGenerations:
             UPKEEP if context.automatic else state.command, parent, context.clock.now()
         )
         before = applied = parent.file if parent else None
-        for file in files if is_tracked(context.wanted) else ():
-            applied = with_file(applied, file, made)
+        if is_tracked(context.wanted):
+            for file in files:
+                applied = with_file(applied, file, made)
         has_edits = applied is not None and (before is None or applied.made != before.made)
         is_news = self.has_begun or (files and parent and parent.parts != digests_of_parts(state))
         if has_edits or (is_news and context.wanted.abilities.records_generation):
@@ -145,6 +171,7 @@ class StageGenerations:
 
 
 def with_file(applied: AppliedFile | None, file: FileText, made: Authorship) -> AppliedFile:
+    """Return the record of the applied cluster file, updated to this version of the file."""
     if applied is not None and applied.digest == digest_of(file):
         return applied
     from etcdpilot.clusterfile.settings import settings_of
@@ -154,17 +181,21 @@ def with_file(applied: AppliedFile | None, file: FileText, made: Authorship) -> 
 
 
 def supersede(state: LockedState, on_hosts: HostGenerations, now: datetime) -> Generation:
-    """Make this state the newest one."""
+    """Write a generation that follows all known ones, so that this state counts as the newest."""
     parent = latest(state, on_hosts)
-    made, file = authorship(state.command, parent, now), parent.file if parent else None
-    if file is None and (of_hosts := on_hosts.newest_of(set(cluster_ids_of(state)))):
-        file = of_hosts.file  # a copy from the backups has none
+    made = authorship(state.command, parent, now)
+    file = parent.file if parent else None
+    if file is None:  # a copy from the backups has none
+        newest_on_hosts = on_hosts.newest_of(set(cluster_ids_of(state)))
+        if newest_on_hosts:
+            file = newest_on_hosts.file
     generation = successor(state, parent, made, file, is_finished=True)
     state.write(GENERATION, generation)
     return generation
 
 
 def authorship(command: str, parent: Generation | None, now: datetime) -> Authorship:
+    """Return who runs this command, where and when. The time is always after the parent's."""
     at = max(now, parent.made.at + timedelta(microseconds=1)) if parent else now
     return Authorship(command, user(), socket.gethostname(), at)
 
@@ -177,10 +208,12 @@ def successor(
     *,
     is_finished: bool,
 ) -> Generation:
+    """Build the generation that follows `parent`, or the first one, from the present state."""
     if parent and parent.lineage_suffix and not state.read(LINEAGE_SUFFIX):
         state.write(LINEAGE_SUFFIX, parent.lineage_suffix)
     own = cluster_ids_of(state)
-    earlier = (each for each in (parent.cluster_ids if parent else ()) if each not in own)
+    inherited = parent.cluster_ids if parent else ()
+    earlier = [cluster_id for cluster_id in inherited if cluster_id not in own]
     return Generation(
         number=parent.number + 1 if parent else 1,
         id=secrets.token_hex(6),
@@ -202,23 +235,26 @@ async def publish(
     *,
     may_replace_others: bool = False,
 ) -> None:
-    """To the hosts that have answered, and lack it. One that fails does not stop a change, which
-    may be the repair of a full disk: any other host shows the generation, too.
+    """Write the generation to each host that has answered, and lacks it.
 
-    A host whose member has left keeps it. An older cluster file may name only such hosts.
-    `may_replace_others`: the plan has checked that the hosts belong to this cluster.
+    A host that fails does not stop a change, which may be the repair of a full disk: any other host
+    shows the generation, too. A host whose member has left keeps it, because an older cluster file
+    may name only such hosts.
+
+    `may_replace_others` says that the plan has checked that the hosts belong to this cluster.
     """
     wanted, hosts = context.wanted, context.hosts
     content = json.dumps(encode(generation, tagged=False)).encode()
     leaving = wanted.former if wanted.abilities.has_separate_machines else ()
     due: dict[tuple[str, str], str] = {}
     for member in (*wanted.members, *leaving):
-        had = on_hosts.found.get(member.name, generation)
-        is_ours = had is None or bool(set(had.cluster_ids) & set(generation.cluster_ids))
-        if had != generation and (is_ours or (may_replace_others and member not in leaving)):
+        on_host = on_hosts.found.get(member.name, generation)
+        is_ours = on_host is None or bool(set(on_host.cluster_ids) & set(generation.cluster_ids))
+        if on_host != generation and (is_ours or (may_replace_others and member not in leaving)):
             due.setdefault((member.host, generation_path(wanted, member)), member.name)
 
     async def write(name: str, path: str) -> bool:
+        """Write the generation file to one member's host, and return whether that worked."""
         file = FileToWrite(path, 0o600, "root", content)
         with suppress(HostFailed, LockLost, TimeoutError):  # each step checks the lock itself
             async with asyncio.timeout(ANSWER_SECONDS):

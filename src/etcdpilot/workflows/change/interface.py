@@ -36,6 +36,7 @@ class CurrentFile:
 
     @property
     def place(self) -> FilePlace:
+        """Return the file's path and folder, for error messages and for relative paths in it."""
         return FilePlace(str(self.path), str(folder_of(self.path)))
 
 
@@ -75,6 +76,7 @@ def record_nothing(context: ClusterContext) -> None:
 
 
 async def no_limit(context: ClusterContext, plan: Plan) -> Plan:
+    """Return the plan unchanged. This is the default for `Change.limit`."""
     return plan
 
 
@@ -110,26 +112,31 @@ class Change:
 
     @property
     def title(self) -> str:
-        """Name it for the lock and the records."""
+        """Return the command's name as the lock and the run's record show it."""
         return "repair" if self.repair_id else self.command
 
 
 class Dialog(Protocol):
     """Shows plans and progress to the user, and asks. The terminal and the dashboard have one."""
 
-    def show_plan(self, plan: Plan) -> None: ...
+    def show_plan(self, plan: Plan) -> None:
+        """Show a plan to the user, with its steps, warnings and refusals."""
 
     async def ask(self, context: ClusterContext, plan: Plan) -> None:
         """Return when the user agrees to the plan; raise Refused otherwise."""
 
-    def show_event(self, event: Event) -> None: ...
+    def show_event(self, event: Event) -> None:
+        """Show the progress of a step, such as its start, a wait or its end."""
 
     def show_way_back(self, ways: Sequence[WayBack]) -> None:
-        """Take the commands that bring back given-up writes, also after a failure."""
+        """Show the commands that bring back given-up writes. Also called after a failure."""
 
     def conclude(self, unhealthy: ClusterFailed | None) -> None:
-        """Take the verdict after the last step. A command may go on with another change, but it
-        must end with the last `unhealthy`, unless that is None."""
+        """Receive the health verdict after the last step: an error, or None if all is well.
+
+        A command may go on with another change, but it must end with the last `unhealthy`, unless
+        that is None.
+        """
 
 
 @dataclass(frozen=True, slots=True)

@@ -36,7 +36,7 @@ NOT_READ = Unknown("it was not read")
 
 
 def is_in_doubt(evidence: ClusterEvidence) -> bool:
-    """Tell whether `doctor` has a reason to read keys and logs."""
+    """Tell whether the members' data may have diverged, so that `doctor` must read it."""
     differ = any(different_data(evidence)) or any(different_revisions(evidence))
     has_files = any(not failed_member(each, evidence).works for each in evidence.starts)
     is_split = len(histories_of(answering_copies(evidence))) > 1
@@ -50,11 +50,12 @@ async def with_copies(
     *,
     reads_volumes: bool = False,
 ) -> ClusterEvidence:
-    """Add the copies that matter to a diagnosis."""
+    """Take the inventory of the members' data, and add the contested copies to the evidence."""
     inventory = Inventory(evidence, connection, context, reads_volumes)
     silent = (each for each in evidence.starts if not failed_member(each, evidence).works)
-    names = dict.fromkeys((*(each.name for each in evidence.returned), *leaving_voters(evidence)))
-    copies = await inventory.take([*silent, *map(unread, inventory.places_of(names))])
+    returned = [member.name for member in evidence.returned]
+    unexamined = inventory.places_of(dict.fromkeys((*returned, *leaving_voters(evidence))))
+    copies = await inventory.take([*silent, *map(unread, unexamined)])
     return replace(evidence, copies=contested(copies))
 
 
@@ -62,15 +63,22 @@ def leaving_voters(evidence: ClusterEvidence) -> list[str]:
     """Name the silent voters that the cluster file no longer has. No rule reads their data."""
     leaving = evidence.wanted.former_names if evidence.wanted else ()
     examined = {each.asked.name for each in evidence.starts}
-    silent = (x for x in evidence.members if x.is_voter and not standing(x, evidence).works)
+    silent = (
+        member
+        for member in evidence.members
+        if member.is_voter and not standing(member, evidence).works
+    )
     return [each.name for each in silent if each.name in leaving and each.name not in examined]
 
 
 def unread(place: StartQuestion) -> StartEvidence:
+    """Return empty evidence for a member, which says that its log and data were not read."""
     return StartEvidence(place, NOT_READ, NOT_READ)
 
 
 class ReadCopy(NamedTuple):
+    """A copy of the data, with the report of its files or of its member, if there is one."""
+
     copy: DataCopy
     data: DataReport | None = None
     is_related: bool = True  # a host may have members of several clusters
@@ -78,7 +86,10 @@ class ReadCopy(NamedTuple):
 
 @dataclass
 class Inventory:
-    """Reads and judges the copies. With `reads_volumes`, it may create temporary pods for that."""
+    """Reads each member's copy of the data, and judges whether the quorum has its writes.
+
+    With `reads_volumes`, it may create temporary pods for that.
+    """
 
     evidence: ClusterEvidence
     connection: ClusterConnection
@@ -103,7 +114,8 @@ class Inventory:
         answering = await asyncio.gather(*map(self.located, answering_copies(self.evidence)))
         clients = {each.name: self.client_at(each.url) for each in answering}
         serving = {each.name: clients[each.name] for each in answering if each.leader}
-        served = await asyncio.gather(*(data_served_by(self.client_at(x.url)) for x in answering))
+        requests = [data_served_by(self.client_at(copy.url)) for copy in answering]
+        served = await asyncio.gather(*requests)
 
         # 3. List each copy once. Beside a quorum, other clusters on the same hosts do not count.
         listed = [self.as_served(*each, on_disk) for each in zip(answering, served, strict=True)]
@@ -112,42 +124,50 @@ class Inventory:
         listed += (each for each in only_on_disk if each.is_related or not serving)
 
         # 4. Search the other copies for the newest keys and log entries of each.
-        copies = await asyncio.gather(*(with_samples(x.copy, x.data, serving) for x in listed))
+        searches = [with_samples(entry.copy, entry.data, serving) for entry in listed]
+        copies = await asyncio.gather(*searches)
         return judged(await self.with_logs(copies, serving))
 
     def client_at(self, url: str) -> CoreClient:
+        """Return an etcd client for the member at this client URL, by its known route if any."""
         endpoints = {str(each): each for each in self.connection.endpoints.values()}
         return self.connection.client().at(endpoints.get(url) or Endpoint.parse(url))
 
-    def may_run(self, seen: StartEvidence) -> bool:
-        member = member_for(seen.asked, self.evidence)
+    def may_run(self, examination: StartEvidence) -> bool:
+        """Tell whether a silent member's process may be running, so that its files may change."""
+        member = member_for(examination.asked, self.evidence)
         is_heard = member is not None and standing(member, self.evidence).runs_in_vain
-        return seen.runs is not False or is_heard
+        return examination.runs is not False or is_heard
 
-    async def read(self, seen: StartEvidence) -> ReadCopy:
+    async def read(self, examination: StartEvidence) -> ReadCopy:
         """Read the files of one member. If they cannot be found, its copy has no place."""
         from etcdpilot.observing.starts.data_files import data_at
 
-        data, runs = seen.data, bool(seen.runs)
-        unseen = ReadCopy(DataCopy(failed_member(seen, self.evidence).name, "", runs=runs))
+        data, runs = examination.data, bool(examination.runs)
+        without_place = ReadCopy(
+            DataCopy(failed_member(examination, self.evidence).name, "", runs=runs)
+        )
         try:
-            if isinstance(data, Unknown) and not seen.files:
-                async with self.shell(seen.asked) as run:
-                    data = await data_at(run, seen.asked, runs=runs, turn=self.one_reader)
+            if isinstance(data, Unknown) and not examination.files:
+                async with self.shell(examination.asked) as run:
+                    data = await data_at(run, examination.asked, runs=runs, turn=self.one_reader)
         except HostFailed:
-            return unseen
+            return without_place
         if isinstance(data, Unknown):
-            return ReadCopy(await self.at_place(unseen.copy, seen.asked))
-        if seen.asked.is_data_guessed and not data.value.has_wal:
-            return unseen
-        member = failed_member(replace(seen, data=data), self.evidence)
-        copy = await self.at_place(replace(unseen.copy, name=member.name), seen.asked)
+            return ReadCopy(await self.at_place(without_place.copy, examination.asked))
+        if examination.asked.is_data_guessed and not data.value.has_wal:
+            return without_place
+        member = failed_member(replace(examination, data=data), self.evidence)
+        copy = await self.at_place(replace(without_place.copy, name=member.name), examination.asked)
         copy = await self.marked_if_returned(copy.with_files(data.value))
-        is_own = any(x.cluster_id == copy.cluster_id for x in answering_copies(self.evidence))
+        is_own = any(
+            other.cluster_id == copy.cluster_id for other in answering_copies(self.evidence)
+        )
         return ReadCopy(copy, data.value, self.evidence.managed or member.is_supported or is_own)
 
     async def marked_if_returned(self, copy: DataCopy) -> DataCopy:
-        """Mark a copy from before a restore, and whether that restore has settled its writes.
+        """Mark a copy that dates from before a restore, and note whether its writes are accounted
+        for.
 
         A restore sets the old data aside. If any of that has the last write of this copy, the
         restore has kept it, or had the consent to give it up.
@@ -163,52 +183,69 @@ class Inventory:
         return copy
 
     def as_served(self, copy: DataCopy, data: DataReport, read: Sequence[ReadCopy]) -> ReadCopy:
-        """Add the answers of a member. Without a leader, its WAL may have more than it shows."""
+        """Combine what a responding member serves with the WAL that was read from its disk.
+
+        Without a leader, its WAL may have more than it shows.
+        """
         serves_v2 = copy.place is not None and "enable-v2" in copy.place.options
         serves_v2 |= self.context is not None and self.context.wanted.serves_v2
         copy = replace(copy.with_files(replace(data, has_v2_keys=serves_v2)), runs=True)
-        for own in (each.copy for each in read if each.copy.member_id == copy.member_id):
-            if own.place == copy.place:
-                copy = replace(copy, log=own.log, has_no_write=own.has_no_write)
+        for on_disk, _, _ in read:
+            if on_disk.member_id == copy.member_id and on_disk.place == copy.place:
+                copy = replace(copy, log=on_disk.log, has_no_write=on_disk.has_no_write)
         return ReadCopy(copy, data)
 
     async def with_logs(
         self, copies: Sequence[DataCopy], serving: Mapping[str, CoreClient]
     ) -> list[DataCopy]:
-        """Look up the last committed entries of each silent copy in the logs of those that could
-        overwrite it. Members that follow one leader have one log, so one of them is read."""
+        """Add to the copies the raft log entries that are needed to compare them.
+
+        The last committed entries of each silent copy are looked up in the logs of those that could
+        overwrite it. Members that follow one leader have one log, so one of them is read.
+        """
         from etcdpilot.observing.keys.separate_histories import log_served_by
 
         silent = [each for each in copies if not (each.leader or each.has_no_write)]
         if not serving:
             return await asyncio.gather(*(self.with_entries(each, silent) for each in copies))
         logs: dict[tuple[str, int], RaftLog] = {}
-        for copy in (each for each in copies if each.leader and silent):
+        for copy in copies:
+            if not (copy.leader and silent):
+                continue
             known = logs.get((copy.cluster_id, copy.leader))
             if known is None or not known.marks:
-                asked = replace(copy, log=await log_served_by(serving[copy.name]))
-                logs[copy.cluster_id, copy.leader] = (await self.with_entries(asked, silent)).log
-        copies = [replace(x, log=logs.get((x.cluster_id, x.leader), x.log)) for x in copies]
+                served = replace(copy, log=await log_served_by(serving[copy.name]))
+                with_marks = await self.with_entries(served, silent)
+                logs[copy.cluster_id, copy.leader] = with_marks.log
+        copies = [
+            replace(copy, log=logs.get((copy.cluster_id, copy.leader), copy.log)) for copy in copies
+        ]
         if not any(different_data(self.evidence)):
             return copies
         return await asyncio.gather(*map(self.with_origin, copies))
 
     async def with_entries(self, copy: DataCopy, others: Iterable[DataCopy]) -> DataCopy:
-        """Add its log entries at the indexes where the `others` end, as far as it reaches."""
-        related = (x.log for x in others if x.may_share_lineage(copy) and x is not copy)
-        behind = (each for each in related if each.committed <= copy.log.last)
-        indexes = {at for x in behind if x.committed not in copy.log.marks for at in x.anchors}
+        """Add to a copy its raft log entries at the indexes where the logs of the `others` end."""
+        indexes: set[int] = set()
+        for other in others:
+            if not other.may_share_lineage(copy) or other is copy:
+                continue
+            is_behind = other.log.committed <= copy.log.last
+            if is_behind and other.log.committed not in copy.log.marks:
+                indexes.update(other.log.anchors)
         if not indexes:
             return copy
-        marks = {**(await self.entries(copy, indexes)).marks, **copy.log.marks}
+        from_wal = await self.entries(copy, indexes)
+        marks = {**from_wal.marks, **copy.log.marks}
         return replace(copy, log=replace(copy.log, marks=marks))
 
     async def with_origin(self, copy: DataCopy) -> DataCopy:
-        """Add whether a member with a quorum has its database from another one."""
+        """Note in a serving member's copy whether its database came as a snapshot from a leader."""
         was_filled = bool(copy.leader) and (await self.entries(copy, None)).was_filled
         return replace(copy, log=replace(copy.log, was_filled=was_filled))
 
     async def entries(self, copy: DataCopy, indexes: Collection[int] | None) -> RaftLog:
+        """Read the raft entries at these indexes from a copy's WAL, or none if that fails."""
         from etcdpilot.observing.starts.data_files import entries_at
 
         with suppress(HostFailed):
@@ -221,7 +258,7 @@ class Inventory:
 
     @asynccontextmanager
     async def shell(self, place: StartQuestion) -> AsyncIterator[RunScript]:
-        """Yield a way to run scripts beside this data. Raise HostFailed if there is none."""
+        """Yield a function that runs scripts where this data is, or raise HostFailed."""
         wanted = self.spec_with(place.name)
         if wanted is None:
             machine = machine_at(place.host, self.evidence.installed)
@@ -240,13 +277,19 @@ class Inventory:
             yield run
 
     def spec_with(self, name: str) -> ClusterSpec | None:
-        """Return the spec that has this member. Only that of `hosts` has hosts left behind."""
+        """Return the cluster spec that lists this member, or None if it is not one of ours.
+
+        Hosts that a restore has left behind are only in the spec of `context.hosts`.
+        """
         if self.context is None or not self.evidence.managed:
             return None
         specs = (self.context.wanted, self.context.hosts.wanted)
-        return next((x for x in specs if name in x.names or name in x.former_names), None)
+        return next(
+            (spec for spec in specs if name in spec.names or name in spec.former_names), None
+        )
 
     def driver(self, name: str) -> Driver:
+        """Return the platform driver for this member of the cluster file."""
         from etcdpilot.drivers.registry import driver_of
 
         wanted = self.spec_with(name)
@@ -259,19 +302,22 @@ class Inventory:
         return [self.driver(name).start_question() for name in names if self.spec_with(name)]
 
     async def located(self, copy: DataCopy) -> DataCopy:
-        """Add where the data of a running member is, if that is known."""
+        """Add the host and data directory of a running member to its copy, if they are known."""
         from etcdpilot.observing.installed.routes import distinct_url
 
         if self.context is not None and self.evidence.managed:
             places = self.places_of([machine_name(copy, self.context.wanted)])
         else:
             installed = () if self.evidence.pods else self.evidence.installed
-            meant = (x for x in installed if copy.name in (x.name, distinct_url(x, installed)))
-            places = [question_about(each) for each in meant if not each.is_data_guessed]
+            places = []
+            for member in installed:
+                is_match = copy.name in (member.name, distinct_url(member, installed))
+                if is_match and not member.is_data_guessed:
+                    places.append(question_about(member))
         return await self.at_place(copy, places[0]) if places else copy
 
     async def at_place(self, copy: DataCopy, place: StartQuestion) -> DataCopy:
-        """Add the place of the data, and the command that stops its member."""
+        """Add to a copy the place of its data, and the command that stops its member."""
         if self.spec_with(place.name) is None:
             return replace(copy, place=place, stop=self.evidence.manager_of(place.name).stop)
         with suppress(HostFailed):

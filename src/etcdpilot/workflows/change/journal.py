@@ -1,4 +1,4 @@
-"""What was done to a cluster, according to its journal."""
+"""Reads from the journal what was done to a cluster."""
 
 from dataclasses import dataclass
 from pathlib import Path
@@ -9,12 +9,17 @@ from etcdpilot.state.journal import JournalEntry, entries
 
 @dataclass(frozen=True, slots=True)
 class ClusterHistory:
+    """The entries of a cluster's journal, oldest first."""
+
     entries: tuple[JournalEntry, ...]
 
     @property
     def steps(self) -> list[tuple[JournalEntry, JournalEntry | None]]:
-        """The first and the last entry of each. One without an end was interrupted, or still
-        runs. One without a beginning stands alone."""
+        """Pair the journal entry that begins each step with the one that ends it, oldest first.
+
+        A step without an end was interrupted, or still runs. An entry without a beginning is paired
+        with itself.
+        """
         ends: dict[tuple[str, str], list[JournalEntry]] = {}
         steps: list[tuple[JournalEntry, JournalEntry | None]] = []
         begun = {(each.run, each.step) for each in self.entries if each.event == "started"}
@@ -30,4 +35,5 @@ class ClusterHistory:
 
 
 def history_of(root: Path) -> ClusterHistory:
+    """Read the journal of the state directory at `root`."""
     return ClusterHistory(tuple(entries(StateFolder(root))))

@@ -1,4 +1,4 @@
-"""The lock on a cluster whose hosts cannot be reached: a key with a lease in the cluster itself.
+"""Locks a cluster whose hosts cannot be reached, by a key with a lease in the cluster itself.
 
 The lease ends when its command does, or half a minute after its last renewal. Then the key is
 gone, and another command can take the lock. Before each change the key is read again, through a
@@ -46,56 +46,63 @@ ONLY_HERE = (
 
 
 class KeyLock(HeldLock):
-    """The lock as one command holds it. `client` is its own: its calls wait for no lock."""
+    """Holds the cluster lock as a key with a lease in etcd.
+
+    It has a client of its own, whose calls wait for no lock.
+    """
 
     def __init__(self, client: CoreClient, lease: KeptLease, owner: str) -> None:
         self._client, self._lease, self._owner = client, lease, owner
 
     async def acquire(self, clock: Clock) -> None:
-        """Refused if another command has it."""
-        free = (If(KEY, Aspect.VERSION, "=", 0),)
-        took = await self._client.kv.txn(free, (self._key(""),), timeout=ANSWER_SECONDS)
-        if not took.succeeded:
-            refuse_if_there(await self._client.kv.get(KEY, timeout=ANSWER_SECONDS), clock)
+        """Create the lock key. Raises Refused if another command holds it."""
+        is_free = (If(KEY, Aspect.VERSION, "=", 0),)
+        result = await self._client.kv.txn(is_free, (self._key(""),), timeout=ANSWER_SECONDS)
+        if not result.succeeded:
+            refuse_if_held(await self._client.kv.get(KEY, timeout=ANSWER_SECONDS), clock)
             await self.confirm()  # it was released in this moment, and is not ours
 
     async def confirm(self) -> None:
-        """LockLost unless the key is still there and ours."""
+        """Raise LockLost unless the lock key still exists, and is ours."""
         try:
-            found = await self._client.kv.get(KEY, timeout=ANSWER_SECONDS)
+            key = await self._client.kv.get(KEY, timeout=ANSWER_SECONDS)
         except ClusterFailed as error:
             raise LockLost(
                 "This command could not confirm its lock on the cluster and has stopped. Nothing was changed after that.",
                 why=error.why or error.what,
                 remedy="Run the same command again when the cluster answers: it continues from the current state.",
             ) from None
-        if found is None or found.lease != self._lease.id or self._lease.lost.is_set():
+        if key is None or key.lease != self._lease.id or self._lease.lost.is_set():
             why = (
                 "etcd did not hear from it in time, for example because this machine was suspended."
             )
-            if found is not None and found.lease != self._lease.id:
-                why = f"Another etcdpilot has taken over: {holder_of(found.value).owner}."
+            if key is not None and key.lease != self._lease.id:
+                why = f"Another etcdpilot has taken over: {holder_of(key.value).owner}."
             raise LockLost(STOPPED, why=why, remedy=LOOK_FIRST)
 
     async def begin(self, progress: Progress, *, first_start: bool = False) -> None:
-        """Confirm the lock before a step, which others can read in the key."""
+        """Confirm the lock before a step, and write the step into the key for others to read."""
         await self.confirm()
         with suppress(ClusterFailed):  # what others read is a convenience
             ours = (If(KEY, Aspect.LEASE, "=", self._lease.id),)
             await self._client.kv.txn(ours, (self._key(progress.line),), timeout=ANSWER_SECONDS)
 
     def _key(self, step: str) -> Put:
+        """Build the put of the lock key, with its owner and current step, under our lease."""
         return Put(KEY, json.dumps({"owner": self._owner, "step": step}), self._lease.id)
 
 
 class NoLock(HeldLock):
-    """In place of one that etcd could not give. The plan tells why nothing can be changed; if it
-    does not, the first change ends with `error`."""
+    """Stands in for a lock that etcd could not give.
+
+    The plan tells why nothing can be changed. If it does not, the first change ends with `error`.
+    """
 
     def __init__(self, error: ClusterFailed) -> None:
         self._error = error
 
     async def confirm(self) -> None:
+        """Raise the error with which taking the lock has failed."""
         raise self._error
 
 
@@ -107,21 +114,28 @@ async def locked_cluster(
     file: Path,
     tell: Callable[[str], None],
 ) -> AsyncIterator[HeldLock]:
-    """Hold the lock while the block runs. Refused names who holds it, or if the endpoints belong to
-    several clusters. `file` is locked while etcd refuses writes, and `tell` is called with that."""
+    """Hold the lock key in etcd while the block runs.
+
+    Raises Refused if another command holds it, or if the endpoints belong to several clusters.
+    While etcd refuses writes, the local `file` is locked instead, and `tell` gets a notice of that.
+    """
     observed = await ask(connection)
     refuse_several_clusters(observed)
     # The lease would expire while its renewal waits for a member that accepts and never answers.
-    answering = {x: each for x, each in connection.endpoints.items() if x in observed.answers}
+    answering = {
+        name: endpoint
+        for name, endpoint in connection.endpoints.items()
+        if name in observed.answers
+    }
     async with AsyncExitStack() as stack:
-        own = ClusterConnection(
+        lock_connection = ClusterConnection(
             answering if len(answering) > 1 else connection.endpoints,
             connection.credentials,
             user=connection.user,
             password=connection.password,
         )
-        stack.push_async_callback(own.close)
-        client = own.client()
+        stack.push_async_callback(lock_connection.close)
+        client = lock_connection.client()
         held: HeldLock
         try:
             lease = await stack.enter_async_context(client.leases.keep(STALE_SECONDS))
@@ -138,7 +152,7 @@ async def locked_cluster(
         except Rejected as error:
             if not isinstance(error, OutOfSpace) and CORRUPT not in error.text:
                 raise
-            refuse_if_there(await key_there(client), clock)
+            refuse_if_held(await existing_lock_key(client), clock)
             stack.enter_context(locked_file(file, owner, clock))
             tell(ONLY_HERE)
             held = HeldLock()
@@ -146,6 +160,7 @@ async def locked_cluster(
 
 
 def refuse_several_clusters(observed: EtcdObservation) -> None:
+    """Raise Refused if the endpoints answer with different cluster IDs."""
     ids = {name: status.cluster_id for name, status in observed.answers.items()}
     if len(set(ids.values())) > 1:
         raise Refusal(
@@ -156,29 +171,34 @@ def refuse_several_clusters(observed: EtcdObservation) -> None:
         ).error
 
 
-async def key_there(client: CoreClient) -> KeyValue | None:
-    """A command that took the lock before the database was full still has it."""
+async def existing_lock_key(client: CoreClient) -> KeyValue | None:
+    """Read the lock key. Return None if there is none, or if it cannot be read.
+
+    A command that took the lock before the database was full still has it.
+    """
     with suppress(ClusterFailed):
         return await client.kv.get(KEY, timeout=ANSWER_SECONDS)
     return None
 
 
-def refuse_if_there(key: KeyValue | None, clock: Clock) -> None:
+def refuse_if_held(key: KeyValue | None, clock: Clock) -> None:
+    """Raise an error that names the lock's holder, if the lock key exists."""
     if key is not None:
         raise held_by_another(holder_of(key.value), "the cluster", clock, expires=True)
 
 
 def holder_of(value: bytes) -> Holder:
-    """Who wrote the key; a value that somebody else put there is shown as it is."""
+    """Parse the value of the lock key into its holder. A foreign value is shown as it is."""
     try:
-        found = json.loads(value)
-        return Holder.parse("", str(found["owner"]), str(found["step"]))
+        fields = json.loads(value)
+        return Holder.parse("", str(fields["owner"]), str(fields["step"]))
     except (ValueError, KeyError, TypeError):
         return Holder.parse("", value.decode(errors="replace"), "")
 
 
 @contextmanager
 def locked_file(path: Path, owner: str, clock: Clock) -> Iterator[None]:
+    """Hold a lock on this local file while the block runs. If it is taken, raise an error."""
     make_private_directory(path.parent, "The directory of locks")
     descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
     with os.fdopen(descriptor, "r+") as file:

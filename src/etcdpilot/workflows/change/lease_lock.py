@@ -1,4 +1,4 @@
-"""The Lease of `state/lease.py` as the lock that steps confirm."""
+"""Adapts the Kubernetes Lease of `state/lease.py` to the lock that steps confirm."""
 
 from __future__ import annotations
 
@@ -13,19 +13,25 @@ if TYPE_CHECKING:
 
 
 class LeaseLock(HeldLock):
+    """Holds the cluster lock as a Lease in Kubernetes."""
+
     def __init__(self, lease: ClusterLease) -> None:
         self._lease, self.before = lease, lease.before
 
     async def confirm(self) -> None:
+        """Ask Kubernetes whether the Lease is still ours, and raise an error if it is not."""
         await asyncio.to_thread(self._lease.confirm)
 
     async def require(self) -> None:
+        """Confirm the Lease, unless it was confirmed a moment ago."""
         if not self._lease.is_fresh:
             await self.confirm()
 
     async def begin(self, progress: Progress, *, first_start: bool = False) -> None:
+        """Note the step that begins in the Lease, and confirm that the Lease is ours."""
         self._lease.progress = progress
         await self.confirm()
 
     def end(self) -> None:
+        """Note in the Lease that no step is running any more."""
         self._lease.progress = None

@@ -20,7 +20,10 @@ from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 
 async def require_lost(context: ClusterContext, lost: Collection[str]) -> tuple[str, ...]:
-    """Return warnings for the plan. Raises Refused if a host reaches one of these members."""
+    """Raise Refused if a member that was declared lost still answers another host.
+
+    Returns a warning for the plan if that could not be ruled out.
+    """
     restore = unfinished(context.state)
     if restore and restore.started:
         lost = set(lost) - set(restore.lost)  # the new cluster is in use without them already
@@ -36,19 +39,31 @@ async def require_lost(context: ClusterContext, lost: Collection[str]) -> tuple[
 
 
 async def probe_lost_members(context: ClusterContext, lost: Collection[str]) -> LostMemberProbes:
-    """Leave out the members whose hosts answer: a plan sees and stops them."""
+    """Probe the peer URLs of the lost members from each host that is reachable.
+
+    Members whose own hosts answer are left out: a plan sees and stops them.
+    """
     wanted = context.wanted
     if not lost or not wanted.abilities.has_shell:
         return LostMemberProbes(unprobed=tuple(sorted(lost)))
     reached = await reached_members(context)
-    shells = {x.host: driver_of(wanted, x.name, context.hosts).run_script for x in reached}
-    taken = {url for each in reached for url in each.advertise_peer_urls}
-    silent = (x for x in (*wanted.members, *wanted.former) if x.name in lost and x not in reached)
-    return await look_from(shells, {x.name: set(x.advertise_peer_urls) - taken for x in silent})
+    shells = {}
+    urls_in_use: set[str] = set()
+    for member in reached:
+        shells[member.host] = driver_of(wanted, member.name, context.hosts).run_script
+        urls_in_use.update(member.advertise_peer_urls)
+    urls_to_probe = {}
+    for member in (*wanted.members, *wanted.former):
+        if member.name in lost and member not in reached:
+            urls_to_probe[member.name] = set(member.advertise_peer_urls) - urls_in_use
+    return await look_from(shells, urls_to_probe)
 
 
 async def reached_members(context: ClusterContext) -> list[MemberSpec]:
+    """Return the present and former members whose hosts this machine can reach."""
+
     async def if_reached(member: MemberSpec) -> MemberSpec | None:
+        """Return the member if its host can be reached, and otherwise None."""
         with suppress(HostFailed):
             await context.hosts.reach(member.name)
             return member
@@ -59,10 +74,15 @@ async def reached_members(context: ClusterContext) -> list[MemberSpec]:
 
 
 async def ways_forward(context: ClusterContext) -> Remedy:
-    """A stopped member is started by hand, because the lock needs most hosts."""
-    wanted, lines = context.wanted, list[str | Command]()
+    """Build the advice for a refused recovery: start stopped members, and restore the network.
+
+    A stopped member is started by hand, because the lock needs most hosts.
+    """
+    wanted = context.wanted
+    lines: list[str | Command] = []
     may_start = not (wanted.abilities.follows_manager or begun(context.state))
-    for member in await reached_members(context) if may_start else ():
+    candidates = await reached_members(context) if may_start else []
+    for member in candidates:
         host = await driver_of(wanted, member.name, context.hosts).inspect()
         has_data = host.data.has_member and host.data.cluster_id == context.identity.cluster_id
         is_kept_down = not host.is_enabled or member.name not in wanted.names

@@ -1,4 +1,4 @@
-"""`apply --new-password`: the only way in which a user that exists gets a random password."""
+"""Implements `apply --new-password`, the only way to give an existing user a random password."""
 
 from __future__ import annotations
 
@@ -17,10 +17,15 @@ if TYPE_CHECKING:
 
 
 def with_new_passwords(change: Change, names: Sequence[str]) -> Change:
-    """As if the user had edited their files. These are written when the user has agreed."""
+    """Extend a change so that it gives these users new random passwords.
+
+    It is as if their password files had been edited. These are written when the user has agreed.
+    """
 
     async def edit(file: CurrentFile) -> str:
-        for user in [user_named(name, file.wanted) for name in names]:
+        """Generate the new passwords in memory, and return the cluster file's text unchanged."""
+        users = [user_named(name, file.wanted) for name in names]
+        for user in users:
             password = new_password(file.state, user)
             file.state.assume(password_record(user.name), f"{password}\n".encode())
         return file.text
@@ -29,7 +34,7 @@ def with_new_passwords(change: Change, names: Sequence[str]) -> Change:
 
 
 def user_named(name: str, wanted: ClusterSpec) -> UserSpec:
-    """SpecError unless etcdpilot keeps its password."""
+    """Return the user of this name. Raises SpecError unless etcdpilot manages its password."""
     if wanted.auth is not None and name == ROOT:
         return operator_user(wanted.encrypted)
     user = wanted.auth.user(name) if wanted.auth else None

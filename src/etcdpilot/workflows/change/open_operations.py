@@ -23,7 +23,10 @@ if TYPE_CHECKING:
 
 
 async def require_allowed(context: ClusterContext, command: str) -> None:
-    """Raises Refused, with the command that finishes the operation which is in the way."""
+    """Raise Refused if an unfinished operation, such as a restore, forbids this command.
+
+    The error names the command that finishes that operation.
+    """
     if Admission.REFUSE not in admissions(command).values():
         return  # also if the record is damaged
     members = None
@@ -37,14 +40,17 @@ async def require_allowed(context: ClusterContext, command: str) -> None:
 
 
 def binding_operations(state: StateFolder, members: Membership | None) -> Iterator[OpenOperation]:
-    """The open operations that other commands must respect. Not those that have stopped no member
-    yet, because the user may have changed their mind, nor those whose members all run again."""
+    """Yield the unfinished operations that other commands must respect.
+
+    Left out are those that have stopped no member yet, because the user may have changed their
+    mind, and those whose members all run again.
+    """
     if importing := state.read(IMPORTING):
         yield importing
         return  # the other records may be those of two different states
     identity = state.identity()
-    for each in state.operations():
-        match each.kind:
+    for operation in state.operations():
+        match operation.kind:
             case OperationKind.RESTORE | OperationKind.RECOVERY:
                 binds = begun(state) is not None
             case OperationKind.DESTROY:
@@ -54,18 +60,20 @@ def binding_operations(state: StateFolder, members: Membership | None) -> Iterat
             case _:
                 binds = True
         if binds:
-            yield each
+            yield operation
 
 
 def abandon_destruction(context: LockedContext, agreed: Plan) -> None:
-    """If an earlier `destroy` has stopped no member. Otherwise the next member that fails would
-    make all commands demand to finish it."""
+    """Forget an interrupted `destroy` if all members still run.
+
+    Otherwise the next member that fails would make all commands demand to finish it.
+    """
     if agreed.start.quorum.is_complete:
         forget_destruction(context.state)
 
 
 def forget_destruction(state: LockedState) -> None:
-    """The cluster may be brought back, and destroyed again."""
+    """Delete the records of a `destroy`, so that the cluster can be used again."""
     state.write(KEPT_DATA, ())
     if state.is_being_destroyed:
         state.write(GIVEN_UP, ())
@@ -73,8 +81,7 @@ def forget_destruction(state: LockedState) -> None:
 
 
 def open_described(context: LockedContext, command: str) -> None:
-    """Record a first start and replacements, before the first step that the cluster file asks
-    for."""
+    """Record a first start or member replacements as open operations, before the first step."""
     arguments = ("apply",) if command == "repair" else tuple(command.split())
     if not context.identity.formed:
         context.state.open_operation(OpenOperation(OperationKind.FIRST_START, arguments))
@@ -89,23 +96,29 @@ def open_described(context: LockedContext, command: str) -> None:
 
 
 def close_described(context: LockedContext, command: str, last: Plan) -> None:
-    """After a change: close the first start if the cluster has formed, and replacements whose
-    members vote or were removed."""
-    row, state = admissions(command), context.state
-    end = last.steps[-1].leaves if last.steps else last.start
-    if row[OperationKind.FIRST_START] is Admission.CONTINUE and context.identity.formed:
+    """Close the open operations that a change has completed.
+
+    A first start is complete once the cluster has formed, and a replacement once its member votes
+    or has left the cluster file.
+    """
+    admission = admissions(command)
+    state = context.state
+    if admission[OperationKind.FIRST_START] is Admission.CONTINUE and context.identity.formed:
         state.close_operation(OperationKind.FIRST_START)
-    if row[OperationKind.REPLACEMENT] is Admission.CONTINUE and (
-        operation := state.operation(OperationKind.REPLACEMENT)
-    ):
-        is_managed = context.wanted.has_hosts
-        waiting = tuple(
-            each
-            for each in operation.members
-            if end.state_of(each.name) is not MemberState.VOTING
-            and (each.name in context.wanted.names or not is_managed)
-        )
-        if waiting:
-            state.open_operation(replace(operation, members=waiting))
-        else:
-            state.close_operation(OperationKind.REPLACEMENT)
+
+    if admission[OperationKind.REPLACEMENT] is not Admission.CONTINUE:
+        return
+    replacement = state.operation(OperationKind.REPLACEMENT)
+    if not replacement:
+        return
+    membership_after = last.steps[-1].leaves if last.steps else last.start
+    waiting = []
+    for member in replacement.members:
+        votes = membership_after.state_of(member.name) is MemberState.VOTING
+        is_dropped = context.wanted.has_hosts and member.name not in context.wanted.names
+        if not (votes or is_dropped):
+            waiting.append(member)
+    if waiting:
+        state.open_operation(replace(replacement, members=tuple(waiting)))
+    else:
+        state.close_operation(OperationKind.REPLACEMENT)

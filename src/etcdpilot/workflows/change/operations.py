@@ -45,20 +45,24 @@ async def plan(context: ClusterContext) -> Plan:
     await settle_bootstrap(context)
     await include_returned_hosts(context)
     inputs = await look_at_whole_cluster(context)
-    whole = plan_from_inputs(context, inputs)
-    return whole if inputs.has_formed else await with_stored_backups(context, whole)
+    full_plan = plan_from_inputs(context, inputs)
+    if inputs.has_formed:
+        return full_plan
+    return await with_stored_backups(context, full_plan)
 
 
-async def with_stored_backups(context: ClusterContext, first: Plan) -> Plan:
-    """Warn in the plan of a first start if the stores have backups of this name."""
+async def with_stored_backups(context: ClusterContext, first_start: Plan) -> Plan:
+    """Add a warning to the plan of a new, empty cluster if backups of its name exist."""
     if context.wanted.backup is None or context.wanted.backup.is_initial:
-        return first
+        return first_start
     from etcdpilot.workflows.context.store_survey import survey_stores
 
     survey = await survey_stores(context.wanted, context.state.root)
     advice = await survey.advice()
-    warnings = ("This creates an empty cluster. " + advice,) if advice else ()
-    return replace(first, warnings=(*warnings, *first.warnings))
+    if not advice:
+        return first_start
+    warning = "This creates an empty cluster. " + advice
+    return replace(first_start, warnings=(warning, *first_start.warnings))
 
 
 async def prepare(context: ClusterContext, agreed: Plan) -> None:
@@ -75,9 +79,9 @@ async def prepare(context: ClusterContext, agreed: Plan) -> None:
 
 
 async def check_before_edit(context: ClusterContext, agreed: Plan, before: ClusterSpec) -> None:
-    """Run an upgrade's checks before the cluster file is written.
+    """Run an upgrade's checks for unsafe leases and v2 data, before the cluster file is written.
 
-    If one fails, the cure is another change, which needs the file as it was `before`.
+    If one fails, the fix is another change, which needs the file as it was `before`.
     """
     from etcdpilot.applying.next_release import require_safe_leases
     from etcdpilot.applying.v2_data import require_no_v2_data
@@ -85,12 +89,12 @@ async def check_before_edit(context: ClusterContext, agreed: Plan, before: Clust
 
     if before.version is None or before.version.line >= REMOVED:
         return  # the step says how to set the file back
-    for each in agreed.steps:
-        if isinstance(each.step, CheckOldRelease) and agreed.start.quorum.holds:
-            await require_safe_leases(each.step, context.wanted, context.connection)
-        if not isinstance(each.step, CheckStoredMembership):
+    for planned in agreed.steps:
+        if isinstance(planned.step, CheckOldRelease) and agreed.start.quorum.holds:
+            await require_safe_leases(planned.step, context.wanted, context.connection)
+        if not isinstance(planned.step, CheckStoredMembership):
             continue
-        for name in each.step.members:
+        for name in planned.step.members:
             if agreed.start.state_of(name) is MemberState.VOTING:
                 await require_no_v2_data(name, context.wanted, context.hosts, context.clock)
 
@@ -101,10 +105,11 @@ async def apply(
     require_going_on: Callable[[int, int], None] | None = None,
     show: Callable[[Event], None] = lambda event: None,
 ) -> AsyncGenerator[Event]:
-    """Carry out a plan. Hold the lock (`cluster_lock.py`) from before planning until this has
-    ended. For `require_going_on` and `show`, see `applying.engine.carry_out`.
+    """Carry out the steps of an agreed plan, and yield an event as each begins and ends.
 
-    Raises StalePlanError, after its event, if the cluster is not as the next step expects.
+    Hold the lock (`cluster_lock.py`) from before planning until this has ended. For
+    `require_going_on` and `show`, see `applying.engine.carry_out`. Raises StalePlanError, after its
+    event, if the cluster is not as the next step expects.
     """
     recorded = load_records(context, agreed)
     await prepare(context, agreed)  # its work in the background goes on during the imports
@@ -118,11 +123,13 @@ async def apply(
     executor.begin(agreed)
 
     def after_step(done: int, steps: int) -> None:
+        """Raise an error between two steps if a stop was requested, or the time limit is near."""
         if require_going_on is not None:
             require_going_on(done, steps)
         TIME_LIMIT.require_time(agreed, done)
 
     async def roll_back_if_ended(stale: PlanBecameStale) -> None:
+        """Roll back a changed member that has exited, which may be why the plan is stale."""
         executor.show_wait = lambda awaited: show(Waiting(stale.number, stale.step, awaited))
         await executor.roll_back_if_ended()
 
@@ -144,10 +151,15 @@ async def apply(
 
 
 def load_records(context: LockedContext, agreed: Plan) -> RecordedState:
-    """Return the records that the steps need. Stopping must work even if most are damaged."""
-    traits = [each.step.traits for each in agreed.steps]
+    """Load the records of the state directory that the steps of this plan need.
+
+    A plan that only stops members gets only the identity, so that it works with damaged records.
+    """
+    traits = [planned.step.traits for planned in agreed.steps]
     only_stops = all(each & STOPPING and Trait.ENDS_CLUSTER not in each for each in traits)
-    return remember_identity(context.identity) if only_stops else record_identity(context)
+    if only_stops:
+        return remember_identity(context.identity)
+    return record_identity(context)
 
 
 def make_executor(context: LockedContext, recorded: RecordedState) -> StepExecutor:
@@ -194,10 +206,10 @@ async def start(context: ClusterContext) -> Plan:
 
     await settle_bootstrap(context)
     inputs = await look_at_whole_cluster(context)
-    whole = plan_from_inputs(context, inputs)
+    full_plan = plan_from_inputs(context, inputs)
     if not inputs.has_formed:
         if context.wanted.abilities.is_created_by_up:
-            return await with_stored_backups(context, whole)
+            return await with_stored_backups(context, full_plan)
         raise Refused(
             f"{context.wanted.name} does not exist yet, and `up` cannot create it on other machines.",
             why="`up` starts stopped members, and creates new clusters on this machine only.",
@@ -205,9 +217,11 @@ async def start(context: ClusterContext) -> Plan:
             code="TOOL-004",
         )
     starting = start_plan(inputs)
-    is_all = not starting.steps and is_housekeeping(whole)
-    context.waiting = None if is_all else whole
-    return whole if is_all else starting
+    if not starting.steps and is_housekeeping(full_plan):
+        context.waiting = None
+        return full_plan
+    context.waiting = full_plan  # the rest is left to `apply`
+    return starting
 
 
 async def stop(context: ClusterContext) -> Plan:
@@ -226,19 +240,20 @@ def plan_from_inputs(context: ClusterContext, inputs: PlanningInput) -> Plan:
     from etcdpilot.model.steps.steps import SaveSnapshot
     from etcdpilot.planning.commands.apply import plan as apply_plan
 
-    whole = apply_plan(with_trusted_cas(context, inputs), context.waived)
-    takes_snapshot = any(isinstance(each.step, SaveSnapshot) for each in whole.steps)
+    full_plan = apply_plan(with_trusted_cas(context, inputs), context.waived)
+    takes_snapshot = any(isinstance(each.step, SaveSnapshot) for each in full_plan.steps)
     is_new_release = not inputs.recorded.formed or takes_snapshot
     warnings = [str(each) for each in context.warnings if is_new_release or each.path != RELEASE]
-    missing = (each.warning for each in missing_schedules(context.wanted, context.state))
+    schedule_warnings = (each.warning for each in missing_schedules(context.wanted, context.state))
     return replace(
-        whole,
-        refusals=(*whole.refusals, *source_refusals(context.wanted, whole)),
-        warnings=(*warnings, *missing, *whole.warnings),
+        full_plan,
+        refusals=(*full_plan.refusals, *source_refusals(context.wanted, full_plan)),
+        warnings=(*warnings, *schedule_warnings, *full_plan.warnings),
     )
 
 
 def with_trusted_cas(context: ClusterContext, inputs: PlanningInput) -> PlanningInput:
+    """Note in the inputs which user-provided certificates the running members would reject."""
     if context.wanted.tls.issuer.provided_files is not None:
         from etcdpilot.observing.certificates.trust import with_trust
 

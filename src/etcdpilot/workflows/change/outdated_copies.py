@@ -28,14 +28,14 @@ Result = TypeVar("Result")
 
 
 def cluster_ids_of(state: StateFolder) -> tuple[str, ...]:
-    """The present one is last."""
+    """Return all IDs that this cluster has had, with the present one last."""
     identity = state.identity()
     former = (each.cluster_id for each in state.read(FORMER))
     return (*former, identity.cluster_id) if identity else ()
 
 
 def latest(state: StateFolder, on_hosts: HostGenerations) -> Generation | None:
-    """That of the state, unless the hosts have one that it does not include."""
+    """Return the newest generation: the state's, unless the hosts have one that it lacks."""
     own = state.read(GENERATION)
     newest = on_hosts.newest_of({*cluster_ids_of(state), *(own.cluster_ids if own else ())})
     return own if newest is None or (own is not None and own.includes(newest)) else newest
@@ -44,9 +44,10 @@ def latest(state: StateFolder, on_hosts: HostGenerations) -> Generation | None:
 def outdatedness(
     context: ClusterContext, on_hosts: HostGenerations, before_edit: FileText | None = None
 ) -> Outdatedness | None:
-    """`before_edit`: the cluster file as it is, if the command has edited that of `context`.
+    """Describe how this machine's state or cluster file lags behind the hosts, or return None.
 
-    Without a state there is nothing to undo a change with. The check of ownership refuses then.
+    `before_edit` is the cluster file on the disk, if the command has edited that of `context`.
+    Without a state there is nothing to undo a change with, and the check of ownership refuses.
     """
     wanted, state, identity = context.wanted, context.state, context.state.identity()
     own, newest = state.read(GENERATION), latest(state, on_hosts)
@@ -54,29 +55,32 @@ def outdatedness(
         return None
     file, applied = before_edit or wanted.file, newest.file
     edits = needed_edits(context, file, applied) if file and applied else ()
-    found = None if newest == own else of_state(context, own, newest)
+    of_state = None if newest == own else state_outdatedness(context, own, newest)
     if not edits or file is None or applied is None:
-        return found
+        return of_state
     from etcdpilot.planning.checks.outdated import outdated_file, way_to_newer_file
 
     of_file = outdated_file(file.name, applied, edits)
-    if found is None:
+    if of_state is None:
         return of_file
-    both = Remedy(way_to_newer_file(file.name, edits), found.remedy)
-    what = f"{found.what} So is {file.name}."
+    both = Remedy(way_to_newer_file(file.name, edits), of_state.remedy)
+    what = f"{of_state.what} So is {file.name}."
     return replace(
-        found,
+        of_state,
         what=what,
         remedy=both,
-        misleads=found.misleads or of_file.misleads,
-        may_have_moved=found.may_have_moved or of_file.may_have_moved,
+        misleads=of_state.misleads or of_file.misleads,
+        may_have_moved=of_state.may_have_moved or of_file.may_have_moved,
     )
 
 
-def of_state(
+def state_outdatedness(
     context: ClusterContext, own: Generation | None, newest: Generation
 ) -> Outdatedness | None:
-    """A change that has left all records as they were outdates no copy."""
+    """Describe how this machine's state lags behind the `newest` generation, or return None.
+
+    A change that has left all records as they were outdates no copy.
+    """
     from etcdpilot.planning.checks.outdated import missing_passwords, outdated_state
 
     if own is None and context.wanted.adopted is not None and newest.has_passwords:
@@ -90,19 +94,26 @@ def of_state(
 
 
 def digest_of(file: FileText) -> str:
+    """Return the SHA-256 of the file's text, in hexadecimal."""
     return hashlib.sha256(file.text.encode()).hexdigest()
 
 
 def is_tracked(wanted: ClusterSpec) -> bool:
-    """There is only one copy of an `EtcdCluster`."""
+    """Tell whether the applied versions of this cluster's file are recorded, to detect old copies.
+
+    An `EtcdCluster` resource needs no record, because there is only one copy of it.
+    """
     return wanted.has_hosts and not wanted.is_from_resource
 
 
 def needed_edits(
     context: ClusterContext, file: FileText, applied: AppliedFile
 ) -> tuple[SettingChange, ...]:
-    """Empty also if the user takes a change back on purpose: this clone has had it. And if the
-    command makes these edits itself, because it finishes what another machine has begun."""
+    """Return the settings that were applied from elsewhere, and that this cluster file lacks.
+
+    There are none if the user takes a change back on purpose: this clone has had it. Nor are there
+    any if the command makes these edits itself, because it finishes what another machine has begun.
+    """
     if not is_tracked(context.wanted) or REVERT in context.waived:
         return ()
     if digest_of(file) == applied.digest or has_had(context.state, file.path, applied):
@@ -117,7 +128,7 @@ def needed_edits(
 
 
 def is_reverted(file: FileText, applied: AppliedFile) -> bool:
-    """Whether Git shows that the file has had the change."""
+    """Tell whether Git shows that the file once had the applied change, and has taken it back."""
     from etcdpilot.clusterfile.settings import settings_of
     from etcdpilot.clusterfile.yamltree import NotYaml
     from etcdpilot.files.git_history import versions_since
@@ -133,7 +144,7 @@ def is_reverted(file: FileText, applied: AppliedFile) -> bool:
 async def find_outdatedness(
     context: ClusterContext, seconds: float, before_edit: FileText | None = None
 ) -> Outdatedness | None:
-    """For reports, which wait only so long for a host."""
+    """Ask the hosts whether this machine's state or file is outdated, waiting at most `seconds`."""
     if context.state.identity() is None:
         return None
     on_hosts = await read_generations(context.wanted, context.hosts, seconds)
@@ -143,10 +154,10 @@ async def find_outdatedness(
 async def require_current(
     context: ClusterContext, before_edit: FileText | None = None
 ) -> HostGenerations:
-    """Raises Outdated."""
+    """Raise Outdated if our state or cluster file is old. Return the hosts' generations."""
     on_hosts = await read_generations(context.wanted, context.hosts)
-    if found := outdatedness(context, on_hosts, before_edit):
-        raise Outdated(found.what, why=found.why, remedy=found.remedy)
+    if outdated := outdatedness(context, on_hosts, before_edit):
+        raise Outdated(outdated.what, why=outdated.why, remedy=outdated.remedy)
     return on_hosts
 
 
@@ -158,8 +169,11 @@ async def outdated_first(
     waived: frozenset[str],
     opened: ClusterContext | None = None,
 ) -> AsyncIterator[None]:
-    """For what comes before the check, such as the lock. If it fails on an outdated machine, that
-    is the likely cause, and its own advice would mislead."""
+    """Turn an error in the block into Outdated, if this machine's state or file is outdated.
+
+    This wraps what comes before the regular check, such as taking the lock. There, an outdated copy
+    is the likely cause of an error, whose own advice would mislead.
+    """
     from etcdpilot.workflows.context.cluster_context import open_cluster
 
     try:
@@ -167,23 +181,26 @@ async def outdated_first(
     except (Busy, NotInCharge, Outdated):
         raise
     except EtcdpilotError:
-        found = None
+        outdated = None
         with suppress(EtcdpilotError):
             async with AsyncExitStack() as stack:
                 if opened is None:
                     opened = await stack.enter_async_context(open_cluster(wanted, state))
                 opened.waived = waived
-                found = await find_outdatedness(opened, HINT_SECONDS, file)
-        if found is None:
+                outdated = await find_outdatedness(opened, HINT_SECONDS, file)
+        if outdated is None:
             raise
-        raise Outdated(found.what, why=found.why, remedy=found.remedy) from None
+        raise Outdated(outdated.what, why=outdated.why, remedy=outdated.remedy) from None
 
 
 async def if_current(
     context: ClusterContext, planning: Awaitable[Result], before_edit: FileText | None = None
 ) -> Result:
-    """The result of `planning`, which changes nothing. It runs meanwhile, so that nobody waits
-    twice for a host that is down. Raises Outdated in place of any other error."""
+    """Return the result of `planning`, but raise Outdated if the state or cluster file is old.
+
+    Both run at once, so that nobody waits twice for a host that is down. So `planning` must change
+    nothing. Outdated takes the place of any other error.
+    """
     task = asyncio.ensure_future(planning)
     try:
         await require_current(context, before_edit)

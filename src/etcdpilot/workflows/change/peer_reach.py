@@ -1,4 +1,4 @@
-"""Checks that a member of others and its peers can connect, before it rejoins or restarts.
+"""Checks that an external member and its peers can connect, before it rejoins or restarts.
 
 Otherwise it would never catch up. A probe that cannot run refuses nothing.
 Members of a cluster file get `ProbePeer` instead, which also tries their certificates.
@@ -41,6 +41,8 @@ echo "$failure"
 
 
 class PeerBarrier(Enum):
+    """Says why a peer URL cannot be reached."""
+
     LOOPBACK = "that address is valid only on its own host"
     REFUSED = "the connection is refused"
     SILENT = "the connection times out"
@@ -48,6 +50,8 @@ class PeerBarrier(Enum):
 
 
 class PeerEnd(NamedTuple):
+    """A member as one end of a peer connection."""
+
     name: str
     urls: tuple[MemberUrl, ...]
     installed: InstalledMember | None  # None if the user has not named its host
@@ -55,43 +59,71 @@ class PeerEnd(NamedTuple):
 
 
 async def with_peers_in_reach(plan: Plan, context: ClusterContext, later: Sequence[str]) -> Plan:
-    """Check the members that the plan restarts or lets rejoin, and those that rejoin `later`."""
+    """Refuse the plan if a member that restarts or rejoins could not connect to its peers.
+
+    `later` names the members that a later plan lets rejoin.
+    """
     steps = [each.step for each in plan.steps]
-    names = {*later, *affected(steps, DataEffect.SETS_ASIDE) & affected(steps, DataEffect.ADMITS)}
-    corrections = (
-        x for step in steps if isinstance(step, CorrectMembers) for x in step.corrections
-    )
-    restarted = {each.name for each in corrections if each.was_working and not each.rejoins}
-    if plan.refusals or not (names or restarted):
+    rejoining = set(affected(steps, DataEffect.SETS_ASIDE) & affected(steps, DataEffect.ADMITS))
+    rejoining.update(later)
+    restarted = restarted_members(steps)
+    if plan.refusals or not (rejoining or restarted):
         return plan
     ends = list(ends_of(plan, context))
-    peers = [each for each in ends if each.listens and each.name not in names]
-    for member in (each for each in peers if each.name in restarted):
-        if refusal := await restart_refusal(member, [x for x in peers if x is not member]):
+    peers = [end for end in ends if end.listens and end.name not in rejoining]
+    for member in peers:
+        if member.name not in restarted:
+            continue
+        others = [peer for peer in peers if peer is not member]
+        if refusal := await restart_refusal(member, others):
             return replace(plan, refusals=(refusal,))
-    for member in (each for each in ends if each.name in names):
-        urls = member.urls
-        if member.installed and member.name in later:  # it may come back at the URLs of its files
-            urls = tuple(dict.fromkeys((*urls, *urls_in(*member.installed.peer_urls))))
-        if refusal := await reach_refusal(member._replace(urls=urls, listens=False), peers):
+    for member in ends:
+        if member.name not in rejoining:
+            continue
+        if refusal := await rejoin_refusal(member, peers, context, is_later=member.name in later):
             return replace(plan, refusals=(refusal,))
-        for peer in peers:
-            refusal = await reply_refusal(member, peer)
-            if refusal and await is_leader(peer.name, context):
-                return replace(plan, refusals=(refusal,))
     return plan
 
 
-async def restart_refusal(member: PeerEnd, peers: Sequence[PeerEnd]) -> Refusal | None:
-    """Refuse if only its established connections keep it in the cluster, as behind a new firewall.
+def restarted_members(steps: Sequence[object]) -> set[str]:
+    """Name the working members that these steps correct and restart with their data."""
+    names = set()
+    for step in steps:
+        if isinstance(step, CorrectMembers):
+            for correction in step.corrections:
+                if correction.was_working and not correction.rejoins:
+                    names.add(correction.name)
+    return names
 
-    One direction is enough for raft. Loopback URLs that work lead through tunnels.
+
+async def rejoin_refusal(
+    member: PeerEnd, peers: Sequence[PeerEnd], context: ClusterContext, *, is_later: bool
+) -> Refusal | None:
+    """Refuse a rejoin if the member could not reach its peers, or could not reply to the leader."""
+    urls = member.urls
+    if member.installed and is_later:  # it may come back at the URLs of its files
+        urls = tuple(dict.fromkeys((*urls, *urls_in(*member.installed.peer_urls))))
+    if refusal := await reach_refusal(member._replace(urls=urls, listens=False), peers):
+        return refusal
+    for peer in peers:
+        refusal = await reply_refusal(member, peer)
+        if refusal and await is_leader(peer.name, context):
+            return refusal
+    return None
+
+
+async def restart_refusal(member: PeerEnd, peers: Sequence[PeerEnd]) -> Refusal | None:
+    """Refuse to restart a member that only its established connections keep in the cluster.
+
+    That happens behind a new firewall. One direction is enough for raft. Loopback URLs that work
+    lead through tunnels.
     """
-    ways = [(member, each) for each in peers] + [(x, member) for x in peers if x.installed]
-    barriers = await asyncio.gather(*(barrier_between(*way) for way in ways))
+    directions = [(member, peer) for peer in peers]
+    directions += [(peer, member) for peer in peers if peer.installed]
+    barriers = await asyncio.gather(*(barrier_between(*direction) for direction in directions))
     if not barriers or None in barriers or PeerBarrier.LOOPBACK in barriers:
         return None
-    urls = sorted({str(called.urls[0]) for _, called in ways})
+    urls = sorted({str(called.urls[0]) for _, called in directions})
     return Refusal(
         f"{member.name} cannot be restarted: it would not reach its peers again.",
         f"Its present connections work, but new ones fail: {', '.join(urls)}.",
@@ -103,15 +135,16 @@ async def restart_refusal(member: PeerEnd, peers: Sequence[PeerEnd]) -> Refusal 
 
 
 async def is_leader(name: str, context: ClusterContext) -> bool:
+    """Ask this member whether it is the leader now."""
     statuses = (await ask_only(context.connection, (name,))).answers
     return any(each.is_leader for each in statuses.values())
 
 
 async def reply_refusal(member: PeerEnd, leader: PeerEnd) -> Refusal | None:
-    """Refuse if `member update` has outdated the option of the leader.
+    """Refuse a rejoin if the member cannot reach the peer URL that the leader's option announces.
 
     A member with an empty WAL has no member list yet. It replies to the URL that the leader sends
-    with its requests, and that is the leader's option.
+    with its requests, and that is the leader's option, which `member update` may have outdated.
     """
     announced = urls_in(*leader.installed.urls(ADVERTISED)) if leader.installed else ()
     if not leader.urls or set(announced) & set(leader.urls):
@@ -139,7 +172,10 @@ async def reply_refusal(member: PeerEnd, leader: PeerEnd) -> Refusal | None:
 
 
 def ends_of(plan: Plan, context: ClusterContext) -> Iterator[PeerEnd]:
-    """A name that the files of two members have, as after a copy, finds no host."""
+    """Yield each member with its peer URLs, its installation, and whether it listens now.
+
+    A name that the files of two members have, as after a copy, finds no installation.
+    """
     steps = [each.step for each in plan.steps if isinstance(each.step, EmptyMembers)]
     targets = {each.name: each.target for step in steps for each in step.corrections}
     for member in context.wanted.members:
@@ -155,10 +191,13 @@ def ends_of(plan: Plan, context: ClusterContext) -> Iterator[PeerEnd]:
 
 
 async def reach_refusal(member: PeerEnd, peers: Sequence[PeerEnd]) -> Refusal | None:
-    ways = [way for peer in peers for way in ((member, peer), (peer, member))]
-    barriers = await asyncio.gather(*(barrier_between(*way) for way in ways))
+    """Refuse a rejoin if a connection between the member and a peer fails, in either direction."""
+    directions = []
+    for peer in peers:
+        directions += [(member, peer), (peer, member)]
+    barriers = await asyncio.gather(*(barrier_between(*direction) for direction in directions))
     lines, urls = [], set()
-    for (caller, called), barrier in zip(ways, barriers, strict=True):
+    for (caller, called), barrier in zip(directions, barriers, strict=True):
         if barrier is not None:
             url = called.urls[0]
             lines.append(f"From {caller.name} to {called.name} at {url}: {barrier.value}.")
@@ -179,7 +218,10 @@ async def reach_refusal(member: PeerEnd, peers: Sequence[PeerEnd]) -> Refusal | 
 
 
 async def barrier_between(caller: PeerEnd, called: PeerEnd) -> PeerBarrier | None:
-    """Return why no peer URL of `called` can be used, or None if one may work."""
+    """Probe the peer URLs of `called` from the host of `caller`, and return what blocks them.
+
+    None means that one of them may work.
+    """
     source, target = caller.installed, called.installed
     if source is None or not called.urls:
         return None
@@ -199,14 +241,18 @@ async def barrier_between(caller: PeerEnd, called: PeerEnd) -> PeerBarrier | Non
 
 
 def has_own_network(member: InstalledMember) -> bool:
-    """Tell whether it may reach other addresses than its host does."""
+    """Tell whether the member runs in a container whose network differs from its host's."""
     return member.engine.address is not None if member.engine else bool(member.log.container)
 
 
 async def try_connection(source: InstalledMember, url: MemberUrl) -> PeerBarrier | None:
+    """Open a TCP connection to `url` from the host of `source`, and return what blocks it.
+
+    None means that it worked, or that the probe could not run.
+    """
     arguments = (url.host, str(url.port), str(scaled(SECONDS)))
     try:
-        said = await source.machine.run(f"connecting to {url}", CONNECT, *arguments)
+        output = await source.machine.run(f"connecting to {url}", CONNECT, *arguments)
     except HostFailed:
         return None
-    return PeerBarrier.__members__.get(said.decode(errors="replace").strip())
+    return PeerBarrier.__members__.get(output.decode(errors="replace").strip())

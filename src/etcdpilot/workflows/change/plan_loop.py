@@ -9,6 +9,7 @@ from datetime import timedelta
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.codes.names import WOULD_LOSE_WRITES
 from etcdpilot.model.errors import StalePlanError
 from etcdpilot.model.next_step import RESTORES
 from etcdpilot.model.plans.events import Done, Event, Planned
@@ -33,7 +34,7 @@ ATTEMPTS_PER_MEMBER = 2  # one with a fatal configuration ends and starts until 
 
 @dataclass(frozen=True, slots=True)
 class Stage:
-    """Holds one stage of a change, with the locked cluster and those who follow its progress."""
+    """One stage of a change: the locked cluster, the user's dialog, and the record of the run."""
 
     context: LockedContext
     change: Change
@@ -82,9 +83,10 @@ async def follow_plans(
 
 
 async def agreed_plan(stage: Stage, agreed: Plan | None, *, edits: bool) -> tuple[Plan, Plan]:
-    """Return the next plan, and the last one that the user has agreed to.
+    """Make the next plan and get the user's agreement. Return it, and the last plan agreed to.
 
-    A comparison of the copies does not outlast a question that was left waiting.
+    The two differ if an earlier answer covers the new plan. If the user took long to answer and the
+    plan touches data, it is made again, because the comparison of the copies is out of date.
     """
     context = stage.context
     for _ in range(ATTEMPTS):
@@ -98,48 +100,69 @@ async def agreed_plan(stage: Stage, agreed: Plan | None, *, edits: bool) -> tupl
 
 
 def touches_data(plan: Plan, context: ClusterContext) -> bool:
+    """Tell whether the plan stops members, or starts, fills or gives up a copy of the data."""
     from etcdpilot.planning.checks.copies import affected_members
 
-    effects = {effect for each in plan.steps for effect in each.step.effects}
+    effects: set[DataEffect] = set()
+    for planned in plan.steps:
+        effects.update(planned.step.effects)
     stops = not effects.isdisjoint((DataEffect.STOPS, DataEffect.DISMISSES))
-    looks_again = DataEffect.RESTORES in effects  # in its own steps
-    return affected_members(plan, context.done).is_any or (stops and not looks_again)
+    compares_again = DataEffect.RESTORES in effects  # a restore does so in its own steps
+    return affected_members(plan, context.done).is_any or (stops and not compares_again)
 
 
 async def plan_if_allowed(
     context: ClusterContext, change: Change, *, is_trial: bool = False
 ) -> Plan:
-    """Make the plan of a change. Raises Refused if an open operation forbids its command.
+    """Make the plan of a change, and pass it through the checks that need I/O, such as the gate.
 
-    A trial is never carried out, and follows a diagnosis that has compared the copies already.
+    Raises Refused if an open operation forbids its command. A trial skips most of these checks:
+    it is never carried out, and follows a diagnosis that has compared the copies already.
     """
     await open_operations.require_allowed(context, change.command)
-    cautions = await require_lost(context, change.lost) if change.command in RESTORES else ()
+    cautions: tuple[str, ...] = ()
+    if change.command in RESTORES:
+        cautions = await require_lost(context, change.lost)
+
     context.clearance = None
-    plan = await change.limit(context, await change.plan(context))
+    plan = await change.plan(context)
+    plan = await change.limit(context, plan)
     plan = replace(plan, warnings=(*plan.warnings, *cautions))
-    if (
-        is_trial
-        and context.installed
-        and affected((x.step for x in plan.steps), DataEffect.REOPENS)
-    ):
-        # Only for members that work is this one request. Other stops are judged in the real plan.
-        from etcdpilot.workflows.change.gate import with_stops_judged
 
-        plan = await with_stops_judged(plan, context)
-    if plan.steps and not is_trial:
-        from etcdpilot.workflows.change.gate import through_gate
-        from etcdpilot.workflows.change.room import with_room_to_join
-
-        plan = await through_gate(plan, context, change.consent, change.effort)
-        plan = await with_room_to_join(plan, context, change.rejoining)
-        if context.installed:
-            from etcdpilot.workflows.change.peer_reach import with_peers_in_reach
-
-            plan = await with_peers_in_reach(plan, context, change.rejoining)
+    if is_trial:
+        plan = await with_trial_checked(plan, context)
+    elif plan.steps:
+        plan = await with_live_checks(plan, context, change)
     if context.wanted.has_hosts:
         return plan
     return without_hosts(plan, manager_of(context.installed))
+
+
+async def with_trial_checked(plan: Plan, context: ClusterContext) -> Plan:
+    """Refuse a trial plan that defragments an external member whose files are deleted.
+
+    For a member that works, this takes one request. Other stops are judged in the real plan.
+    """
+    steps = (planned.step for planned in plan.steps)
+    if not (context.installed and affected(steps, DataEffect.REOPENS)):
+        return plan
+    from etcdpilot.workflows.change.gate import with_stops_judged
+
+    return await with_stops_judged(plan, context)
+
+
+async def with_live_checks(plan: Plan, context: ClusterContext, change: Change) -> Plan:
+    """Check the plan against the live cluster: for lost writes, disk space and peer connections."""
+    from etcdpilot.workflows.change.gate import through_gate
+    from etcdpilot.workflows.change.room import with_room_to_join
+
+    plan = await through_gate(plan, context, change.consent, change.effort)
+    plan = await with_room_to_join(plan, context, change.rejoining)
+    if context.installed:
+        from etcdpilot.workflows.change.peer_reach import with_peers_in_reach
+
+        plan = await with_peers_in_reach(plan, context, change.rejoining)
+    return plan
 
 
 async def get_agreement(stage: Stage, plan: Plan, agreed: Plan | None, *, edits: bool) -> Plan:
@@ -162,7 +185,10 @@ async def get_agreement(stage: Stage, plan: Plan, agreed: Plan | None, *, edits:
 
 
 def is_covered(plan: Plan, agreed: Plan, agreement: Agreement) -> bool:
-    """Tell whether the user has agreed to the goal, or to each step that is not harmless."""
+    """Tell whether the user's answer to the `agreed` plan also holds for this new one.
+
+    It does if the user has agreed to the goal, or to each step that is not harmless.
+    """
     if agreement is Agreement.GOAL_AND_SEQUEL:  # a warning may say that no copy can be kept
         return set(map(str, plan.warnings)) <= set(map(str, agreed.warnings))
     if agreement is not Agreement.STEPS:
@@ -178,7 +204,9 @@ def require_no_refusals(plan: Plan) -> None:
     """Raise Refused with the first reason why the plan may not be carried out."""
     if plan.refusals:
         error = plan.refusals[0].error
-        raise error.with_loss(plan.loss) if error.code == "REF-043" else error
+        if error.code == WOULD_LOSE_WRITES:
+            raise error.with_loss(plan.loss)
+        raise error
 
 
 def require_as_saved(plan: Plan, saved: Plan | None) -> None:
@@ -191,6 +219,7 @@ def require_as_saved(plan: Plan, saved: Plan | None) -> None:
 
 
 def outdated_plan(difference: str) -> StalePlanError:
+    """Build the error for a saved plan that no longer fits the cluster."""
     return StalePlanError(
         "The saved plan is out of date. Nothing was done.",
         why=f"Since it was made, {difference}.",
@@ -217,6 +246,7 @@ async def follow_plan(
     """
 
     def show(event: Event) -> None:
+        """Record an event, and show it with its step number counted across plans."""
         stage.record.note(event)
         if not steps_before:
             stage.dialog.show_event(event)

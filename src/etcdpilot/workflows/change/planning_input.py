@@ -30,7 +30,7 @@ SETTLED = (MemberState.VOTING, MemberState.DOWN)
 
 
 async def certificate_name_findings(context: ClusterContext) -> tuple[Finding, ...]:
-    """Names for a start with DNS that are missing in installed certificates."""
+    """Report the SANs that DNS discovery needs, and that the installed certificates lack."""
     from etcdpilot.planning.checks.names import certificate_findings
 
     if not context.wanted.encrypted:
@@ -42,9 +42,12 @@ async def certificate_name_findings(context: ClusterContext) -> tuple[Finding, .
 async def look(
     context: ClusterContext, recorded: RecordedState | None = None, extra: Files | None = None
 ) -> PlanningInput:
-    """Ask etcd for its state, and every host for the files that its member should have, and for
-    the `extra` ones; by default those of its scheduled backups. Without `recorded`, only the
-    identity of the cluster counts."""
+    """Observe the members and their hosts, and return all that a planner needs.
+
+    Each host is asked for the files that its member should have, and for the `extra` ones: by
+    default those of its scheduled backups. Without `recorded`, only the cluster's identity is
+    loaded.
+    """
     from etcdpilot.model.plans.plans import PlanningInput
     from etcdpilot.observing.members.cluster import observe
     from etcdpilot.platforms.member_files import all_files, last_certificates
@@ -56,19 +59,25 @@ async def look(
         return PlanningInput(
             context.wanted, context.shared_look, recorded, context.clock.now(), files
         )
-    others = kept_schedules(context.wanted, recorded) if extra is None else extra
-    asked = {name: (*each, *others.get(name, ())) for name, each in files.items()}
-    observed = await observe(context.wanted, asked, context.hosts, context.connection, recorded)
-    last = last_certificates(context.wanted, observed)
-    if await expect_http(context, observed) or last:
-        asked = {name: (*each, *last.get(name, ())) for name, each in asked.items()}
-        observed = await observe(context.wanted, asked, context.hosts, context.connection, recorded)
+    extra_files = kept_schedules(context.wanted, recorded) if extra is None else extra
+    to_read = {name: (*each, *extra_files.get(name, ())) for name, each in files.items()}
+    observed = await observe(context.wanted, to_read, context.hosts, context.connection, recorded)
+    last_used = last_certificates(context.wanted, observed)
+    if await expect_http(context, observed) or last_used:
+        to_read = {name: (*each, *last_used.get(name, ())) for name, each in to_read.items()}
+        observed = await observe(
+            context.wanted, to_read, context.hosts, context.connection, recorded
+        )
     observed = await with_doubtful_data(context, observed)
     return PlanningInput(context.wanted, observed, recorded, context.clock.now(), files)
 
 
 async def with_doubtful_data(context: ClusterContext, observed: Observation) -> Observation:
-    """Read the data of stopped members, if they were adopted or their addresses change."""
+    """Add what the data directories of stopped members contain to the observation.
+
+    They are read only if the cluster was adopted or its addresses change: then the cluster file may
+    not describe that data.
+    """
     wanted = context.wanted
     if not (wanted.abilities.has_shell and (wanted.adopted or wanted.before)):
         return observed
@@ -80,31 +89,38 @@ async def with_doubtful_data(context: ClusterContext, observed: Observation) -> 
 
 
 async def expect_http(context: ClusterContext, observed: Observation) -> bool:
-    """Connect again if hosts show members with http that no record has so: an unfinished change to
-    http was taken back. Returns whether there are any."""
+    """Reconnect without TLS to members that unexpectedly serve http. Return whether there are any.
+
+    That happens if an unfinished change to http was taken back in the cluster file.
+    """
     from etcdpilot.planning.converge.encryption import changed_to_http
 
     members = changed_to_http(context.wanted, observed)
-    new = {each.name: each for each in members if each.name not in context.connection.maybe_plain}
-    if not new:
+    unexpected = {
+        each.name: each for each in members if each.name not in context.connection.maybe_plain
+    }
+    if not unexpected:
         return False
-    before = {each.name: each for each in context.wanted.before} | new
+    before = {each.name: each for each in context.wanted.before} | unexpected
     context.wanted = context.hosts.wanted = replace(context.wanted, before=tuple(before.values()))
-    old = context.connection
-    await old.close()
+    old_connection = context.connection
+    await old_connection.close()
     context.connection = open_connection(context.wanted, context.state, context.hosts.routes)
-    context.connection.before_change = old.before_change
+    context.connection.before_change = old_connection.before_change
     return True
 
 
 async def look_at_whole_cluster(context: ClusterContext) -> PlanningInput:
-    """The input of a plan. Assumes the token of a new cluster, and the IDs of new members."""
+    """Observe members, hosts, consumers and users, and return the input for planning `apply`.
+
+    The token of a new cluster and the IDs of new members are kept in memory, until the user agrees.
+    """
     inputs = await look_with_consumers(context, record_identity(context))
     return record_member_ids(context, await with_users_observed(context, inputs))
 
 
 async def look_with_consumers(context: ClusterContext, recorded: RecordedState) -> PlanningInput:
-    """Also at the programs that use the cluster."""
+    """Observe the cluster and, at the same time, the configuration files of its consumers."""
     if not context.wanted.consumers:
         return await look(context, recorded)
     from etcdpilot.observing.installed.consumer_files import look_at_consumers
@@ -116,7 +132,7 @@ async def look_with_consumers(context: ClusterContext, recorded: RecordedState) 
 
 
 async def with_users_observed(context: ClusterContext, inputs: PlanningInput) -> PlanningInput:
-    """With the users of etcd, if the cluster file lists users and most members answer."""
+    """Add etcd's users and roles to the inputs, if the file has `auth` and there is a quorum."""
     auth = context.wanted.auth
     if auth is None:
         return inputs
@@ -132,25 +148,31 @@ async def with_users_observed(context: ClusterContext, inputs: PlanningInput) ->
 
 
 def record_identity(context: ClusterContext) -> RecordedState:
-    """Choose the token of a new cluster, with the IDs that etcd computes from it. It is recorded
-    before the first step."""
+    """Load the recorded state. For a new cluster, first choose its token and compute its IDs.
+
+    A new identity is kept in memory, and written before the first step.
+    """
     import secrets
 
-    before = context.external_identity or context.state.identity()
-    if before is None:
-        identity = new_identity(
-            context.wanted, context.wanted.token or f"{context.wanted.name}-{secrets.token_hex(16)}"
-        )
+    wanted = context.wanted
+    stored = context.external_identity or context.state.identity()
+    if stored is None:
+        token = wanted.token or f"{wanted.name}-{secrets.token_hex(16)}"
+        identity = new_identity(wanted, token)
+    elif stored.formed:
+        identity = stored
     else:
-        identity = before if before.formed else updated_identity(context.wanted, before)
-    if identity != before:
+        identity = updated_identity(wanted, stored)
+    if identity != stored:
         context.state.assume(IDENTITY, identity)
     return with_provided(context, remember(context.state, identity))
 
 
 def with_provided(context: ClusterContext, recorded: RecordedState) -> RecordedState:
-    """`recorded`, with the certificates or the signer that the user provides, and with the backups
-    that the cluster file asks of members."""
+    """Add the certificates or the signer that the user provides to the recorded state.
+
+    It also notes which CA keys are kept elsewhere, and whether the members take backups themselves.
+    """
     on_members = recorded.members_back_up or apply_schedules_members(context.wanted)
     recorded = replace(recorded, members_back_up=on_members)
     issuer = context.wanted.tls.issuer
@@ -167,6 +189,7 @@ def with_provided(context: ClusterContext, recorded: RecordedState) -> RecordedS
 
 
 def is_outside(state: StateFolder, authority: str) -> bool:
+    """Tell whether the private key of this CA is kept outside the state, by an external signer."""
     return state.read(state.signing_place(authority).key) == KEY_IS_OUTSIDE.encode()
 
 
@@ -183,27 +206,30 @@ def record_member_ids(context: ClusterContext, inputs: PlanningInput) -> Plannin
 
 
 def listed_member_ids(inputs: PlanningInput) -> tuple[tuple[str, str], ...]:
-    """The names and IDs of this cluster's voters in the member list. If no member answers, those
-    that are recorded."""
+    """Return the names and IDs of our voters in etcd's member list.
+
+    If no member answers, the recorded ones are returned.
+    """
     wanted, recorded = inputs.wanted, inputs.recorded
     if not inputs.entries or not recorded.formed:
         return recorded.member_ids
-    known = {*dict(recorded.member_ids).values(), *(member.retire for member in wanted.members)}
-    ours = {*wanted.names, *wanted.former_names}
+    known_ids = {*dict(recorded.member_ids).values(), *(member.retire for member in wanted.members)}
+    our_names = {*wanted.names, *wanted.former_names}
     ids = []
     for name, entry in sorted(inputs.entries.items()):
-        is_ours = name in ours or as_hex(entry.id) in known
+        is_ours = name in our_names or as_hex(entry.id) in known_ids
         if is_ours and inputs.observed.membership.state_of(name) in SETTLED:
             ids.append((name, as_hex(entry.id)))
     return tuple(ids)
 
 
 def updated_identity(wanted: ClusterSpec, identity: Identity) -> Identity:
-    """The identity of a cluster that has not formed yet, with new IDs if the token or the peer URLs
-    have changed in the cluster file."""
+    """Recompute the IDs of a cluster that has not formed yet, from its token and peer URLs.
+
+    Both may have changed in the cluster file. The digest of a replaced token is remembered.
+    """
     new = new_identity(wanted, wanted.token or identity.token)
     if new.token == identity.token:
         return replace(new, tried=identity.tried)
-    return replace(
-        new, tried=(*identity.tried, hashlib.sha256(identity.token.encode()).hexdigest())
-    )
+    old_token_digest = hashlib.sha256(identity.token.encode()).hexdigest()
+    return replace(new, tried=(*identity.tried, old_token_digest))

@@ -23,32 +23,39 @@ HOST_SECONDS = 10.0
 
 
 async def answering_on_left_hosts(context: ClusterContext) -> tuple[ReturnedMember, ...]:
-    """Those that answer with a former cluster ID. Needs no login to a host."""
+    """Return the members on hosts left behind by a restore that answer with a former cluster ID.
+
+    This needs no login to a host.
+    """
     if not context.connection.former_ids:
         return ()
     machines = left_machines(context.wanted, context.state)
-    ways = {each.name: Endpoint.parse(each.advertise_client_urls[0]) for each in machines}
+    endpoints = {each.name: Endpoint.parse(each.advertise_client_urls[0]) for each in machines}
     answers = await asyncio.gather(
-        *(former_cluster_at(way, context.connection) for way in ways.values())
+        *(former_cluster_at(endpoint, context.connection) for endpoint in endpoints.values())
     )
-    return tuple(each.member(name) for name, each in zip(ways, answers, strict=True) if each)
+    return tuple(each.member(name) for name, each in zip(endpoints, answers, strict=True) if each)
 
 
 async def look_at_old_hosts(
     context: ClusterContext, machines: tuple[MemberSpec, ...]
 ) -> dict[MemberSpec, HostObservation]:
-    """Those of these machines that answer. Most are gone for good, so none is waited for long."""
+    """Observe the hosts of these former members, and return those that answer.
+
+    Most are gone for good, so none is waited for long.
+    """
     from etcdpilot.model.spec.files import FileSpec, Text
     from etcdpilot.observing.members.cluster import look
 
     former = tuple(dict.fromkeys((*context.wanted.former, *machines)))
     wanted = context.hosts.wanted = replace(context.wanted, former=former)
 
-    async def of(machine: MemberSpec) -> HostObservation | None:
-        way = Endpoint(machine.host, machine.ssh.port, secure=False)
+    async def observe_host(machine: MemberSpec) -> HostObservation | None:
+        """Observe one former member's host. Return None if it does not answer in time."""
+        ssh_port = Endpoint(machine.host, machine.ssh.port, secure=False)
         if (
             wanted.abilities.uses_ssh
-            and await time_to_connect(way, scaled(CONNECT_SECONDS)) is None
+            and await time_to_connect(ssh_port, scaled(CONNECT_SECONDS)) is None
         ):
             return None
         marker = FileSpec(machine.paths.marker, 0o600, "root", Text(""))
@@ -59,12 +66,15 @@ async def look_at_old_hosts(
             return None
         return host.value if isinstance(host, Known) else None
 
-    hosts = await asyncio.gather(*map(of, machines))
+    hosts = await asyncio.gather(*map(observe_host, machines))
     return {machine: host for machine, host in zip(machines, hosts, strict=True) if host}
 
 
 async def include_returned_hosts(context: ClusterContext) -> None:
-    """Let the plan cover hosts that were left behind and are back with a former cluster ID."""
+    """Add to the former members those hosts that are back with data from before a restore.
+
+    The plan then covers them, and sets that data aside.
+    """
     former_ids = context.connection.former_ids
     if not former_ids or context.left_hosts_asked:
         return

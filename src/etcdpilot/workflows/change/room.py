@@ -52,12 +52,16 @@ CODE = "REF-015"
 
 
 class RoomRequest(NamedTuple):
+    """The space that one member needs, with its data directory and a shell to measure it."""
+
     run: RunScript
     place: StartQuestion
     demand: RoomDemand
 
 
 class MeasuredMember(NamedTuple):
+    """A member's data directory with its measured disks, and a shell on its host."""
+
     run: RunScript
     place: StartQuestion
     use: DiskUse
@@ -66,7 +70,7 @@ class MeasuredMember(NamedTuple):
 async def room_refusals(
     requests: Sequence[RoomRequest], source: str = "", prune: Command = PRUNE
 ) -> tuple[Refusal, ...]:
-    """Return one refusal that names all disks that are short, or none.
+    """Measure the members' disks, and return one refusal that names all that are too full, or none.
 
     `source` names where the new data comes from. If that is a kept copy, it is not offered for
     deletion.
@@ -80,18 +84,20 @@ async def room_refusals(
     short = shortages((demand, each.use) for demand, each in measured.items())
     if not short:
         return ()
-    ways = []
+    ways_to_free = []
     for shortage in short:
-        members = [x for demand, x in measured.items() if demand.member in shortage.members]
+        members = [
+            member for demand, member in measured.items() if demand.member in shortage.members
+        ]
         fillers = await fillers_of(shortage.disk, members)
         others = tuple(each for each in fillers.copies if source not in (each.name, each.path))
-        ways.append(replace(fillers, copies=others).ways_to_free(prune))
+        ways_to_free.append(replace(fillers, copies=others).ways_to_free(prune))
     names = tuple(sorted({name for each in short for name in each.members}))
     reason = f"The old data is kept, and etcd allocates {size(NEW_WAL)} for a new WAL."
     refusal = Refusal(
         f"There is not enough space for the new data of {listed(names)}.",
-        "\n".join((*map(numbers_of, short), reason)),
-        Remedy(*map(way_to_enlarge, short), *ways, "Then run this command again."),
+        "\n".join((*map(describe_shortage, short), reason)),
+        Remedy(*map(way_to_enlarge, short), *ways_to_free, "Then run this command again."),
         CODE,
         members=names,
         facts={"disks": list(map(shortage_document, short))},
@@ -100,20 +106,24 @@ async def room_refusals(
 
 
 def disk_name(disk: DiskSpace) -> str:
+    """Name a disk by its mount point and host, for a message."""
     return f"{disk.mount} on {disk.host}" if disk.host else disk.mount
 
 
-def numbers_of(shortage: Shortage) -> str:
+def describe_shortage(shortage: Shortage) -> str:
+    """Say in one sentence how much space a disk needs, and how much is free."""
     disk = shortage.disk
     return f"{disk_name(disk)}: {size(shortage.needed)} are needed, {size(disk.free)} are free."
 
 
 def way_to_enlarge(shortage: Shortage) -> str:
+    """Say how many MiB the user must free or add on this disk."""
     lacking = ((shortage.needed - shortage.disk.free) >> 20) + 1
     return f"Free or add {lacking} MiB in {disk_name(shortage.disk)}."
 
 
 def shortage_document(shortage: Shortage) -> dict[str, object]:
+    """Return the facts of a disk's shortage for the JSON output."""
     return {
         "host": shortage.disk.host,
         "mount": shortage.disk.mount,
@@ -134,10 +144,13 @@ async def fillers_of(disk: DiskSpace, members: Iterable[MeasuredMember]) -> Disk
             leftovers += use.leftovers
         with suppress(HostFailed):
             kept = await kept_beside(run, place)
-            disks = await disks_of(
-                run, place, [x for each in kept for x in (each.path, each.wal) if x]
-            )
-            copies |= {x.path: x for x in kept if disk in (disks.get(x.path), disks.get(x.wal))}
+            paths: list[str] = []
+            for copy in kept:
+                paths += filter(None, (copy.path, copy.wal))
+            disks = await disks_of(run, place, paths)
+            for copy in kept:
+                if disk in (disks.get(copy.path), disks.get(copy.wal)):
+                    copies[copy.path] = copy
     return DiskFillers(disk.host, tuple(copies.values()), tuple(leftovers))
 
 
@@ -145,7 +158,10 @@ async def fillers_of(disk: DiskSpace, members: Iterable[MeasuredMember]) -> Disk
 
 
 async def with_room_to_restore(plan: Plan, context: ClusterContext, source: RestoreSource) -> Plan:
-    """Once the old members have stopped, data that is unpacked already is not held up."""
+    """Refuse the plan of a restore if the restored data does not fit on a member's disk.
+
+    Once the old members have stopped, data that is unpacked already is not held up.
+    """
     unpacking = Filling.UPLOAD if context.wanted.abilities.uses_ssh else Filling.UNPACK
     fillings: dict[str, Filling] = {}
     for step in (each.step for each in plan.steps):
@@ -155,16 +171,24 @@ async def with_room_to_restore(plan: Plan, context: ClusterContext, source: Rest
             fillings = dict.fromkeys(step.members, Filling.ACTIVATE) | fillings
     if plan.refusals:
         return plan
-    demands = [RoomDemand(x, how, source.size, works(x, plan)) for x, how in fillings.items()]
+    demands = [
+        RoomDemand(name, filling, source.size, works(name, plan))
+        for name, filling in fillings.items()
+    ]
     return replace(plan, refusals=await own_refusals(demands, context, source.name))
 
 
 async def with_room_to_join(plan: Plan, context: ClusterContext, later: Sequence[str] = ()) -> Plan:
-    """Check the members that the plan starts empty, and those that rejoin `later`."""
+    """Refuse the plan if a member that joins has no disk space for the leader's database.
+
+    This covers the members that the plan starts empty, and those that rejoin `later`.
+    """
     steps = [each.step for each in plan.steps]
     emptied = affected(steps, DataEffect.SETS_ASIDE, DataEffect.ADMITS)
     names = set(emptied & affected(steps, DataEffect.FILLS))
-    names.update(name for x in steps if isinstance(x, EmptyMembers) for name in x.members)
+    for step in steps:
+        if isinstance(step, EmptyMembers):
+            names.update(step.members)
     if affected(steps, DataEffect.REMOVES):
         names.update(later)
     if plan.refusals or not names:
@@ -183,34 +207,43 @@ async def with_room_to_join(plan: Plan, context: ClusterContext, later: Sequence
 
 
 def foreign_data(steps: Sequence[Step], context: ClusterContext) -> dict[str, MemberData]:
-    """Find the data of members that somebody else runs, where it is after their corrections."""
+    """Return the data directory of each external member, as it is after the plan's corrections."""
     from etcdpilot.hosts.foreign_member import ForeignMember
     from etcdpilot.hosts.member_data import MemberData
     from etcdpilot.workflows.change.failed_starts import question_about
 
-    places = {x.name: MemberData(x.machine.run, question_about(x)) for x in context.installed}
+    places = {}
+    for member in context.installed:
+        places[member.name] = MemberData(member.machine.run, question_about(member))
     places.update(context.volumes)
-    corrections = [each for x in steps if isinstance(x, EmptyMembers) for each in x.corrections]
-    for correction in corrections:
-        for member in filter(correction.target.is_for, context.installed):
-            places[correction.name] = ForeignMember(member).data_of(correction)
+    for step in steps:
+        if not isinstance(step, EmptyMembers):
+            continue
+        for correction in step.corrections:
+            for member in filter(correction.target.is_for, context.installed):
+                places[correction.name] = ForeignMember(member).data_of(correction)
     return places
 
 
 def demand_to_join(name: str, plan: Plan, statuses: Mapping[str, MemberStatus]) -> RoomDemand:
-    """The leader sends its whole file, and any other voter may lead by then."""
+    """Return the disk space that a joining member needs: that of the largest other database.
+
+    The leader sends its whole file, and any other voter may lead by then.
+    """
     others = (status for each, status in statuses.items() if each not in (name, retired(name)))
     largest = max((each.db_size for each in others), default=None)
     return RoomDemand(name, Filling.JOIN, largest, works(name, plan))
 
 
 def works(name: str, plan: Plan) -> bool:
+    """Tell whether this member, or the one that it replaces, votes when the plan begins."""
     return MemberState.VOTING in (plan.start.state_of(name), plan.start.state_of(retired(name)))
 
 
 async def own_refusals(
     demands: Sequence[RoomDemand], context: ClusterContext, source: str = ""
 ) -> tuple[Refusal, ...]:
+    """Refuse if a cluster file's members lack the disk or volume space that is demanded."""
     requests = []
     for demand in demands:
         driver = driver_of(context.wanted, demand.member, context.hosts)

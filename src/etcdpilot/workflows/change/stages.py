@@ -34,7 +34,7 @@ from etcdpilot.workflows.context.machines import note_machines, note_new_address
 
 
 async def run_stage(stage: Stage, file: EditedFile) -> ChangeOutcome:
-    """Take the steps of one stage, and check that its goal is reached."""
+    """Plan, confirm and apply one stage of a change, record the result, and check the health."""
     context = stage.context
     configure_context(stage)
     generations = await check_generations(stage, file)
@@ -42,7 +42,7 @@ async def run_stage(stage: Stage, file: EditedFile) -> ChangeOutcome:
     after_agreement = partial(write_agreed, context, file)
     async with ending_with_way_back(context, stage.change, stage.dialog):
         first, last = await follow_plans(stage, after_agreement, generations, edits=file.differs)
-    steps = len(context.done)
+    steps_done = len(context.done)
 
     keep_root_password(context.state, context.connection.accepted_password, works=True)
     wanted = file.wanted
@@ -56,20 +56,23 @@ async def run_stage(stage: Stage, file: EditedFile) -> ChangeOutcome:
         if remaining is None and not unfinished(wanted, last):
             record_completion(context)
             text = forget_replaced(file, wanted)
-    elif stage.change.command in RESTORES and (restore := last_restore(context.state)):
-        note_new_addresses(context.wanted, context.state, dict(restore.kept))
+    elif stage.change.command in RESTORES:
+        restore = last_restore(context.state)
+        if restore:
+            note_new_addresses(context.wanted, context.state, dict(restore.kept))
     await generations.finish(FileText(str(file.path), text))
 
     status = await final_status(stage, last, needs_more=remaining is not None)
-    return ChangeOutcome(wanted, first, last, steps, status, remaining, file.differs)
+    return ChangeOutcome(wanted, first, last, steps_done, status, remaining, file.differs)
 
 
 async def run_external_stage(stage: Stage) -> ChangeOutcome:
-    """Take the steps on an external cluster, which has no file to write or to match."""
+    """Plan, confirm and apply a change of an external cluster, which has no cluster file."""
     context = stage.context
     configure_context(stage)
 
     async def after_agreement(plan: Plan) -> None:
+        """Confirm the lock, and write the records that waited for the user's agreement."""
         if context.lock is not None and plan.steps:
             await context.lock.require()
         keep_findings(context)
@@ -98,7 +101,11 @@ def configure_context(stage: Stage) -> None:
 
 
 async def check_generations(stage: Stage, file: EditedFile) -> StageGenerations:
-    """Refuse an outdated state or cluster file. Return what records this stage on the hosts."""
+    """Refuse an outdated state or cluster file, and return the recorder of this stage.
+
+    That recorder writes a new generation to the state and the hosts, so that other machines notice
+    the change.
+    """
     before = FileText(str(file.path), file.before)
     after = FileText(str(file.path), file.text)
     current = await require_current(stage.context, file.users_file)
@@ -111,8 +118,11 @@ async def check_generations(stage: Stage, file: EditedFile) -> StageGenerations:
 
 
 def reissues_all(stage: Stage) -> bool:
-    """Tell whether it rolls out the key type, lifetime and signer of the file. These commands
-    refuse any other edit, and later renewals must not take theirs back."""
+    """Tell whether the stage reissues all certificates as the cluster file describes them.
+
+    `pki renew` and `pki rotate-ca` roll out its key type, lifetime and signer. They refuse any
+    other edit, and later renewals must not take theirs back.
+    """
     is_reissue = stage.change.command in ("pki renew", "pki rotate-ca")
     return is_reissue and stage.context.wanted.issues_certificates
 
@@ -132,26 +142,30 @@ async def write_agreed(context: LockedContext, file: EditedFile, plan: Plan) -> 
     replace_text(file.path, file.on_disk, file.to_write(file.text))
     abandon_destruction(context, plan)
     # Before the start, so that a member which fails to start is repaired like any other.
-    starts = (each.step.hosts for each in plan.steps if Trait.STARTS in each.step.traits)
-    forget_stops(context.state, plan.start.voters.difference(plan.start.unusable).union(*starts))
+    meant_to_run = plan.start.voters.difference(plan.start.unusable)
+    for planned in plan.steps:
+        if Trait.STARTS in planned.step.traits:
+            meant_to_run = meant_to_run.union(planned.step.hosts)
+    forget_stops(context.state, meant_to_run)
 
 
 async def finish_housekeeping(stage: Stage, first: Plan) -> Plan | None:
-    """Write what is known only after the change, such as the IDs of new members.
+    """Plan once more after a change, and apply that plan if it is only housekeeping.
 
-    Returns the plan for what the cluster file still asks for, or None.
+    Housekeeping writes what is known only afterwards, such as the IDs of new members. Returns the
+    plan if the cluster file asks for more than that, and otherwise None.
     """
     context = stage.context
     if not (context.done or stage.change.repair_id):
         return context.waiting
     if not first.start.quorum.voters:
         return None  # after a first start the member IDs are known already
-    rest = await stage.change.limit(context, await operations.plan(context))
+    remaining = await stage.change.limit(context, await operations.plan(context))
     context.state.keep_assumed()
-    if not is_housekeeping(rest):
-        return rest
-    if rest.steps:
-        await follow_plan(stage, rest, steps_before=len(context.done))
+    if not is_housekeeping(remaining):
+        return remaining
+    if remaining.steps:
+        await follow_plan(stage, remaining, steps_before=len(context.done))
     return None
 
 
@@ -164,11 +178,11 @@ def record_completion(context: LockedContext) -> None:
 
 def forget_removed(context: ClusterContext) -> None:
     """Drop the members that have left from the context, so that the status does not list them."""
-    gone: set[str] = set()
+    removed: set[str] = set()
     for step in context.done:
         if isinstance(step, RemoveMember):
-            gone.add(step.member)
+            removed.add(step.member)
         elif isinstance(step, AddLearner):
-            gone.discard(step.member)
-    members = tuple(each for each in context.wanted.members if each.name not in gone)
+            removed.discard(step.member)
+    members = tuple(each for each in context.wanted.members if each.name not in removed)
     context.wanted = replace(context.wanted, members=members)

@@ -31,8 +31,10 @@ NUMBER_AND_DIGEST = re.compile(r"\.v(\d{4,9})-?([0-9a-f]*)(\.[\w-]+)?\.state$")
 async def keep_state_copy(
     wanted: ClusterSpec, root: Path, store: SnapshotStore, manifest: Manifest
 ) -> str:
-    """Store an encrypted copy of the state directory next to a backup, if the cluster file has a
-    recovery key. Returns why there is none although there should be, or nothing."""
+    """Store an encrypted copy of the state next to a backup, if the file has a recovery key.
+
+    Returns why no copy was made although one is due, and otherwise an empty text.
+    """
     public = wanted.backup.recovery_key if wanted.backup else ""
     state = StateFolder(root)
     if not public or state.identity() is None:
@@ -49,8 +51,11 @@ async def keep_state_copy(
 
 
 async def renew_state_copy(wanted: ClusterSpec, state: StateFolder, *, waits: bool = True) -> None:
-    """Add a copy to this cluster's newest backup, with the lock. A store that fails does not stop
-    the change. `waits`: for a busy store."""
+    """Add a new encrypted copy of the state to this cluster's newest backup in each store.
+
+    The caller holds the lock. A store that fails does not stop the change. With `waits`, a busy
+    store is waited for.
+    """
     assert wanted.backup is not None
     public, is_complete = wanted.backup.recovery_key, True
     for place in wanted.backup.stores:
@@ -76,7 +81,10 @@ async def renew_state_copy(wanted: ClusterSpec, state: StateFolder, *, waits: bo
 async def add_copy(
     store: SnapshotStore, manifest: Manifest, copy: bytes, label: StateLabel
 ) -> None:
-    """Store it under a new name, because an earlier copy may have keys that this state has lost."""
+    """Store an encrypted copy of the state beside a backup, under a new, numbered name.
+
+    An earlier copy is never overwritten, because it may have keys that this state has lost.
+    """
     earlier = map(NUMBER_AND_DIGEST.search, await state_copies_of(store, manifest.name))
     number = max((int(each[1]) + 1 for each in earlier if each), default=0)
     digest = sha256(copy).hexdigest()[:8]
@@ -84,7 +92,10 @@ async def add_copy(
 
 
 async def read_copy(store: SnapshotStore, name: str) -> bytes:
-    """Return nothing if it is unreadable, or lacks the digest in its name. This needs no key."""
+    """Read an encrypted copy of the state. Return no bytes if it is unreadable or damaged.
+
+    Its name has its digest, so this needs no key.
+    """
     with suppress(StoreFailed, SpecError):
         copy, named = await read_all(store, name, LARGEST), NUMBER_AND_DIGEST.search(name)
         if not named or sha256(copy).hexdigest().startswith(named[2]):

@@ -1,4 +1,4 @@
-"""The state and the health of a cluster."""
+"""Collects the status and the health of a cluster."""
 
 from __future__ import annotations
 
@@ -49,41 +49,45 @@ if TYPE_CHECKING:
 
 
 async def status_of_cluster(context: ClusterContext, *, with_hosts: bool = False) -> Status:
-    """The state of all members, in about a second even if some are down. `with_hosts`: also look at
-    the hosts of stopped members, which know whether they run."""
+    """Return the status of all members, in about a second even if some are down.
+
+    With `with_hosts`, the hosts of silent members are also asked whether their etcd runs.
+    """
     recorded = remember_identity(context.identity)
-    found, elsewhere = await asyncio.gather(
+    status, elsewhere = await asyncio.gather(
         look_at_status(context.wanted.roster, context.connection, recorded),
         answering_on_left_hosts(context),
     )
-    found = replace(found, returned=(*found.returned, *elsewhere))
-    if with_hosts and (stopped := to_look_up(found, context)):
-        found = await with_hosts_of(stopped, found, context)
-    found = replace(with_quotas_of_file(found, context), backups=known_backups(context))
-    stops = () if found.healthy else recorded_stops(context.state)
-    found = replace(found, stopped=tuple(dict(stops)))
+    status = replace(status, returned=(*status.returned, *elsewhere))
+    if with_hosts and (stopped := to_look_up(status, context)):
+        status = await with_hosts_of(stopped, status, context)
+    status = replace(with_quotas_of_file(status, context), backups=known_backups(context))
+    stops = () if status.healthy else recorded_stops(context.state)
+    status = replace(status, stopped=tuple(dict(stops)))
     return at_a_glance(
-        found, context.clock.now(), managed=True, stops=stops, shown_manager=context.wanted.manager
+        status, context.clock.now(), managed=True, stops=stops, shown_manager=context.wanted.manager
     )
 
 
 def with_quotas_of_file(status: Status, context: ClusterContext) -> Status:
-    """Before etcd 3.6, only the metrics have the quota, and they take too long for `status`."""
+    """Fill in each member's database quota from the cluster file, where etcd reports none.
+
+    Before etcd 3.6, only the metrics have the quota, and they take too long for `status`.
+    """
     wanted = context.wanted
     if not wanted.has_hosts or wanted.abilities.follows_manager:
         return status
     quotas = {each.name: each.quota or DEFAULT_QUOTA for each in wanted.members}
-    rows = (
-        replace(row, db_size_quota=row.db_size_quota or quotas.get(row.name))
-        if row.db_size
-        else row
-        for row in status.members
-    )
+    rows = []
+    for row in status.members:
+        if row.db_size:
+            row = replace(row, db_size_quota=row.db_size_quota or quotas.get(row.name))
+        rows.append(row)
     return replace(status, members=tuple(rows))
 
 
 def to_look_up(status: Status, context: ClusterContext) -> list[str]:
-    """Members that are not known to run, and whose machines answer at once."""
+    """Name the silent members whose hosts are worth asking, because they answer at once."""
     if status.inquiry is None or not context.wanted.has_hosts:
         return []
     standings, endpoints = status.inquiry.standings, context.connection.endpoints
@@ -96,9 +100,11 @@ def to_look_up(status: Status, context: ClusterContext) -> list[str]:
 
 
 async def with_hosts_of(names: list[str], status: Status, context: ClusterContext) -> Status:
+    """Ask the hosts of these members whether etcd runs, and correct their states in the status."""
     from etcdpilot.observing.members.cluster import look
 
     async def host_of(name: str) -> Known[HostObservation] | Unknown:
+        """Observe one member's host, with a timeout."""
         try:
             async with asyncio.timeout(HOST_SECONDS):
                 return await look(context.wanted, name, (), context.hosts)
@@ -121,7 +127,10 @@ NEVER_COPIED = "No backup was copied to it from this machine yet."
 
 
 def known_backups(context: ClusterContext) -> Backups:
-    """From the state directory: asking the store would take too long for `status`."""
+    """Summarize the backups for `status`: the newest one, the schedule, and known problems.
+
+    This reads only the state directory, because asking the store would take too long.
+    """
     newest, backup = context.state.read(LAST_BACKUP), context.wanted.backup
     age = context.clock.now() - newest.taken_at if newest else None
     missing = tuple(missing_schedules(context.wanted, context.state))
@@ -155,8 +164,7 @@ def known_backups(context: ClusterContext) -> Backups:
 
 
 async def health_of_cluster(context: ClusterContext) -> Health:
-    """Verify that every voter answers reads, that a write works, and that all members have the same
-    data."""
+    """Verify that each voter answers reads, that a write works, and that all have the same data."""
     wanted, recorded = context.wanted, remember_identity(context.identity)
     return await health_of(wanted.roster, context.connection, recorded, wanted.former_names)
 
@@ -164,8 +172,10 @@ async def health_of_cluster(context: ClusterContext) -> Health:
 async def health_of(
     roster: Roster, connection: ClusterConnection, recorded: RecordedState, former: frozenset[str]
 ) -> Health:
-    """Run the checks. A read that failed gets the state of its member. Members that cannot be
-    reached one by one fail no check, but are named."""
+    """Run the health checks (reads, a write, equal data), and explain each failed read.
+
+    Members that cannot be reached one by one fail no check, but are named.
+    """
     import secrets
 
     from etcdpilot.applying.health import prove
@@ -178,39 +188,46 @@ async def health_of(
     status = await look_at_status(roster, connection, recorded)
     standings = status.inquiry.standings if status.inquiry else {}
     rows = {row.name: row for row in status.members if row.name in standings}
-    apart = tuple(x for x, row in rows.items() if standings[x].is_out_of_reach and not row.errors)
+    out_of_reach = tuple(
+        member
+        for member, row in rows.items()
+        if standings[member].is_out_of_reach and not row.errors
+    )
     reads = {each.where: each for each in health.proofs if each.what is ProofOf.READ}
     for name, row in rows.items():
-        if name in apart:
+        if name in out_of_reach:
             reads.pop(name, None)
         elif row.errors and not (name in reads and reads[name].holds):
             reads[name] = Proof(ProofOf.READ, name, False, f"{row.state}: {row.errors[0]}")
     others = [each for each in health.proofs if each.what is not ProofOf.READ]
-    if apart and len(rows) - len(apart) < 2:  # nothing was compared
+    if out_of_reach and len(rows) - len(out_of_reach) < 2:  # nothing was compared
         others = [each for each in others if each.what is not ProofOf.SAME_DATA]
     unchecked = (
-        f"a read from {listed(apart)}, and the data there: no direct connection from here.",
+        f"a read from {listed(out_of_reach)}, and the data there: no direct connection from here.",
         *(each.sentence for each in status.entrances),
     )
-    return Health((*reads.values(), *others), (" ".join(unchecked),) if apart else ())
+    return Health((*reads.values(), *others), (" ".join(unchecked),) if out_of_reach else ())
 
 
 NOTHING_RECORDED = RecordedState(token="", cluster_id="", member_ids=())
 
 
 async def status_of_external_cluster(config: ClientConfig, name: str = "") -> Status:
-    """The same for an external cluster. Without `name`, its ID is shown."""
+    """Return the status of a cluster that is known only by its endpoints.
+
+    Without `name`, its ID is shown.
+    """
     from etcdpilot.workflows.context.external import open_members
 
-    async with open_members(config) as (found, connection):
-        status = await look_at_status(found.roster, connection, NOTHING_RECORDED)
+    async with open_members(config) as (cluster, connection):
+        status = await look_at_status(cluster.roster, connection, NOTHING_RECORDED)
         shown = None if status.healthy else await manager_shown_at(status, connection)
     status = replace(status, name=name or status.name)
     return at_a_glance(status, datetime.now(UTC), installed=config.installed, shown_manager=shown)
 
 
 async def manager_shown_at(status: Status, connection: ClusterConnection) -> Manager | None:
-    """By the command line of a member that answers. The advice depends on it."""
+    """Tell what manages this etcd, such as k3s, from the command line of a member that answers."""
     from etcdpilot.model.spec.embedded_etcd import manager_shown_by
     from etcdpilot.observing.members.member_status import ANSWER_SECONDS
     from etcdpilot.observing.probes.metrics import read_arguments
@@ -218,8 +235,8 @@ async def manager_shown_at(status: Status, connection: ClusterConnection) -> Man
     from etcdpilot.rendering.process_options import command_line_options
 
     for name in list(status.observed.answers if status.observed else ())[:1]:
-        way, context = connection.endpoints[name], context_of(connection)
-        variables = await page(way, "/debug/vars", context, scaled(ANSWER_SECONDS))
+        endpoint, context = connection.endpoints[name], context_of(connection)
+        variables = await page(endpoint, "/debug/vars", context, scaled(ANSWER_SECONDS))
         words = read_page(variables, read_arguments)
         if isinstance(words, Known):
             return manager_shown_by(command_line_options(words.value))
@@ -227,15 +244,16 @@ async def manager_shown_at(status: Status, connection: ClusterConnection) -> Man
 
 
 async def health_of_external_cluster(config: ClientConfig) -> Health:
+    """Run the health checks on a cluster that is known only by its endpoints."""
     from etcdpilot.workflows.context.external import open_members
 
-    async with open_members(config) as (found, connection):
-        return await health_of(found.roster, connection, NOTHING_RECORDED, frozenset())
+    async with open_members(config) as (cluster, connection):
+        return await health_of(cluster.roster, connection, NOTHING_RECORDED, frozenset())
 
 
 @dataclass(frozen=True, slots=True)
 class UnfinishedWork:
-    """What `status` reminds the user of."""
+    """The interrupted operations of which `status` reminds the user."""
 
     destruction: bool = False
     rotation: Rotation | None = None
@@ -243,6 +261,7 @@ class UnfinishedWork:
 
 
 def unfinished_work(root: Path) -> UnfinishedWork:
+    """Read from the state directory whether a destroy, CA rotation or restore is unfinished."""
     state = StateFolder(root)
     try:
         return UnfinishedWork(state.is_being_destroyed, state.rotation(), begun_restore(state))
@@ -251,6 +270,7 @@ def unfinished_work(root: Path) -> UnfinishedWork:
 
 
 def begun_restore(state: StateFolder) -> OpenOperation | None:
+    """Return the open restore or recovery, if it has stopped the old cluster already."""
     operation = state.operation(OperationKind.RESTORE)
     if operation is None:
         return None

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 
 async def record_given_up(context: LockedContext) -> None:
-    """Record what the gate has found for the plan that begins now."""
+    """Write to the state which copies of the data the plan gives up, before its first step."""
     if context.given_up:
         from etcdpilot.observing.keys.kubernetes_keys import serves_kubernetes
 
@@ -41,9 +41,10 @@ async def record_given_up(context: LockedContext) -> None:
 async def ending_with_way_back(
     context: LockedContext, change: Change, dialog: Dialog
 ) -> AsyncIterator[None]:
-    """Show it after the steps, also if one fails.
+    """After the block, show the commands that bring back given-up writes, also if it fails.
 
-    Nobody reads what a timer prints, and `destroy` knows its way back only after its last rename.
+    The timer and `destroy` are exempt: nobody reads what a timer prints, and `destroy` knows its
+    way back only after its last rename.
     """
     if change.origin is Origin.UPKEEP or change.command == "destroy":
         yield
@@ -62,20 +63,25 @@ async def ending_with_way_back(
 
 
 async def find_unrecorded_places(context: LockedContext) -> None:
-    """Search for data that a killed command has renamed, and not recorded."""
+    """Find and record where given-up data lies, if a command was killed right after its rename."""
     from etcdpilot.workflows.context.kept_copies import kept_copies
 
-    waiting = {x.member: x.noted_at for x in context.state.read(GIVEN_UP) if not x.name}
-    if not waiting:
+    unplaced = {
+        given_up.member: given_up.noted_at
+        for given_up in context.state.read(GIVEN_UP)
+        if not given_up.name
+    }
+    if not unplaced:
         return
     kept = await kept_copies(context, reads_volumes=False, silent=still_lost(context))
     for copy in reversed(kept.copies):  # the first after that moment
-        noted_at = waiting.get(copy.member)
+        noted_at = unplaced.get(copy.member)
         if noted_at and copy.time and copy.time >= noted_at.replace(microsecond=0):
             note_place(context.state, copy.member, copy.path)
 
 
 def show_way_back(context: LockedContext, dialog: Dialog) -> None:
+    """Show the command that brings back each given-up history: a `restore`, or else a `repair`."""
     copies = best_of_each_side(context.state.read(GIVEN_UP))
     if copies and context.wanted.has_hosts:
         dialog.show_way_back([by_restore(each, still_lost(context)) for each in copies])
@@ -85,6 +91,9 @@ def show_way_back(context: LockedContext, dialog: Dialog) -> None:
 
 def still_lost(context: LockedContext) -> list[str]:
     """Name the members that the last restore has left out, and that have not been replaced."""
-    restore, present = last_restore(context.state), dict(context.identity.member_ids)
+    restore = last_restore(context.state)
+    present = dict(context.identity.member_ids)
+    if not restore:
+        return []
     known = {*context.wanted.names, *context.wanted.former_names}
-    return [x for x in (restore.lost if restore else ()) if x in known and x not in present]
+    return [name for name in restore.lost if name in known and name not in present]
