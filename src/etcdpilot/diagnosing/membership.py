@@ -73,6 +73,7 @@ def down(evidence: ClusterEvidence) -> Iterator[Finding]:
             what,
             after,
             todo,
+            reason=reason_why.lstrip(".:, ").removeprefix("and "),
         )
 
 

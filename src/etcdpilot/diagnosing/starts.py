@@ -243,8 +243,9 @@ def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
         warning = "First remove `force-new-cluster`. With it, the member leaves the others."
         removal = change_options(installed_as(member.asked, evidence), {"force-new-cluster": None})
         remedy = Remedy(warning, removal, reloading(member), remedy)
-    what = f"The member is down: {member.asked.obstacle or how}."
-    return Finding(MEMBER_DOWN, severity_of(member, evidence), member.name, what, data, remedy)
+    reason = member.asked.obstacle or how
+    what, severity = f"The member is down: {reason}.", severity_of(member, evidence)
+    return Finding(MEMBER_DOWN, severity, member.name, what, data, remedy, reason=reason)
 
 
 def suspended(member: FailedMember, evidence: ClusterEvidence) -> Finding:

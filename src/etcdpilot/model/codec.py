@@ -29,10 +29,12 @@ TAG = "is"
 FORMER_NAMES = {
     "BeginAnew": "SwitchToRestoredCluster",
     "CheckMemberTables": "CheckStoredMembership",
+    "ClusterSight": "RecordedStatus",
     "Fenced": "PlannedStep",
     "Given": "ProvidedFile",
     "IssueOperator": "IssueOperatorCertificate",
     "MakeAuthorities": "CreateAuthorities",
+    "MemberSight": "RecordedMember",
     "PlaceData": "ActivateRestoredData",
     "Source": "RestoreSource",
     "Stale": "PlanBecameStale",

@@ -68,6 +68,8 @@ class Finding:
     deadline: datetime | None = field(default=None, compare=False)  # when it becomes an outage
     # Makes it a problem of its own among those of its rule and place, such as a client's name.
     about: str = field(default="", compare=False)
+    # The part of `what` that explains a symptom, for a reader who has just been told the symptom.
+    reason: str = field(default="", compare=False)
 
     def __post_init__(self) -> None:
         if self.facts is UNSTATED:

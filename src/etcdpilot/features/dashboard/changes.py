@@ -47,7 +47,7 @@ class Happening(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class MemberSight:
+class RecordedMember:
     name: str
     state: str
     id: str = ""
@@ -55,8 +55,8 @@ class MemberSight:
 
 
 @dataclass(frozen=True, slots=True)
-class ClusterSight:
-    """What of a status can make an event. The history keeps the last one.
+class RecordedStatus:
+    """Holds the parts of a status whose change is an event. The history keeps the last one.
 
     `quorum`: HOLDS, LOST or UNSEEN; empty while there is no cluster. `problem`: why the dashboard
     could not look; the other fields are then those of the last look."""
@@ -64,7 +64,7 @@ class ClusterSight:
     quorum: str = ""
     counted: str = field(default="", compare=False)
     leader: str = ""
-    members: tuple[MemberSight, ...] = ()
+    members: tuple[RecordedMember, ...] = ()
     alarms: tuple[str, ...] = ()
     problem: str = ""
 
@@ -78,17 +78,19 @@ def quorum_word(quorum: Quorum) -> str:
     return UNSEEN if quorum.answering + quorum.unseen >= quorum.needed else LOST
 
 
-def sight_of(status: Status, before: ClusterSight | None = None) -> ClusterSight:
-    """A silent member keeps its ID and version. Alarms are known only with a quorum."""
+def status_to_record(status: Status, before: RecordedStatus | None = None) -> RecordedStatus:
+    """Reduce a status to what the history keeps.
+
+    A silent member keeps its ID and version. Alarms are known only with a quorum."""
     known = {each.name: each for each in before.members} if before else {}
 
-    def member(row: MemberRow) -> MemberSight:
-        earlier = known.get(row.name) or MemberSight(row.name, "")
-        return MemberSight(
+    def member(row: MemberRow) -> RecordedMember:
+        earlier = known.get(row.name) or RecordedMember(row.name, "")
+        return RecordedMember(
             row.name, row.state, row.id or earlier.id, row.version or earlier.version
         )
 
-    return ClusterSight(
+    return RecordedStatus(
         quorum_word(status.quorum),
         status.quorum.counted,
         (status.leader or "") if status.quorum.holds else "",
@@ -97,14 +99,14 @@ def sight_of(status: Status, before: ClusterSight | None = None) -> ClusterSight
     )
 
 
-def happened(before: ClusterSight | None, now: ClusterSight, at: float) -> Iterator[Happening]:
+def happened(before: RecordedStatus | None, now: RecordedStatus, at: float) -> Iterator[Happening]:
     """The cause before its effect. Of the first look, only what is wrong is told."""
     if before is None:
         yield Happening(at, "dashboard", "The history begins")
     if before is None or (before.problem and not before.members):
-        well = tuple(MemberSight(each.name, "voting") for each in now.members)
+        well = tuple(RecordedMember(each.name, "voting") for each in now.members)
         problem = before.problem if before else ""
-        before = ClusterSight(HOLDS if now.quorum else "", "", now.leader, well, (), problem)
+        before = RecordedStatus(HOLDS if now.quorum else "", "", now.leader, well, (), problem)
     if now.problem:
         if now.problem != before.problem:
             yield Happening(at, "dashboard", f"The cluster cannot be checked: {now.problem}", True)
@@ -129,7 +131,7 @@ def happened(before: ClusterSight | None, now: ClusterSight, at: float) -> Itera
         yield Happening(at, "alarm", f"Alarm cleared: {alarm}")
 
 
-def of_members(before: ClusterSight, now: ClusterSight, at: float) -> Iterator[Happening]:
+def of_members(before: RecordedStatus, now: RecordedStatus, at: float) -> Iterator[Happening]:
     """Members to which the same has happened share an event."""
     known = {each.name: each for each in before.members}
     groups: dict[tuple[str, str, bool], list[str]] = defaultdict(list)

@@ -87,6 +87,7 @@ class WatchedCluster:
     repair: StartedRepair | None = None  # the last one that a page has started
     _told: object = None
     _diagnosed: tuple[object, float] | None = None  # the members then, and when
+    _transitions: int = 0  # how often the members have changed, or could not be checked
     _ended_runs: dict[str, RecordedRun] = field(default_factory=dict)
     _tasks: list[asyncio.Task[None]] = field(default_factory=list)
     _look_now: asyncio.Event = field(default_factory=asyncio.Event)
@@ -149,6 +150,11 @@ class WatchedCluster:
         members, at = self._diagnosed
         is_present = members == self._members() and time.time() - at < OLDEST_DIAGNOSIS
         return self.diagnosis if is_present else None
+
+    @property
+    def diagnosed_at(self) -> float | None:
+        """Return when the last diagnosis ended, in seconds since 1970."""
+        return self._diagnosed[1] if self._diagnosed else None
 
     def runs(self) -> list[RecordedRun]:
         """The newest first. Those that have ended are read once."""
@@ -252,7 +258,10 @@ class WatchedCluster:
         return [mark_of(self.chosen.file), state.read(OPERATOR_CERTIFICATE), state.read(CLIENT_CA)]
 
     def _take(self, found: Status, began: float) -> None:
+        before = self._members()
         self.status, self.status_at, self.problem = found, time.time(), None
+        if self._members() != before:
+            self._transitions += 1
         self.writer.saw(found, began)
         shown = (found.members, found.alarms, found.quorum, found.revision, found.change)
         if shown != self._told:
@@ -262,6 +271,7 @@ class WatchedCluster:
     def _fail(self, error: EtcdpilotError) -> None:
         if str(error) != str(self.problem):
             self.problem, self._told = error, None
+            self._transitions += 1
             self.writer.failed(error.what)
             self.news.tell()
 
@@ -313,12 +323,14 @@ class WatchedCluster:
                 await asyncio.sleep(0.5)
 
     def _members(self) -> object:
-        """What changes findings: states, alarms, a new backup, and a running change."""
+        """Return what changes findings: states, alarms, a new backup, and a running change.
+
+        Members that have failed and are back may have other data, so the transitions count too."""
         if self.status is None:
             return None
         rows = [(row.name, row.state, row.version) for row in self.status.members]
         backup = self.status.backups and self.status.backups.newest
-        return rows, self.status.alarms, backup, self.status.change is None
+        return rows, self.status.alarms, backup, self.status.change is None, self._transitions
 
     def _diagnosis_pause(self) -> float:
         is_fine = self.undiagnosed is None and self.diagnosis and not self.diagnosis.is_bad

@@ -7,7 +7,7 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple
 
 from etcdpilot.console.space import percent
-from etcdpilot.diagnosing.forecast import TOO_LITTLE_DATA, Forecast, forecast_from
+from etcdpilot.diagnosing.forecast import Forecast, forecast_from
 from etcdpilot.diagnosing.questions import health_answers
 from etcdpilot.diagnosing.running_change import other_faults
 from etcdpilot.diagnosing.thresholds import QUOTA_ERROR, QUOTA_WARNING
@@ -247,7 +247,7 @@ def fullness(share: float) -> str:
 def quota_days(cluster: WatchedCluster) -> KeyFigure:
     title, largest, quota = "Database full", largest_size(cluster), quota_of(cluster)
     if largest is None:
-        return KeyFigure(title, "?", "unknown", "note", "space")
+        return KeyFigure(title, "unknown", "no member reports its size", "note", "space")
     if quota < 0:
         return KeyFigure(title, "never", "it has no quota", "note", "space")
     kind, note = fullness(largest / quota), f"{percent(largest / quota)} of {size(quota)}"
@@ -255,7 +255,8 @@ def quota_days(cluster: WatchedCluster) -> KeyFigure:
     if largest >= quota:
         return KeyFigure(title, "now", note, kind, "space", worry)
     if forecast is None:
-        return KeyFigure(title, "?", f"{note}; {TOO_LITTLE_DATA}", kind, "space", worry)
+        note = f"of {size(quota)}; no forecast yet"
+        return KeyFigure(title, percent(largest / quota), note, kind, "space", worry)
     if forecast.days < SOON_DAYS and kind == "good":
         kind, worry = "warn", f"its database is full in {forecast.time_left} at this rate"
     growth = f"; {size(forecast.growth * 3600)} more an hour" if forecast.growth > 0 else ""

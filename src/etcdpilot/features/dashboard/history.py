@@ -2,7 +2,7 @@
 names or values of keys.
 
 Every call reopens the file and is one transaction, so several dashboards can share it. An event
-is the difference to the last sight in the file, so whoever sees a change second finds none. While
+is the difference to the last status in the file, so whoever sees a change second finds none. While
 the file cannot be written, a database in memory takes its place.
 """
 
@@ -20,11 +20,11 @@ from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
-from etcdpilot.features.dashboard.changes import ClusterSight, Happening, happened
+from etcdpilot.features.dashboard.changes import Happening, RecordedStatus, happened
 from etcdpilot.features.dashboard.readings import MeasuredValues
 from etcdpilot.files.permissions import make_private_directory
 from etcdpilot.libs.durable_files import rename_durably
-from etcdpilot.model.codec import decode, encode
+from etcdpilot.model.codec import FORMER_NAMES, TAG, decode, encode
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.units import briefly
 from etcdpilot.state.directory import state_home
@@ -49,6 +49,7 @@ TABLES = (
     f"readings (step INTEGER, at INTEGER, member TEXT, {', '.join(f'{x} REAL' for x in VALUES)}, "
     "PRIMARY KEY (step, at, member)) WITHOUT ROWID",
     "events (at REAL, kind TEXT, what TEXT, bad INTEGER, members TEXT)",
+    # The last RecordedStatus.
     "sight (id INTEGER PRIMARY KEY, changed REAL, seen REAL, content TEXT)",
 )
 DAMAGED = (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_ERROR)
@@ -76,7 +77,7 @@ class StoredHistory:
         self._spare = sqlite3.connect(":memory:", isolation_level=None, check_same_thread=False)
         self._has_spare = False
         self._lock = threading.Lock()  # of the spare
-        self._own: ClusterSight | None = None  # the last sight of this dashboard
+        self._own: RecordedStatus | None = None  # the last status of this dashboard
         self._notes: list[Happening] = []
         with transaction(self._spare):
             pass
@@ -84,19 +85,19 @@ class StoredHistory:
     # Writing
 
     def record(
-        self, at: float, sight: ClusterSight | None, readings: Sequence[MeasuredValues] = ()
+        self, at: float, status: RecordedStatus | None, readings: Sequence[MeasuredValues] = ()
     ) -> None:
-        """`at`: when the look began that has brought `sight`."""
+        """`at`: when the look began that has brought `status`."""
 
         def work(db: sqlite3.Connection) -> None:
-            if sight is not None:
-                note_sight(db, at, sight, self._own)
+            if status is not None:
+                record_status(db, at, status, self._own)
             if readings:
                 add_readings(db, readings)
                 forget_old(db, at)
 
         self._write(work)
-        self._own = sight or self._own
+        self._own = status or self._own
 
     def add(self, *events: Happening) -> None:
         self._write(lambda db: add_events(db, events))
@@ -259,25 +260,36 @@ def transaction(db: sqlite3.Connection) -> Iterator[None]:
         yield
 
 
-def note_sight(
-    db: sqlite3.Connection, at: float, sight: ClusterSight, own: ClusterSight | None
+def record_status(
+    db: sqlite3.Connection, at: float, status: RecordedStatus, own: RecordedStatus | None
 ) -> None:
-    """Two dashboards may see a cluster differently for long. So each tells only when its own sight
-    has changed, and not if the other has looked later."""
+    """Store a status, and the events that lead to it from the stored one.
+
+    Two dashboards may see a cluster differently for long. So each adds events only when its `own`
+    last status has changed, and not if the other has looked later."""
     row = db.execute("SELECT changed, seen, content FROM sight").fetchone()
     changed, seen, content = row or (0.0, at, "")
     before = own
     with suppress(ValueError, KeyError, TypeError):
-        before = decode(ClusterSight, json.loads(content))
+        before = decode(RecordedStatus, json.loads(content))
     if at - seen > PAUSE_SECONDS:
         what = f"No dashboard has watched for {briefly(timedelta(seconds=at - seen))}"
         add_events(db, [Happening(at, "dashboard", what)])
     is_overtaken = at < changed < at + PAUSE_SECONDS  # by more, if the clock was set back
-    if sight != own and sight != before and not is_overtaken:
-        add_events(db, list(happened(before, sight, at)))
-        changed, before = at, sight
-    values = (changed, max(at, seen), json.dumps(encode(before or sight)))
+    if status != own and status != before and not is_overtaken:
+        add_events(db, list(happened(before, status, at)))
+        changed, before = at, status
+    values = (changed, max(at, seen), stored_text(before or status))
     db.execute("INSERT OR REPLACE INTO sight VALUES (1, ?, ?, ?)", values)
+
+
+def stored_text(status: RecordedStatus) -> str:
+    """Encode a status with the former names of its types: older releases may share the file."""
+    former = {present: name for name, present in FORMER_NAMES.items()}
+    document = encode(status)
+    for value in (document, *document["members"]):
+        value[TAG] = former[value[TAG]]
+    return json.dumps(document)
 
 
 def add_events(db: sqlite3.Connection, events: Sequence[Happening]) -> None:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.features.dashboard.changes import ClusterSight, Happening, sight_of
+from etcdpilot.features.dashboard.changes import Happening, RecordedStatus, status_to_record
 from etcdpilot.features.dashboard.history import DAY, KEPT_SECONDS, STEP, StoredHistory
 from etcdpilot.features.dashboard.readings import MeasuredValues, readings_between
 from etcdpilot.model.knowledge import Known
@@ -33,7 +33,7 @@ class HistoryWriter:
     samples: deque[TopSample] = field(default_factory=lambda: deque(maxlen=RECENT))
     recent: dict[str, MeasuredValues] = field(default_factory=dict)  # the last minute, by member
     sizes: tuple[tuple[float, int], ...] = ()  # of the largest database
-    sight: ClusterSight | None = None
+    last_status: RecordedStatus | None = None
     _remembered: set[Happening] = field(default_factory=set)
     _sizes_at: float = 0.0
     _waiting: deque[Callable[[], None]] = field(default_factory=lambda: deque(maxlen=1000))
@@ -42,12 +42,12 @@ class HistoryWriter:
     def saw(self, status: Status, began: float) -> None:
         """A look waits for members that have failed. So a failure is as old as its beginning, but
         a recovery may be as new as its end."""
-        before, sight = self.sight, sight_of(status, self.sight)
-        has_recovered = before is not None and working(sight) > working(before)
-        self._note(sight, time.time() if has_recovered else began)
+        before, recorded = self.last_status, status_to_record(status, self.last_status)
+        has_recovered = before is not None and working(recorded) > working(before)
+        self._note(recorded, time.time() if has_recovered else began)
 
     def failed(self, why: str) -> None:
-        self._note(replace(self.sight or ClusterSight(), problem=why), time.time())
+        self._note(replace(self.last_status or RecordedStatus(), problem=why), time.time())
 
     def did(self, kind: str, what: str) -> None:
         event = Happening(time.time(), kind, what)
@@ -60,10 +60,10 @@ class HistoryWriter:
             self._remembered |= new
             self._later(lambda: self.history.add(*sorted(new)))
 
-    def _note(self, sight: ClusterSight, at: float) -> None:
-        if sight != self.sight:
-            self.sight = sight
-            self._later(lambda: self.history.record(at, sight))
+    def _note(self, recorded: RecordedStatus, at: float) -> None:
+        if recorded != self.last_status:
+            self.last_status = recorded
+            self._later(lambda: self.history.record(at, recorded))
 
     async def measure(self, connection: ClusterConnection | None) -> None:
         readings: Sequence[MeasuredValues] = ()
@@ -80,8 +80,8 @@ class HistoryWriter:
             minute = readings_between(earlier[0], sample)  # without rates, if it has started since
             self.recent |= {each.member: each for each in minute if each.cpu is not None}
             self.samples.append(sample)
-        now, sight = time.time(), self.sight
-        self._later(lambda: self.history.record(now, sight, readings))
+        now, recorded = time.time(), self.last_status
+        self._later(lambda: self.history.record(now, recorded, readings))
         if now - self._sizes_at > SIZES_SECONDS:
             self._sizes_at = now
             self._later(lambda: self.read_sizes(now))
@@ -109,8 +109,8 @@ class HistoryWriter:
             await asyncio.to_thread(self._waiting.popleft())
 
 
-def working(sight: ClusterSight) -> int:
-    return sum(each.state == "voting" for each in sight.members)
+def working(recorded: RecordedStatus) -> int:
+    return sum(each.state == "voting" for each in recorded.members)
 
 
 async def with_quiet_reads(sample: TopSample, connection: ClusterConnection) -> TopSample:

@@ -140,15 +140,20 @@ def when(at: datetime) -> Html:
     return tag("time", time_text(at, local=True), datetime=at.isoformat(timespec="seconds"))
 
 
-def quorum_view(quorum: Quorum) -> Html:
-    """One sign for each voter: those that answer, that run without a leader, and the others."""
+def quorum_view(quorum: Quorum, *, names_outage: bool = True) -> Html:
+    """Show a sign for each voter: those that answer, that run without a leader, and the others.
+
+    Without `names_outage`, a lost quorum is only counted, because a headline has named it."""
+    text = quorum_text(quorum)
+    if quorum.is_listed and not (names_outage or quorum.holds):
+        text = f"{quorum.counted}, {quorum.needed} needed"
     gone = quorum.voters - quorum.answering - quorum.leaderless
     signs = "●" * quorum.answering + "◐" * quorum.leaderless + "○" * gone
     kind = "" if quorum.tolerance > 0 else "thin" if quorum.holds else "none"
     return tag(
         "span",
         tag("span", signs, class_="voters", aria_hidden="true"),
-        f" {quorum_text(quorum)}",
+        f" {text}",
         class_=f"quorum {kind}",
     )
 

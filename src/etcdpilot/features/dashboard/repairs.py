@@ -18,16 +18,14 @@ from typing import TYPE_CHECKING
 
 import click
 
+from etcdpilot.console.copy_table import copy_table
 from etcdpilot.console.endpoints import ExternalCluster, choose_cluster
 from etcdpilot.console.errors import unforeseen
 from etcdpilot.console.invocation import Invocation
-from etcdpilot.console.recoveries import survivors_text
-from etcdpilot.console.repair.report import report_text
 from etcdpilot.console.repair.terminal import RepairTerminal
-from etcdpilot.console.restores import after_text
-from etcdpilot.features.dashboard.html import Html, joined, tag
-from etcdpilot.features.dashboard.losses import loss_view
-from etcdpilot.features.dashboard.pieces import label, notice, paragraphs, with_code
+from etcdpilot.console.restores import tasks_after_restore
+from etcdpilot.features.dashboard.repair_log import Entry, Message, RepairLog, Restored, StepResult
+from etcdpilot.model.advice import rendered
 from etcdpilot.model.errors import ClusterFailed, Refused
 from etcdpilot.model.losses import LossReport
 from etcdpilot.model.next_step import Option, Question, Repair
@@ -68,10 +66,9 @@ class PageRepair(RepairTerminal):
     def __init__(self, cluster: WatchedCluster) -> None:
         super().__init__(Invocation(cluster.file, external=cluster.external), dry_run=False)
         self.cluster, self.server = cluster, asyncio.get_running_loop()
-        self.log: list[Html] = []
+        self.log = RepairLog()
         self.doing = LOOKING  # empty when it has ended
         self.prompt: RepairPrompt | None = None
-        self.summary = ""
         self.run = RepairRun(self, [], AdoptionOptions(()))
 
     def start(self) -> None:
@@ -84,13 +81,13 @@ class PageRepair(RepairTerminal):
                 RepairLoop(self.run).repair()
             except Exception as error:
                 self.run.report.error = unforeseen(error)
-            self.summary = click.unstyle(report_text(self.run.report)).strip()
             self.run.report.note_shown()
         self.doing = ""
         self.publish()
 
-    def publish(self, *entries: Html) -> None:
-        self.log += entries
+    def publish(self, *entries: Entry) -> None:
+        """Add facts to the log, and let open pages update themselves."""
+        self.log.entries += entries
         with suppress(RuntimeError):  # the dashboard has ended
             self.server.call_soon_threadsafe(self.cluster.news.tell)
 
@@ -118,22 +115,24 @@ class PageRepair(RepairTerminal):
             yield cluster
 
     def tell(self, advice: Advice, mark: str = "! ") -> None:
-        text = joined(paragraphs(advice, self.cluster))
-        self.publish(notice("warn", text) if mark == "! " else text)
+        if mark == "… ":
+            self.doing = rendered(advice, self.cluster.selection)
+            self.publish()
+        else:
+            self.publish(Message(advice, is_warning=bool(mark)))
 
     def show_finding(self, finding: Finding) -> None:
-        cause = tag("p", tag("strong", with_code(f"{finding.subject}: {finding.what}")))
-        why = tag("p", with_code(f"{finding.why} [{finding.rule}]"))
-        self.publish(notice("note", cause, why, paragraphs(finding.remedy, self.cluster)))
+        self.publish(finding)
 
     def show_copies(self, copies: SurvivorCollector, best: Survivor | None) -> None:
-        self.publish(tag("pre", survivors_text(copies, best).strip()))
+        self.publish(copy_table(copies, best))
 
-    def print_loss(self, loss: LossReport) -> None:
-        self.publish(loss_view(loss, self.cluster))
+    def show_loss(self, loss: LossReport) -> None:
+        self.publish(loss)
 
     def show_restored(self, cluster: SelectedCluster) -> None:
-        self.tell(after_text(cluster.wanted, completed_restore(cluster.state)), "")
+        restore = completed_restore(cluster.state)
+        self.publish(Restored(restore, tuple(tasks_after_restore(cluster.wanted, restore))))
 
     def ask(self, question: Question, given: Collection[Option]) -> Repair:
         self.introduce(question)
@@ -150,7 +149,9 @@ class PageDialog:
     repair: PageRepair
 
     def show_plan(self, plan: Plan) -> None:
-        """Its prompt shows it."""
+        """Note its loss. The prompt shows the steps."""
+        if plan.loss is not None:
+            self.repair.show_loss(plan.loss)
 
     async def ask(self, context: ClusterContext, plan: Plan) -> None:
         await ask_in_own_thread(lambda: self.repair.answer_to(plan))
@@ -162,13 +163,13 @@ class PageDialog:
             case Waiting():
                 self.repair.doing = f"{event.step.title}: waiting for {event.on}"
             case Done() | Failed():
-                kind = "good" if isinstance(event, Done) and not event.problem else "bad"
-                self.repair.log.append(tag("p", label(kind, event.step.title)))
+                has_succeeded = isinstance(event, Done) and not event.problem
+                self.repair.log.entries.append(StepResult(event.step.title, has_succeeded))
                 self.repair.doing = LOOKING
         self.repair.publish()
 
     def show_way_back(self, ways: Sequence[WayBack]) -> None:
-        """The summary of the repair has it."""
+        """The report of the repair has it."""
 
     def conclude(self, unhealthy: ClusterFailed | None) -> None:
         """The next look of the loop judges the cluster."""

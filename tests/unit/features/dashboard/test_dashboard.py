@@ -28,7 +28,7 @@ from etcdpilot.features.dashboard.actions import (
     continuation,
     suggested_action,
 )
-from etcdpilot.features.dashboard.changes import sight_of
+from etcdpilot.features.dashboard.changes import status_to_record
 from etcdpilot.features.dashboard.clusters import WatchedCluster
 from etcdpilot.features.dashboard.health import verdict
 from etcdpilot.features.dashboard.html import tag
@@ -263,7 +263,9 @@ async def test_names_from_the_cluster_are_escaped_in_pages(
     row = MemberRow(bad, "1", "down", (), (), errors=(bad,))
     cluster.status = Status("prod", "1", 1, None, Quorum(1, 0), None, (row,), (bad,))
     now, word = time.time(), quote(bad)
-    cluster.writer.history.record(now, sight_of(cluster.status), [MeasuredValues(now, bad, size=1)])
+    cluster.writer.history.record(
+        now, status_to_record(cluster.status), [MeasuredValues(now, bad, size=1)]
+    )
     asked = (
         f"member?name={word}",
         f"keys?find={word}&prefix={word}",

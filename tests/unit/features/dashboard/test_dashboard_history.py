@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import math
 import resource
 import signal
@@ -18,7 +19,12 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from etcdpilot.features.dashboard import history as module
-from etcdpilot.features.dashboard.changes import ClusterSight, Happening, happened, sight_of
+from etcdpilot.features.dashboard.changes import (
+    Happening,
+    RecordedStatus,
+    happened,
+    status_to_record,
+)
 from etcdpilot.features.dashboard.charts import dots_of, path_of, time_ticks, value_ticks
 from etcdpilot.features.dashboard.history import DAY, MOST_BYTES, MOST_EVENTS, StoredHistory
 from etcdpilot.features.dashboard.history_recorder import HistoryWriter
@@ -32,7 +38,7 @@ from lab.support.samples.dashboard_history import fill_history
 from tests.unit.features.dashboard.sample_dashboard import NAMES, status
 
 NOW = 1_800_000_000
-WELL, ONE_DOWN = sight_of(status()), sight_of(status(("etcd-2",)))
+WELL, ONE_DOWN = status_to_record(status()), status_to_record(status(("etcd-2",)))
 
 
 @pytest.fixture
@@ -44,18 +50,35 @@ def story(history: StoredHistory) -> list[str]:
     return [each.what for each in reversed(history.events(0, math.inf))]
 
 
-def told(*sights: ClusterSight) -> list[str]:
-    return [each.what for pair in pairwise(sights) for each in happened(*pair, 0)]
+def told(*statuses: RecordedStatus) -> list[str]:
+    return [each.what for pair in pairwise(statuses) for each in happened(*pair, 0)]
 
 
 # Events
+
+
+def test_the_last_status_is_stored_as_earlier_releases_read_and_write_it(path: Path) -> None:
+    members = [
+        {"is": "MemberSight", "name": name, "state": "voting", "id": f"{n}", "version": "3.6.17"}
+        for n, name in enumerate(NAMES, 1)
+    ]
+    fields = {"quorum": "holds", "leader": "etcd-0", "members": members, "alarms": []}
+    earlier = json.dumps({"is": "ClusterSight", **fields, "problem": ""})
+    StoredHistory(path).record(NOW, WELL)
+    with closing(sqlite3.connect(path)) as db:
+        assert db.execute("SELECT content FROM sight").fetchall() == [(earlier,)]
+    restarted = StoredHistory(path)
+    restarted.record(NOW + 1, ONE_DOWN)
+    assert story(restarted) == ["The history begins", "etcd-2 is down"]
 
 
 def test_an_incident_is_told_in_plain_sentences() -> None:
     lost = status(("etcd-0", "etcd-1"), None)
     survivor = replace(lost.members[2], state="no leader")
     lost = replace(lost, members=(*lost.members[:2], survivor), quorum=Quorum(3, 0, leaderless=1))
-    assert told(WELL, sight_of(status(("etcd-0",), "etcd-1")), sight_of(lost), WELL) == [
+    assert told(
+        WELL, status_to_record(status(("etcd-0",), "etcd-1")), status_to_record(lost), WELL
+    ) == [
         "etcd-0 is down",
         "etcd-1 is the leader, after etcd-0",
         "etcd-1 is down",
@@ -68,7 +91,7 @@ def test_an_incident_is_told_in_plain_sentences() -> None:
 
 
 def test_a_replacement_and_an_upgrade_of_a_member_that_was_down_are_events() -> None:
-    def with_last(**fields: object) -> ClusterSight:
+    def with_last(**fields: object) -> RecordedStatus:
         return replace(WELL, members=(*WELL.members[:2], replace(WELL.members[2], **fields)))
 
     gone = replace(WELL, members=WELL.members[:2])
@@ -81,12 +104,12 @@ def test_a_replacement_and_an_upgrade_of_a_member_that_was_down_are_events() -> 
 
 
 def test_members_are_not_said_to_have_joined_because_the_first_look_has_failed() -> None:
-    assert told(ClusterSight(problem="No answer."), WELL) == ["The cluster can be checked again"]
+    assert told(RecordedStatus(problem="No answer."), WELL) == ["The cluster can be checked again"]
 
 
 def test_an_alarm_is_not_said_to_be_cleared_because_it_cannot_be_asked_for() -> None:
-    before = sight_of(replace(status(), alarms=("NOSPACE of etcd-0",)))
-    assert sight_of(status(NAMES[1:], None), before).alarms == before.alarms
+    before = status_to_record(replace(status(), alarms=("NOSPACE of etcd-0",)))
+    assert status_to_record(status(NAMES[1:], None), before).alarms == before.alarms
 
 
 # The file
@@ -123,7 +146,7 @@ async def test_a_slow_look_does_not_date_a_recovery_before_its_cause(path: Path)
 
 def test_two_dashboards_record_each_event_and_reading_once(path: Path) -> None:
     one, other = StoredHistory(path), StoredHistory(path)
-    for at, history, sight in (
+    for at, history, recorded in (
         (0, one, WELL),
         (1, other, WELL),
         (5, one, ONE_DOWN),
@@ -133,7 +156,7 @@ def test_two_dashboards_record_each_event_and_reading_once(path: Path) -> None:
         (11, one, ONE_DOWN),
         (12, one, WELL),
     ):
-        history.record(NOW + at, sight, [MeasuredValues(NOW + at, "etcd-0", requests=10)])
+        history.record(NOW + at, recorded, [MeasuredValues(NOW + at, "etcd-0", requests=10)])
     assert (
         story(one) == story(other) == ["The history begins", "etcd-2 is down", "etcd-2 is back up"]
     )

@@ -1,17 +1,22 @@
 """The page of a repair gives only the answers that a person has given, and the past stays."""
 
 import asyncio
+import json
+import re
 import time
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
+from html import escape, unescape
 from unittest.mock import Mock
 
 import pytest
 
+from etcdpilot.console.copy_table import CopyRow, CopyTable
 from etcdpilot.features.dashboard import repairs
 from etcdpilot.features.dashboard.changes import Happening, of_certificates
 from etcdpilot.features.dashboard.happenings import DEEDS, happenings
 from etcdpilot.features.dashboard.history_recorder import HistoryWriter
+from etcdpilot.features.dashboard.repair_log import Restored, StepResult
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.findings import Finding, Severity
@@ -23,10 +28,15 @@ from etcdpilot.model.losses import (
     LossReport,
 )
 from etcdpilot.model.next_step import NEW_HOST, ManualTask, Question, Repair, Topic
+from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.reports.way_back import by_restore
+from etcdpilot.model.selection import Selection
+from etcdpilot.model.state.generations import SettingChange
+from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.pki.authority import CLOCK_TOLERANCE
 from etcdpilot.workflows.commands.table import TABLE
 from tests.support.accessibility import shortcomings
-from tests.unit.features.dashboard.sample_dashboard import Browser, browser, cluster
+from tests.unit.features.dashboard.sample_dashboard import WELL, Browser, browser, cluster
 
 __all__ = ["browser", "cluster"]  # fixtures
 
@@ -58,8 +68,91 @@ async def test_the_cause_and_a_table_of_the_copies_stand_above_the_question(brow
     cluster.repair.introduce(question)
     cluster.repair.prompt = repairs.RepairPrompt(question)
     page = (await browser.get(PAGE)).text
-    parts = ("/var/lib/&lt;etcd&gt; is missing", "<table", "5 h", "will be empty", question.text)
+    parts = (
+        "data of etcd-2 is missing",
+        "/var/lib/&lt;etcd&gt;",
+        "<table",
+        "5 h",
+        "will be empty",
+        question.text,
+    )
     assert sorted(parts, key=page.index) == list(parts) and shortcomings(page) == []
+
+
+MARKUP = "<b>x</b>"
+COMPARED = CopyTable(
+    (LossCause("etcd-2", DataTrouble.MISSING), LossCause("etcd-1", DataTrouble.MISSING)),
+    (
+        CopyRow("etcd-0", "runs", "sound", 1063, "used", 566, 2017, 3),
+        CopyRow(MARKUP, "stored", "not read", 1009, "54 revisions behind", age="4 min"),
+        CopyRow("2 more", "stored", "not read", 7, is_summary=True),
+    ),
+    conclusion="Later writes are lost.",
+)
+
+
+def rows_in(page):
+    rows = re.findall(r"<tr>(.*?)</tr>", page.partition("<tbody>")[2])
+    cells = (re.findall(r"<t[hd] .*?</t[hd]>", row) for row in rows)
+    return [[unescape(re.sub(r"<.*?>", "", cell)) for cell in row] for row in cells]
+
+
+def assert_in_order(page, *parts):
+    assert sorted(parts, key=page.index) == list(parts)
+    assert shortcomings(page) == [] and "<pre" not in page and MARKUP not in page
+
+
+async def test_a_plan_has_one_table_with_a_cell_for_each_fact_of_each_copy(browser, cluster):
+    repair = cluster.repair = repairs.PageRepair(cluster)
+    listed = LossReport(datetime.now(UTC), copies=(ListedCopy("earlier", CopyOrigin.BACKUP),))
+    repair.publish(listed, COMPARED)
+    repair.tell("looking for backups", "… ")
+    repair.show_loss(replace(listed, follows_table=True))
+    repair.prompt = repairs.RepairPrompt(Plan("prod", WELL, ()))
+    page = (await browser.get(PAGE)).text
+    assert rows_in(page) == [
+        ["etcd-0", "runs", "sound", "", "1,063", "566", "usedKeys: 2,017 certain, 3 doubtful"],
+        [MARKUP, "stored", "not read", "4 min", "1,009", "–", "54 revisions behind"],
+        ["2 more", "stored", "not read", "", "≤ 7", "–", ""],
+    ]
+    cause = "The data of etcd-1 and etcd-2 is missing."
+    assert_in_order(page, cause, "<table", COMPARED.conclusion, "Approve and carry out")
+    assert "looking for backups" not in page and page.count("<table") == 1
+
+
+async def test_a_later_plan_does_not_show_the_cause_and_loss_of_an_earlier_one(browser, cluster):
+    repair = cluster.repair = repairs.PageRepair(cluster)
+    repair.publish(CAUSE, COMPARED, StepResult("start etcd-0", has_succeeded=True))
+    repair.prompt = repairs.RepairPrompt(Plan("prod", WELL, ()))
+    page = (await browser.get(PAGE)).text
+    assert "<table" not in page and CAUSE.what not in page
+    assert_in_order(page, "Approve and carry out", "start etcd-0")
+
+
+@pytest.mark.parametrize(
+    ("error", "result"),
+    [(None, "Repaired, with the loss"), (Refused("It has failed.", code="REF-002"), "It has failed.")],
+)
+async def test_the_result_comes_first_and_the_way_back_is_a_command(
+    browser, cluster, error, result
+):
+    cluster.selection = Selection("my file.yaml")
+    repair = cluster.repair = repairs.PageRepair(cluster)
+    repair.publish(CAUSE, COMPARED, StepResult("start etcd-0", has_succeeded=True))
+    repair.publish(Restored(None, (Remedy("Restart the clients."),)))
+    repair.tell("Continuing without a backup.")
+    report, repair.doing = repair.run.report, ""
+    report.causes[CAUSE.rule, CAUSE.where] = CAUSE
+    report.changes, report.kept, report.error = ["write a.env"], [("etcd-0", "/old")], error
+    report.edits = (SettingChange("etcd.version", "3.5.1", MARKUP),)
+    report.given_up, report.way_to = [GivenUpCopy("etcd-0", name=MARKUP)], by_restore
+    page = (await browser.get(PAGE)).text
+    command = f"etcdpilot restore '{MARKUP}' -f 'my file.yaml'"
+    tasks = ("without a backup", "Restart the clients.", "etcd.version")
+    evidence = (CAUSE.what, "Copies of the data", "write a.env", "/old", "start etcd-0")
+    assert_in_order(page, result, *tasks, f'data-copy="{escape(command)}"', *evidence)
+    (way,) = json.loads((await browser.get(f"{PAGE}.json")).text)["way_back"]
+    assert way["restore"]["line"] == command
 
 
 async def test_no_answer_is_a_no(cluster, monkeypatch):

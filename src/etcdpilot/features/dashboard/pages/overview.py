@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Any
 from etcdpilot.console.diagnosis import diagnosis_document
 from etcdpilot.console.documents import status_document
 from etcdpilot.console.maintenance import problem_document
-from etcdpilot.diagnosing.cluster_state import CLUSTER
-from etcdpilot.diagnosing.lost_data import data_faults
 from etcdpilot.diagnosing.running_change import other_faults
 from etcdpilot.features.dashboard import health
+from etcdpilot.features.dashboard.answers import answers_view
+from etcdpilot.features.dashboard.causes import causes_view
 from etcdpilot.features.dashboard.findings import finding_cards, plan_button, problem_cards
 from etcdpilot.features.dashboard.happenings import happening_document, happenings, last_events_view
 from etcdpilot.features.dashboard.health import judged, key_figures, verdict
@@ -38,7 +38,6 @@ from etcdpilot.features.dashboard.pieces import (
     with_code,
 )
 from etcdpilot.model.advice import Command, Remedy, rendered
-from etcdpilot.model.codes.names import NO_QUORUM
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.next_step import REPAIR, is_repairable
 
@@ -83,6 +82,7 @@ async def overview_page(visit: Visit) -> Page:
         ("verdict", joined(verdict_view(cluster, changes=visit.changes), file_view(cluster))),
         ("members", members_table(cluster)),
         ("numbers", numbers_view(cluster)),
+        ("answers", answers_view(cluster)),
         ("findings", findings_view(cluster, changes=visit.changes)),
         ("charts", joined(spans_view(visit, "Charts", ""), charts_view(cluster, found, CHARTS))),
         ("events", last_events_view(cluster, events)),
@@ -117,9 +117,10 @@ def verdict_view(cluster: WatchedCluster, *, changes: bool) -> Html:
         more = [*error_details(cluster.problem, cluster)]
     elif status is not None and status.quorum.voters:
         known = [f"etcd {status.version}" if status.version else ""]
-        known += [f"leader {status.leader}" if status.leader else "no leader"]
+        known += [f"leader {status.leader}" if status.leader else ""]
         known += [f"revision {status.revision:,}" if status.revision else ""]
-        more = [tag("p", quorum_view(status.quorum), [f" · {each}" for each in known if each])]
+        voters = quorum_view(status.quorum, names_outage=False)
+        more = [tag("p", voters, [f" · {each}" for each in known if each])]
     return tag(
         "section",
         sign(kind),
@@ -136,13 +137,7 @@ def cause_view(cluster: WatchedCluster) -> Content:
         return None
     if not other_faults(diagnosis.findings):  # the verdict names the running change
         return None
-    step = diagnosis.next_step
-    cause = step.cause if step else diagnosis.findings[0]
-    where = "" if cause.where == CLUSTER else f"{cause.subject}: "
-    text = tag("p", tag("strong", "Cause: "), with_code(where + cause.what), class_="cause")
-    if cause.rule == NO_QUORUM and (reasons := data_faults(diagnosis.evidence)):
-        sentences = " ".join(each.sentence for each in reasons)  # the verdict has the symptom
-        text = tag("p", tag("strong", "Cause: "), sentences, class_="cause")
+    step, text = diagnosis.next_step, causes_view(diagnosis)
     if step is None or is_repairable(step):
         return text
     task = tag("details", tag("summary", "What to do"), paragraphs(step.remedy, cluster), id="task")

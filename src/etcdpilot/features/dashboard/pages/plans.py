@@ -20,6 +20,7 @@ from etcdpilot.features.dashboard.layout import (
     link_to,
     plan_address,
 )
+from etcdpilot.features.dashboard.losses import way_back_view
 from etcdpilot.features.dashboard.pieces import (
     NOTHING,
     actions,
@@ -91,7 +92,7 @@ def run_page(cluster: WatchedCluster, planner: Planner, name: str, *, changes: b
     elif left is not None:
         head.append(error_view(left, cluster))
     ways_back = planner.ways_back.get(run.id, [])
-    head += (notice("warn", paragraphs(each.remedy, cluster)) for each in ways_back)
+    head += (way_back_view(each, cluster) for each in ways_back)
     if run.interrupted:
         text = "Its process died before it finished. Steps that are done stay done."
         head.append(tag("p", text))

@@ -1,28 +1,36 @@
-"""Repair: what it has found and done, and the plan or the question that waits for an answer."""
+"""Shows the Repair page: the open question or plan, the running step, or the result."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, cast
 
+from etcdpilot.console.way_back import way_back_document
+from etcdpilot.features.dashboard.causes import data_causes_view
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.layout import Page, Visit, address
-from etcdpilot.features.dashboard.losses import loss_view
+from etcdpilot.features.dashboard.losses import copies_view
 from etcdpilot.features.dashboard.pages.plans import ShownStep, plan_view
 from etcdpilot.features.dashboard.pieces import (
     actions,
     button,
     card,
-    error_view,
     form_field,
     hidden_fields,
     notice,
     paragraphs,
     post_form,
-    waiting,
+)
+from etcdpilot.features.dashboard.repair_log import Message, RepairLog
+from etcdpilot.features.dashboard.repair_views import (
+    fault_view,
+    message_view,
+    result_view,
+    steps_view,
 )
 from etcdpilot.model.advice import is_option, rendered
 from etcdpilot.model.errors import Refused, SpecError, StalePlanError
+from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import NEW_HOST, REPAIR, ManualTask, Question, Repair, Topic
 from etcdpilot.model.plans.runs import outline
 from etcdpilot.model.units import plural
@@ -44,20 +52,36 @@ def repair_page(visit: Visit) -> Page:
     if repair is None:
         idle = joined(tag("p", "No repair is running in this dashboard."), start)
         return Page("Repair", [("idle", idle)], {"state": "idle"}, REPAIR, layout="plan")
-    doing, prompt, error = repair.doing, repair.prompt, repair.run.report.error
-    summary = tag("pre", repair.summary) if repair.summary else None
-    back = button("Back to the overview", address(cluster))
+    doing, prompt, report, log = repair.doing, repair.prompt, repair.run.report, repair.log
     if prompt is not None and not prompt.answer.done():
-        state, view = "waiting", prompt_view(cluster, prompt)
+        state = "waiting"
+        view = joined(reasons_view(log.since_last_step(), cluster), prompt_view(cluster, prompt))
     elif doing:
-        state, view = "running", waiting(doing)
-    elif error is not None:
-        state, view = "failed", joined(error_view(error, cluster), summary, actions(start, back))
+        state, view = "running", notice("work", tag("p", doing), role="status")
     else:
-        state, view = "done", joined(card("Summary", summary), back)
-    document = {"state": state, "error": error and rendered(error.whole, cluster.selection)}
-    parts = [("log", joined(repair.log)), ("state", view)]
+        state = "done" if report.error is None else "failed"
+        back = button("Back to the overview", address(cluster))
+        buttons = actions(start if report.error else None, back)
+        view = result_view(report, log, cluster, buttons)
+    document = {
+        "state": state,
+        "error": report.error and rendered(report.error.whole, cluster.selection),
+        "way_back": [way_back_document(way, cluster.selection) for way in report.ways_back],
+    }
+    parts = [("state", view), ("log", steps_view(log))]
     return Page("Repair", parts, document, REPAIR, layout="plan")
+
+
+def reasons_view(log: RepairLog, cluster: WatchedCluster) -> Html:
+    """Show what a question or a plan rests on: the cause, the copies, and what would be lost."""
+    data_causes = log.data_causes()
+    faults = [fault_view(finding, cluster) for finding in log.of_type(Finding)]
+    causes = [data_causes_view(data_causes), faults]
+    return joined(
+        notice("bad", causes) if data_causes or faults else None,
+        [message_view(message, cluster) for message in log.of_type(Message)],
+        copies_view(*log.last_comparison(), cluster),
+    )
 
 
 def prompt_view(cluster: WatchedCluster, prompt: RepairPrompt) -> Html:
@@ -81,8 +105,7 @@ def prompt_view(cluster: WatchedCluster, prompt: RepairPrompt) -> Html:
         text = f"Approve and carry out {plural(len(plan.steps), 'step')}"
         approval = form("yes", tag("button", text, class_="main"))
         steps = plan_view(cluster, [plan], [ShownStep(each) for each in plan.steps])
-        loss = loss_view(subject.loss, cluster) if subject.loss else None
-        body = card("Plan", steps, loss, actions(approval, cancel))
+        body = card("Plan", steps, actions(approval, cancel))
     return tag("div", body, id=f"prompt-{prompt.id}")  # an update never reuses its buttons
 
 
