@@ -76,7 +76,7 @@ class Ledger:
 @pytest.mark.timeout(1800)
 def test_an_outage_loses_no_write(cluster: Kubeadm, laptop: Site) -> None:
     nodes = {"10.0.1.10 admin@10.0.1.11 admin@10.0.1.12": cluster.first.address}
-    guide, ledger = Guide("deploy/existing-clusters", nodes), Ledger(cluster)
+    guide, ledger = Guide("deploy/kubeadm", nodes), Ledger(cluster)
 
     check_health(cluster, guide)
     ledger.write_and_verify("before the backup")

@@ -122,7 +122,7 @@ def test_coredns_answers_from_current_data_while_members_and_certificates_change
         put_address(cluster, "10.0.0.2")
         names.wait_for("10.0.0.2")
         if "missing content-type field" in names.log.read_text():
-            pytest.xfail("a member stopped while it answered to CoreDNS, see docs/use/clients.md")
+            pytest.xfail("CoreDNS lost a member in mid-answer: docs/reference/other-programs.md")
         assert not names.failures, names.log.read_text()
     finally:
         names.stop()

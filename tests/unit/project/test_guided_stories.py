@@ -27,7 +27,7 @@ STORIES = {
     "hosts/test_story_of_foreign_units.py": "recover/repair",
     "hosts/test_story_of_compose.py": "recover/repair",
     "hosts/test_story_of_k3s.py": "recover/repair",
-    "kubernetes/test_story_of_kubeadm.py": "deploy/existing-clusters",
+    "kubernetes/test_story_of_kubeadm.py": "deploy/kubeadm",
     "kubernetes/pods/test_story_of_a_chart.py": "recover/repair",
     "kubernetes/pods/guided_cluster.py": "deploy/operator",
     "kubernetes/pods/test_operator_guide.py": "deploy/operator",
