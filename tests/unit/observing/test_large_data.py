@@ -22,6 +22,7 @@ from etcdpilot.libs.snapshot import live_records
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.events import record_name, record_value
 from etcdpilot.libs.snapshot.mvcc import live_names, records
+from etcdpilot.libs.snapshot.samples import last_puts
 from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.libs.wal.frames import intact_records
 from etcdpilot.libs.wal.segment import SegmentPieces, WalSegment
@@ -139,6 +140,25 @@ def test_the_newest_writes_take_one_or_two_reads_for_each_large_value(tmp_path):
     files = data_copies.files_in(tmp_path, "snap/db")
     assert len(data_damage.read_database(files, read, limit=MIB).writes) == 8
     assert len(lengths) < 24 and sum(lengths) < 6 * MIB
+
+
+def test_the_newest_writes_of_a_large_transaction_need_no_earlier_revision(tmp_path):
+    places = [(revision, number) for revision in range(2, 12) for number in range(50)]
+    pairs = [KeyValue(b"/%d/%d" % x, bytes(MIB // 50), x[0], x[0], 1, 0) for x in places]
+    stored = [(record_name(*x), record_value(y)) for x, y in zip(places, pairs, strict=True)]
+    write_snapshot(tmp_path / "db", {b"key": stored, b"meta": []})
+    lengths = []
+
+    def read(path, offset, length):
+        lengths.append(length)
+        return data_copies.read_piece(path, offset, length)
+
+    (tmp_path / "member/snap").mkdir(parents=True)
+    (tmp_path / "db").rename(tmp_path / "member/snap/db")
+    (file,) = data_copies.files_in(tmp_path, "snap/db")
+    newest = last_puts(data_damage.BoltPieces(file, read, data_damage.BLOCK))
+    assert [each.key for each in newest] == [each.key for each in pairs[:-9:-1]]
+    assert sum(lengths) < 3 * MIB
 
 
 @counts_reads

@@ -29,7 +29,7 @@ def newest_writes(database: BoltFile) -> tuple[KeyValue, ...]:
 def last_puts(database: BoltFile) -> tuple[KeyValue, ...]:
     """Return the newest first. A restore leaves a record without a key."""
     last = newest_record(database)
-    for revisions in (SAMPLES, SEARCHED_REVISIONS):  # each may have megabytes
+    for revisions in (1, SAMPLES, SEARCHED_REVISIONS):  # each may have megabytes
         recent = records(database, last - revisions)
         puts = deque((value for name, value in recent if not is_tombstone(name)), SAMPLES)
         if len(puts) == SAMPLES:
