@@ -31,7 +31,7 @@ from etcdpilot.model.steps.space_steps import (
 )
 from etcdpilot.model.units import size
 from etcdpilot.observing.clock import until
-from etcdpilot.observing.members.evidence import quota_in_metrics
+from etcdpilot.observing.members.member_pages import quota_in_metrics
 from etcdpilot.observing.members.member_status import ask
 
 if TYPE_CHECKING:

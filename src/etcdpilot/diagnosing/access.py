@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from urllib.parse import urlsplit
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, statuses_of
-from etcdpilot.diagnosing.hosts import looked_at
+from etcdpilot.diagnosing.hosts import observed_hosts
 from etcdpilot.diagnosing.membership import is_local
 from etcdpilot.diagnosing.option_edits import with_places
 from etcdpilot.diagnosing.options import is_on, options_of
@@ -71,7 +71,7 @@ def without_certificates(evidence: ClusterEvidence) -> Iterator[Finding]:
     by_options = (
         name
         for name, options in options_of(evidence).items()
-        if name in looked_at(evidence)
+        if name in observed_hosts(evidence)
         and options.get("advertise-client-urls", "").startswith("https:")
         and not is_on(options, "client-cert-auth")
         and not options.get("trusted-ca-file")

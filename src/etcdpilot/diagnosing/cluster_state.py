@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from etcdpilot.model.advice import Act, Command, Remedy, instruct
+from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct
 from etcdpilot.model.codes.names import (
     BROKEN_CLIENT_URL,
     DIFFERENT_TIMEOUTS,
@@ -53,19 +53,20 @@ ABOUT_OPTIONS = frozenset(
         BROKEN_CLIENT_URL,
         NOT_COMPACTED,
         NO_FSYNC,
+        NO_RECONFIG_CHECK,
     }
-    | {NO_RECONFIG_CHECK}
 )
 
 
 def standing(member: MemberEvidence, evidence: ClusterEvidence) -> Standing:
+    """Classify one member by all evidence: working, down, unreachable, leaderless, and so on."""
     others = {each.name: signs_with_host(each, evidence) for each in counted_members(evidence)}
     signs = others | {member.name: signs_with_host(member, evidence)}
     return standings(signs, is_indirect=bool(evidence.entrances))[member.name]
 
 
 def signs_with_host(member: MemberEvidence, evidence: ClusterEvidence) -> Signs:
-    """Add what its host or its pod says. `doctor` observes these while it asks the members."""
+    """Return the member's signs, corrected by whether its host or its pod shows a process."""
     runs, signs = evidence.has_process(member.name), member.signs
     if signs.answer is None:
         signs = signs_of_silence(member, evidence)
@@ -77,128 +78,158 @@ def signs_with_host(member: MemberEvidence, evidence: ClusterEvidence) -> Signs:
 
 
 def signs_of_silence(member: MemberEvidence, evidence: ClusterEvidence) -> Signs:
-    """Add the other reasons than a missing leader or a firewall for which it gives no answer."""
-    signs, seen = member.signs, examination_of(member, evidence)
+    """Return the signs of a silent member, corrected where a missing leader is not the reason.
+
+    It may be suspended, have too many connections, or be known to have had a leader.
+    """
+    signs, examination = member.signs, examination_of(member, evidence)
     if is_frozen(member, evidence):
         return replace(signs, peer_port=Port.HANGS, has_leader=None)
     if member.has_too_many_connections:
         return replace(signs, may_await_leader=False, is_saturated=True)
     if signs.client_port is not Port.HANGS or signs.never_started or not signs.is_voter:
         return signs
-    voters = [each for each in evidence.members if each.is_voter]
-    has_had_leader = seen and isinstance(seen.log, Known) and seen.log.value.is_serving
-    if seen and seen.asked.log.unit and evidence.manager.owns_members:
+    voters = [member for member in evidence.members if member.is_voter]
+    has_had_leader = (
+        examination and isinstance(examination.log, Known) and examination.log.value.is_serving
+    )
+    if examination and examination.asked.log.unit and evidence.manager.owns_members:
         has_had_leader = False  # the journal of k3s has the lines of a temporary etcd too
-    lacks_witness = any(x.signs.proves_quorum for x in voters) and not metrics_of(evidence)
+    lacks_witness = any(voter.signs.proves_quorum for voter in voters) and not metrics_of(evidence)
     if len(voters) == 1 or has_had_leader or lacks_witness:
         return replace(signs, may_await_leader=False)
     return signs
 
 
 def examination_of(member: MemberEvidence, evidence: ClusterEvidence) -> StartEvidence | None:
-    """Return what its host has shown. Without a member list, it is known only by its URL."""
-    named = [each for each in evidence.starts if each.asked.name == member.name]
-    own = named or [x for x in evidence.starts if member.url in x.asked.client_urls]
+    """Return what its host shows of this member's log, data and process. None: not examined.
+
+    Without a member list, the member is known only by its URL.
+    """
+    own = [start for start in evidence.starts if start.asked.name == member.name]
+    if not own:
+        own = [start for start in evidence.starts if member.url in start.asked.client_urls]
     if not own and len(evidence.members) == len(evidence.installed) == 1:
         own = list(evidence.starts)
     return own[0] if len(own) == 1 else None
 
 
 def is_frozen(member: MemberEvidence, evidence: ClusterEvidence) -> bool:
-    """A process that is only throttled gives some answer, although its host sees it suspended."""
-    seen = examination_of(member, evidence)
+    """Tell whether the member's process is suspended, and has given no answer at all.
+
+    A process that is only throttled gives some answer, although its host sees it suspended.
+    """
+    examination = examination_of(member, evidence)
     has_spoken = member.answers or member.denied or member.signs.peer_port is Port.RESPONDS
-    return bool(seen and seen.resume and not has_spoken)
+    return bool(examination and examination.resume and not has_spoken)
 
 
 def is_restarting(member: MemberEvidence, evidence: ClusterEvidence) -> bool:
-    """Tell whether it has answered no read only because the questions met a stop or a start.
+    """Tell whether a member has answered no read only because it was just stopping or starting.
 
-    The probes of one look take seconds, so its ports and its host may tell of two processes.
+    The probes take seconds, so its ports and its host may tell of two different processes.
     """
-    seen = examination_of(member, evidence)
-    if seen is None or evidence.asked_at is None or member.signs.reads or not seen.runs:
+    examination = examination_of(member, evidence)
+    if (
+        examination is None
+        or evidence.asked_at is None
+        or member.signs.reads
+        or not examination.runs
+    ):
         return False
-    log = seen.log.value if isinstance(seen.log, Known) else None
-    if seen.resume or seen.restarts or (log and log.crash) or not member.signs.is_voter:
+    log = examination.log.value if isinstance(examination.log, Known) else None
+    if (
+        examination.resume
+        or examination.restarts
+        or (log and log.crash)
+        or not member.signs.is_voter
+    ):
         return False
-    if seen.unit.properties.get("ActiveState") == "deactivating":
+    if examination.unit.properties.get("ActiveState") == "deactivating":
         return True
     could_not_listen = member.signs.client_port.is_closed or (log and log.is_serving)
-    ready_at = (seen.started or 0) + (STARTING_SECONDS if could_not_listen else 0)
+    ready_at = (examination.started or 0) + (STARTING_SECONDS if could_not_listen else 0)
     return ready_at > evidence.asked_at.timestamp()
 
 
 def has_stale_connections(member: MemberEvidence, evidence: ClusterEvidence) -> bool:
-    """Tell whether its host and both its ports refute a peer that counts it as connected."""
+    """Tell whether a peer counts the member as connected, although it is known not to run.
+
+    Its host must show no process, and both its ports must be closed.
+    """
     signs = member.signs
     if not (signs.is_connected and signs.client_port.is_closed and signs.peer_port.is_closed):
         return False
-    return {x.runs for x in evidence.starts if x.asked.name == member.name} == {False}
+    return {start.runs for start in evidence.starts if start.asked.name == member.name} == {False}
 
 
 def is_forming(evidence: ClusterEvidence) -> bool:
     """Tell whether the cluster awaits its first quorum, without which nobody publishes a URL."""
-    entries = [each.entry for each in evidence.members if each.entry]
-    return bool(entries) and not any(each.client_urls for each in entries)
+    entries = [member.entry for member in evidence.members if member.entry]
+    return bool(entries) and not any(entry.client_urls for entry in entries)
 
 
 def is_connected(member_id: str, evidence: ClusterEvidence) -> bool:
-    """Whether another member has a connection to it now."""
+    """Tell whether the metrics of any member show a connection to the one with this hex ID."""
     return any(
         dict(metrics.connected).get(member_id, False) for metrics in metrics_of(evidence).values()
     )
 
 
 def members_of(evidence: ClusterEvidence) -> tuple[MemberEvidence, ...]:
-    """Without endpoints that belong to no member."""
+    """Return the members of the member list, without endpoints that belong to no member."""
     return tuple(member for member in evidence.members if member.entry is not None)
 
 
 def counted_members(evidence: ClusterEvidence) -> tuple[MemberEvidence, ...]:
-    """Those in the member list. If there is none, those that a proxy has shown."""
+    """Return the members of the member list or, if there is none, those that a proxy has shown."""
     return members_of(evidence) or tuple(each for each in evidence.members if each.is_indirect)
 
 
 def standings_of_voters(evidence: ClusterEvidence) -> dict[str, Standing]:
-    signs = {each.name: signs_with_host(each, evidence) for each in counted_members(evidence)}
-    found = standings(signs, is_indirect=bool(evidence.entrances))
-    return {name: each for name, each in found.items() if signs[name].is_voter}
+    """Classify each voter, by name: working, down, unreachable, leaderless, and so on."""
+    signs = {member.name: signs_with_host(member, evidence) for member in counted_members(evidence)}
+    by_name = standings(signs, is_indirect=bool(evidence.entrances))
+    return {name: by_name[name] for name in by_name if signs[name].is_voter}
 
 
 def quorum_of(evidence: ClusterEvidence) -> Quorum:
+    """Count the voters, and how many of them work according to the evidence."""
     return Quorum.of(
         standings_of_voters(evidence).values(),
-        proven=any(each.signs.proves_quorum for each in counted_members(evidence)),
-        is_listed=not any(each.hides_members for each in evidence.entrances),
+        proven=any(member.signs.proves_quorum for member in counted_members(evidence)),
+        is_listed=not any(entrance.hides_members for entrance in evidence.entrances),
     )
 
 
 def membership_of(evidence: ClusterEvidence) -> Membership:
     """Describe the voters as a plan sees them."""
     voters = standings_of_voters(evidence)
-    states = {
-        x: MemberState.VOTING if each.works else MemberState.DOWN for x, each in voters.items()
-    }
+    states = {}
+    for name, voter in voters.items():
+        states[name] = MemberState.VOTING if voter.works else MemberState.DOWN
     return replace(
         Membership.from_states(states),
         standings=tuple(voters.items()),
-        is_proven=any(each.signs.proves_quorum for each in counted_members(evidence)),
-        is_listed=not any(each.hides_members for each in evidence.entrances),
+        is_proven=any(member.signs.proves_quorum for member in counted_members(evidence)),
+        is_listed=not any(entrance.hides_members for entrance in evidence.entrances),
     )
 
 
 def has_steps_to_judge(findings: Iterable[Finding], evidence: ClusterEvidence) -> bool:
-    """For pods, our own `member remove` counts too: it does not read their volumes."""
-    remedy = Remedy(*(each.remedy for each in findings))
+    """Tell whether the advice has manual steps on members, whose safety must be checked.
+
+    If another program owns the members, our own commands count too: `member remove` does not read
+    the volumes of pods.
+    """
+    remedy = Remedy(*(finding.remedy for finding in findings))
     return bool(remedy.actions or (evidence.manager.owns_members and remedy.commands))
 
 
 def lost_data_finding(name: str, what: str, quorum: Quorum) -> Finding:
-    """For a stopped member whose data is missing or old."""
-    replacement = "Replace it; it copies the data from the others: " + Command(
-        "member replace {}", name
-    )
+    """Make the critical finding for a stopped member whose data is `what`: missing, or old."""
+    command = Command("member replace {}", name)
+    replacement = "Replace it; it copies the data from the others: " + command
     return Finding.critical(
         "DATA-001",
         name,
@@ -209,44 +240,55 @@ def lost_data_finding(name: str, what: str, quorum: Quorum) -> Finding:
 
 
 def statuses_of(evidence: ClusterEvidence) -> dict[str, MemberStatus]:
+    """Return the status of each member that gave one, by name."""
     return known_values((member.name, member.status) for member in evidence.members)
 
 
 def metrics_of(evidence: ClusterEvidence) -> dict[str, MemberMetrics]:
+    """Return the metrics of each member that gave them, by name."""
     return known_values((member.name, member.metrics) for member in evidence.members)
 
 
 def is_one_cluster(evidence: ClusterEvidence) -> bool:
+    """Tell whether all members that answer have the same cluster ID."""
     return len({status.cluster_id for status in statuses_of(evidence).values()}) < 2
 
 
 def refusal_finding(refusal: Refusal) -> Finding:
-    """What `apply` would refuse to do, as a finding."""
+    """Turn a reason why `apply` would be refused into an error finding about the cluster."""
     rule = refusal.invariant or "TOOL-003"
     finding = Finding.error(rule, CLUSTER, refusal.what, refusal.why, refusal.remedy)
     return replace(finding, facts=FindingFacts(refusal.ailment, promise=refusal.invariant))
 
 
 def upgrade_first(evidence: ClusterEvidence) -> UpgradeFirst | None:
-    """None if the cluster has learners, as far as is known."""
+    """Describe the upgrade that must precede a new member, if etcd is too old to have learners.
+
+    Return None if the cluster supports learners, as far as is known.
+    """
     members = members_of(evidence)
     oldest = without_learners(
-        each.status.value.version for each in members if isinstance(each.status, Known)
+        member.status.value.version for member in members if isinstance(member.status, Known)
     )
     if oldest is None:
         return None
+    desired = evidence.desired
+    lost = desired.lost if desired else ()
     return UpgradeFirst(
         oldest,
         evidence.managed,
-        tuple(name for name, _ in evidence.desired.lost) if evidence.desired else (),
-        needs_directory=evidence.desired is not None and evidence.desired.needs_directory,
+        tuple(name for name, _ in lost),
+        needs_directory=desired is not None and desired.needs_directory,
         members=membership_of(evidence),
-        entries={each.name: each.entry for each in members if each.entry},
+        entries={member.name: member.entry for member in members if member.entry},
     )
 
 
 def for_manager(findings: Iterable[Finding], manager: Manager) -> Iterator[Finding]:
-    """Fit findings to what manages the cluster. The rules themselves do not ask what that is."""
+    """Fit the advice to what manages the cluster, and drop findings about what that does by design.
+
+    The rules themselves do not ask whether it is kubeadm, k3s or a person.
+    """
     for finding in findings:
         if finding.rule in manager.by_design:
             continue
@@ -260,28 +302,31 @@ def for_manager(findings: Iterable[Finding], manager: Manager) -> Iterator[Findi
 
 
 def with_workable_advice(findings: Iterable[Finding], evidence: ClusterEvidence) -> list[Finding]:
-    """Rules advise new members whatever the release is. Before 3.4, an upgrade comes first. If
-    kubeadm or the like manages the members, they join through it."""
+    """Reword advice that would not work here, because of the cluster's manager or its release.
+
+    Rules advise new members whatever the release is. Before 3.4, an upgrade comes first. If kubeadm
+    or the like manages the members, they join through it.
+    """
     first, fitted = upgrade_first(evidence), for_manager(findings, evidence.manager)
     return [each.reworded(workable(each.remedy, first)) for each in fitted]
 
 
-def replacing(evidence: ClusterEvidence, name: str) -> Remedy:
-    """What to do with a member whose data cannot be trusted."""
-    # In an external cluster, a member that answers is not replaced.
-    begin = (
-        "Replace it"
-        if evidence.managed
-        else instruct("Stop its etcd, then replace it", Act.STOP, on=[name])
-    )
+def replacement_advice(evidence: ClusterEvidence, name: str) -> Remedy:
+    """Advise replacing a member whose data cannot be trusted with an empty one."""
+    begin: Advice = "Replace it"
+    if not evidence.managed:  # there, a member that answers is not replaced
+        begin = instruct("Stop its etcd, then replace it", Act.STOP, on=[name])
     return begin + " with an empty member: " + Command("member replace {}", name)
 
 
 def shared_places(
     evidence: ClusterEvidence, places: Iterable[tuple[str, str]], kind: str, sentence: str
 ) -> Iterator[Finding]:
-    """Report each machine or zone whose failure costs the quorum. `places` pairs members with
-    theirs, which may be empty. `sentence` may name `{members}` and `{place}`."""
+    """Warn of each machine or zone that has so many members that its failure costs the quorum.
+
+    `places` pairs each member with its place, which may be empty. `kind` says what a place is.
+    `sentence` may name `{members}` and `{place}`.
+    """
     by_place: dict[str, list[str]] = {}
     for name, place in places:
         by_place.setdefault(place, []).append(name)
@@ -301,7 +346,9 @@ def undoing_drift(member: str, evidence: ClusterEvidence, lead: str = "") -> Rem
     """Advise `apply` if it would restart this member with other options than it has."""
     from etcdpilot.model.steps.step_facts import Trait  # `status` has to be quick
 
-    steps = (each.step for each in evidence.desired.plan.steps) if evidence.desired else ()
+    if evidence.desired is None:
+        return None
+    steps = (each.step for each in evidence.desired.plan.steps)
     if any(member in step.hosts and Trait.PAUSES_MEMBER in step.traits for step in steps):
         return DRIFT.steps(f"{lead}Restart the member with the options of the cluster file")
     return None

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from urllib.parse import urlsplit
 
 from etcdpilot.diagnosing.cluster_state import members_of
-from etcdpilot.diagnosing.data import raised
+from etcdpilot.diagnosing.data import active_alarms
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.etcd.answers import AlarmType
 from etcdpilot.model.findings import Finding, Severity
@@ -74,7 +74,7 @@ def url_for_others(urls: tuple[str, ...]) -> str:
 
 def killing_probe(evidence: ClusterEvidence) -> Iterator[Finding]:
     """/health fails while an alarm is raised, and the kubelet restarts what fails."""
-    full = any(alarm.type is AlarmType.NOSPACE for alarm in raised(evidence))
+    full = any(alarm.type is AlarmType.NOSPACE for alarm in active_alarms(evidence))
     for probe in evidence.probes:
         path, _, query = probe.path.partition("?")
         if path != "/health" or "exclude=NOSPACE" in query:

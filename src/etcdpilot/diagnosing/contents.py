@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, statuses_of
-from etcdpilot.diagnosing.data import quota_of, raised
+from etcdpilot.diagnosing.data import active_alarms, quota_of
 from etcdpilot.diagnosing.thresholds import QUOTA_NOTE
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.space import is_nearly_full
@@ -103,7 +103,7 @@ def repair_of(damaged: Undecodable) -> Remedy:
 def failed_write(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Report a failed test write, unless an alarm explains it."""
     write = evidence.write
-    if write is not None and write.checked and not write.holds and not raised(evidence):
+    if write is not None and write.checked and not write.holds and not active_alarms(evidence):
         yield Finding.error(
             "DATA-015",
             CLUSTER,

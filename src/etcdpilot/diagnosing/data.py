@@ -1,4 +1,4 @@
-"""Whether all members hold the same data, and how much room is left."""
+"""Reports members with different data, alarms, and databases that are full or fragmented."""
 
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
@@ -9,7 +9,7 @@ from etcdpilot.diagnosing.cluster_state import (
     is_one_cluster,
     members_of,
     metrics_of,
-    replacing,
+    replacement_advice,
     statuses_of,
 )
 from etcdpilot.diagnosing.option_edits import with_places
@@ -29,16 +29,18 @@ from etcdpilot.model.units import plural, size
 
 
 def digests_in(evidence: ClusterEvidence) -> dict[str, Digest]:
-    """A member counts once, even if several endpoints lead to it."""
+    """Return the hash of each member's keys by name. Endpoints of no member are left out."""
     return known_values((member.name, member.hash) for member in members_of(evidence))
 
 
 def differences_in(evidence: ClusterEvidence) -> Iterator[Difference]:
-    filled = {each.name for each in evidence.copies if each.log.was_filled}
+    """Compare the members' hashes, and yield each difference with the groups that disagree."""
+    filled = {copy.name for copy in evidence.copies if copy.log.was_filled}
     return differences(digests_in(evidence), filled)
 
 
 def different_data(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Report members whose hashes show different keys or values at the same revision."""
     for difference in differences_in(evidence):
         outliers = difference.outliers
         yield Finding.critical(
@@ -46,7 +48,9 @@ def different_data(evidence: ClusterEvidence) -> Iterator[Finding]:
             listed(outliers) if outliers else CLUSTER,
             f"The members hold different keys or values. {difference.text[0].upper()}{difference.text[1:]}.",
             "What a client reads depends on the member that it asks. etcd itself does not notice this.",
-            replacing(evidence, outliers[0]) if outliers else choosing_a_side(difference, evidence),
+            replacement_advice(evidence, outliers[0])
+            if outliers
+            else choosing_a_side(difference, evidence),
         )
 
 
@@ -62,16 +66,21 @@ def comparing_sides(sides: Sequence[Sequence[str]]) -> Remedy:
 
 
 def choosing_a_side(difference: Difference, evidence: ClusterEvidence) -> Remedy:
-    """Advise on members of which no independent majority agrees."""
+    """Advise how to compare the members' data and keep one side, if no majority shows the right
+    one.
+    """
     compare = comparing_sides(difference.sides)
     if not evidence.can_choose_data:
         return Remedy(compare, "Then keep the right member, and replace the others.")
-    ways = (Command("repair --member {}", side[0]) for side in difference.sides)
-    return Remedy(compare, "Then keep the data of the right member:", *ways)
+    commands = (Command("repair --member {}", side[0]) for side in difference.sides)
+    return Remedy(compare, "Then keep the data of the right member:", *commands)
 
 
 def different_revisions(evidence: ClusterEvidence) -> Iterator[Finding]:
-    """Where hashes could not be compared: equal logs must give equal revisions."""
+    """Report members that have different revisions after the same log entry.
+
+    It runs only if no hashes could be compared.
+    """
     if any(isinstance(member.hash, Known) for member in evidence.members):
         return
     by_index: dict[int, dict[str, int]] = defaultdict(dict)
@@ -93,10 +102,11 @@ def different_revisions(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def corrupt(evidence: ClusterEvidence) -> Iterator[Finding]:
-    alarms = [each for each in raised(evidence) if each.type is AlarmType.CORRUPT]
+    """Report the alarm CORRUPT, with the members that it names."""
+    alarms = [each for each in active_alarms(evidence) if each.type is AlarmType.CORRUPT]
     if not alarms:
         return
-    names = listed(tuple(dict.fromkeys(name_of(alarm, evidence) for alarm in alarms)))
+    names = listed(tuple(dict.fromkeys(alarmed_member(alarm, evidence) for alarm in alarms)))
     known = not any(alarm.member_id == 0 for alarm in alarms)
     yield Finding.critical(
         "DATA-004",
@@ -112,15 +122,22 @@ def corrupt(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def no_space(evidence: ClusterEvidence) -> Iterator[Finding]:
-    alarms = [each for each in raised(evidence) if each.type is AlarmType.NOSPACE]
-    ours = [each for each in alarms if not is_unknown(each, evidence)]
+    """Report the alarm NOSPACE with the databases' sizes, and separately one of a non-member."""
+    alarms = [each for each in active_alarms(evidence) if each.type is AlarmType.NOSPACE]
+    ours = [alarm for alarm in alarms if not is_of_non_member(alarm, evidence)]
     if ours:
-        names = tuple(dict.fromkeys(name_of(alarm, evidence) for alarm in ours))
+        names = tuple(dict.fromkeys(alarmed_member(alarm, evidence) for alarm in ours))
         sizes = ", ".join(
             f"{name} {size_and_quota(name, status, evidence)}"
             for name, status in statuses_of(evidence).items()
         )
         history = long_history(evidence)
+        prevention = ""
+        if history:
+            prevention = (
+                "Then keep the history short: set `auto-compaction-retention` on all members. With Kubernetes, "
+                "check that kube-apiserver runs, which compacts every five minutes."
+            )
         yield Finding.critical(
             "DATA-005",
             listed(names),
@@ -129,13 +146,10 @@ def no_space(evidence: ClusterEvidence) -> Iterator[Finding]:
             "`quota-backend-bytes`.".lstrip(),
             Remedy(
                 "Make room in the database, and allow writes again: " + Command("recover nospace"),
-                "Then keep the history short: set `auto-compaction-retention` on all members. With Kubernetes, "
-                "check that kube-apiserver runs, which compacts every five minutes."
-                if history
-                else "",
+                prevention,
             ),
         )
-    unknown = [as_hex(each.member_id) for each in alarms if is_unknown(each, evidence)]
+    unknown = [as_hex(alarm.member_id) for alarm in alarms if is_of_non_member(alarm, evidence)]
     if unknown:
         yield Finding.critical(
             "DATA-005",
@@ -147,8 +161,11 @@ def no_space(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def long_history(evidence: ClusterEvidence) -> str:
-    """Empty unless most records are old revisions. Each revision has at least one record, and each
-    key only one that is current. Their sizes are known only after a scan."""
+    """Return a sentence that old revisions fill the database, or "" if the metrics do not show it.
+
+    Each revision has at least one record, and each key only one that is current. Their sizes are
+    known only after a scan.
+    """
     statuses = statuses_of(evidence)
     for name, metrics in metrics_of(evidence).items():
         if name not in statuses or not metrics.keys or metrics.compacted_revision is None:
@@ -163,34 +180,38 @@ def long_history(evidence: ClusterEvidence) -> str:
     return ""
 
 
-def raised(evidence: ClusterEvidence) -> tuple[Alarm, ...]:
-    """The list of alarms needs a majority; without one, the members' own statuses have them."""
+def active_alarms(evidence: ClusterEvidence) -> tuple[Alarm, ...]:
+    """Return the active alarms: from the alarm list or, without a quorum, from the statuses."""
     if isinstance(evidence.alarms, Known):
         return evidence.alarms.value
-    return tuple(
-        Alarm(status.member_id, kind)
-        for status in statuses_of(evidence).values()
-        for kind in AlarmType
-        if any(kind.value in error for error in status.errors)
-    )
+    alarms = []
+    for status in statuses_of(evidence).values():
+        for kind in AlarmType:
+            if any(kind.value in error for error in status.errors):
+                alarms.append(Alarm(status.member_id, kind))
+    return tuple(alarms)
 
 
-def name_of(alarm: Alarm, evidence: ClusterEvidence) -> str:
+def alarmed_member(alarm: Alarm, evidence: ClusterEvidence) -> str:
+    """Return the name of the member that an alarm is about, or its hex ID if it is not listed."""
     for member in evidence.members:
         if member.entry is not None and member.entry.id == alarm.member_id:
             return member.name
     return as_hex(alarm.member_id)
 
 
-def is_unknown(alarm: Alarm, evidence: ClusterEvidence) -> bool:
+def is_of_non_member(alarm: Alarm, evidence: ClusterEvidence) -> bool:
+    """Tell whether the alarm names a member ID that the member list does not have."""
     if not isinstance(evidence.entries, Known) or alarm.member_id == 0:
         return False
     return alarm.member_id not in {entry.id for entry in evidence.entries.value}
 
 
 def quota_of(name: str, status: MemberStatus, evidence: ClusterEvidence) -> int | None:
-    """Negative if it is switched off. None if it is not known: before 3.6, etcd tells it only in
-    its metrics."""
+    """Return a member's database quota in bytes: negative if it is off, and None if not known.
+
+    Before 3.6, etcd tells it only in its metrics.
+    """
     metrics = metrics_of(evidence).get(name)
     quota = status.db_size_quota
     if not quota and metrics is not None:
@@ -199,19 +220,23 @@ def quota_of(name: str, status: MemberStatus, evidence: ClusterEvidence) -> int 
 
 
 def size_and_quota(name: str, status: MemberStatus, evidence: ClusterEvidence) -> str:
+    """Format the size of a member's database, with its quota if known: "1.9 GiB of 2 GiB"."""
     quota = quota_of(name, status, evidence) or 0
     return size(status.db_size) + (f" of {size(quota)}" if quota > 0 else "")
 
 
 def nearly_full(evidence: ClusterEvidence) -> Iterator[Finding]:
-    """The fullest member: the first one at its quota stops writes for all."""
-    if any(each.type is AlarmType.NOSPACE for each in raised(evidence)):
+    """Report the member whose database is closest to its quota, unless NOSPACE is raised already.
+
+    The first member that reaches its quota stops writes for all.
+    """
+    if any(each.type is AlarmType.NOSPACE for each in active_alarms(evidence)):
         return
-    shares = {
-        name: status.db_size / quota
-        for name, status in statuses_of(evidence).items()
-        if (quota := quota_of(name, status, evidence))
-    }
+    shares = {}
+    for name, status in statuses_of(evidence).items():
+        quota = quota_of(name, status, evidence)
+        if quota:
+            shares[name] = status.db_size / quota
     name = max(shares, key=lambda each: shares[each], default="")
     share = shares.get(name, 0.0)
     if share < thresholds.QUOTA_WARNING:
@@ -226,8 +251,8 @@ def nearly_full(evidence: ClusterEvidence) -> Iterator[Finding]:
     if may_be_free:
         remedy: Advice = FRAGMENTED.advice("Reclaim the free space")
     elif evidence.contents == NOT_ASKED:
-        look = "To see whether keys or their history fill it, and what frees enough:"
-        remedy = Remedy(look, Command("doctor --deep"))
+        purpose = "To see whether keys or their history fill it, and what frees enough:"
+        remedy = Remedy(purpose, Command("doctor --deep"))
     else:
         quota = quota_of(name, status, evidence) or 0
         remedy = room_remedy(evidence.contents, status.most_in_use, quota, evidence.wanted)
@@ -238,13 +263,14 @@ def nearly_full(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def has_much_free_space(name: str, status: MemberStatus, evidence: ClusterEvidence) -> bool:
+    """Tell whether so much of this member's database is unused that defragmenting is worth it."""
     return is_worth_defragmenting(
         status.db_size, status.most_in_use, quota_of(name, status, evidence)
     )
 
 
 def fragmented(evidence: ClusterEvidence) -> Iterator[Finding]:
-    """One finding for all of them: `defrag` does them one after the other."""
+    """Warn, in one finding, of all members whose databases are worth defragmenting."""
     worth = {
         name: (status.db_size - status.most_in_use, status.db_size)
         for name, status in statuses_of(evidence).items()
@@ -265,6 +291,7 @@ def fragmented(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def large_quota(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Warn of each member whose database quota is above the 8 GiB that etcd recommends."""
     for name, status in statuses_of(evidence).items():
         quota = quota_of(name, status, evidence)
         if quota is not None and quota > thresholds.LARGEST_QUOTA:

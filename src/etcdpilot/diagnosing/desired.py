@@ -13,7 +13,7 @@ from etcdpilot.diagnosing.cluster_state import (
     shared_places,
     standing,
 )
-from etcdpilot.diagnosing.data import raised
+from etcdpilot.diagnosing.data import active_alarms
 from etcdpilot.diagnosing.membership import obstacle
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.codes.names import (
@@ -106,7 +106,7 @@ def refused(evidence: ClusterEvidence) -> Iterator[Finding]:
     absent = (
         x.name for x in evidence.members if isinstance(evidence.entries, Known) and not x.entry
     )
-    is_explained = bool(set(ailing).difference(absent) or raised(evidence))
+    is_explained = bool(set(ailing).difference(absent) or active_alarms(evidence))
     for refusal in evidence.desired.plan.refusals:
         if refusal in obstacles or (refusal.code in FOLLOWING and is_explained):
             continue

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import standings_of_voters
-from etcdpilot.diagnosing.data import raised
+from etcdpilot.diagnosing.data import active_alarms
 from etcdpilot.diagnosing.option_edits import file_edits
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.codes.names import FAILING_HEALTH_CHECK
@@ -21,7 +21,7 @@ LOGIN = re.compile(r"(?i)user|pass|token|authorization|-\w*u\b|@")
 
 def members_to_pass(evidence: ClusterEvidence) -> set[str]:
     """Name those whose failing check no alarm, outage or change of ours would explain."""
-    if raised(evidence) or (evidence.desired and evidence.desired.is_changing):
+    if active_alarms(evidence) or (evidence.desired and evidence.desired.is_changing):
         return set()
     return {name for name, each in standings_of_voters(evidence).items() if each.works}
 

@@ -1,4 +1,4 @@
-"""The machines of the members: services, disks, programs. Known only with access to the hosts."""
+"""Reports faults of the members' services, disks and binaries, which only their hosts show."""
 
 from collections.abc import Iterator
 
@@ -22,44 +22,48 @@ UNFIT = dict.fromkeys(("tmpfs", "ramfs"), MEMORY)
 UNFIT |= dict.fromkeys(("nfs", "nfs4", "cifs", "smb2"), NETWORK)
 
 
-def looked_at(evidence: ClusterEvidence) -> dict[str, HostObservation]:
+def observed_hosts(evidence: ClusterEvidence) -> dict[str, HostObservation]:
+    """Return the observation of each host that was reached, by the name of its member."""
     return known_values((host.name, host.observed) for host in evidence.hosts)
 
 
 def full_disk(evidence: ClusterEvidence) -> Iterator[Finding]:
-    """A member needs room for its log, and for a second copy of its database while it is
-    defragmented or copied."""
-    room = {name: host.machine.free_bytes for name, host in looked_at(evidence).items()}
+    """Report each member whose data disk is nearly full.
+
+    A member needs room for its log, and for a second copy of its database while it is defragmented
+    or copied.
+    """
+    room = {name: host.machine.free_bytes for name, host in observed_hosts(evidence).items()}
     for name, free in (room | dict(evidence.room)).items():
         status = statuses_of(evidence).get(name)
         needed = DISK_RESERVE + (status.db_size if status else 0)
         if free >= needed:
             continue
-        nearly = free < DISK_RESERVE // 2
-        yield Finding(
-            "DATA-012",
-            Severity.CRITICAL if nearly else Severity.WARNING,
-            name,
-            f"The disk of its data directory has {size(free)} left.",
-            "etcd stops when the disk is full."
-            if nearly
-            else f"Defragmenting needs a second copy of the database: {size(needed)} with some reserve.",
-            Remedy("Free space on this disk, or enlarge it.", ways_to_free_disk(name, evidence)),
+        if free < DISK_RESERVE // 2:
+            severity, why = Severity.CRITICAL, "etcd stops when the disk is full."
+        else:
+            severity = Severity.WARNING
+            why = f"Defragmenting needs a second copy of the database: {size(needed)} with some reserve."
+        what = f"The disk of its data directory has {size(free)} left."
+        remedy = Remedy(
+            "Free space on this disk, or enlarge it.", ways_to_free_disk(name, evidence)
         )
+        yield Finding("DATA-012", severity, name, what, why, remedy)
 
 
 def short_of_space(evidence: ClusterEvidence) -> set[str]:
     """Name the members whose disks are worth a search for what fills them."""
     names = {each.where for each in full_disk(evidence)}
-    return names | {each.asked.name for each in evidence.starts if is_full(each)}
+    return names | {start.asked.name for start in evidence.starts if is_full(start)}
 
 
 def unfit_filesystem(evidence: ClusterEvidence) -> Iterator[Finding]:
-    for name, host in looked_at(evidence).items():
-        found = UNFIT.get(host.machine.filesystem)
-        if found is None:
+    """Report each member whose data is in memory or on a network file system."""
+    for name, host in observed_hosts(evidence).items():
+        risk = UNFIT.get(host.machine.filesystem)
+        if risk is None:
             continue
-        severity, why = found
+        severity, why = risk
         yield Finding(
             "DISK-003",
             severity,
@@ -71,13 +75,19 @@ def unfit_filesystem(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def shared_kernel(evidence: ClusterEvidence) -> Iterator[Finding]:
-    """Containers of one machine look like machines of their own, but share its kernel."""
-    boots = ((name, host.machine.boot) for name, host in looked_at(evidence).items())
+    """Warn if so many members run in containers of one machine that its failure costs the quorum.
+
+    Containers of one machine look like machines of their own, but share its kernel.
+    """
+    boots = ((name, host.machine.boot) for name, host in observed_hosts(evidence).items())
     return shared_places(evidence, boots, "machine", "{members} run in containers of one machine.")
 
 
-def restarts(evidence: ClusterEvidence) -> Iterator[Finding]:
-    """systemd also counts the failed starts before one that works, and those are over."""
+def crash_loops(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Report each member that systemd has restarted many times, and that is still crash-looping.
+
+    systemd also counts the failed starts before one that works, and those are over.
+    """
     recovered = {x.name for x in failed_members(evidence) if x.works and x.log.has_recovered}
     for host in evidence.hosts:
         if not isinstance(host.observed, Known) or host.name in recovered:
@@ -98,7 +108,8 @@ def restarts(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def not_enabled(evidence: ClusterEvidence) -> Iterator[Finding]:
-    for name, host in looked_at(evidence).items():
+    """Warn of each member whose service runs, but would not start after a reboot."""
+    for name, host in observed_hosts(evidence).items():
         if host.service.fragment and host.service.active == "active" and not host.service.enabled:
             yield Finding.warning(
                 "HOST-004",
@@ -110,7 +121,8 @@ def not_enabled(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def failed_backup(evidence: ClusterEvidence) -> Iterator[Finding]:
-    for name, host in looked_at(evidence).items():
+    """Report each host on which the last run of the member's own backup unit has failed."""
+    for name, host in observed_hosts(evidence).items():
         if host.failed_backup:
             yield Finding.error(
                 "BAK-004",
@@ -125,7 +137,7 @@ def failed_backup(evidence: ClusterEvidence) -> Iterator[Finding]:
 def unused_package(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Warn of a package that looks safe to purge, because the member runs another etcd."""
     scripts = [f"/var/lib/dpkg/info/etcd-server.{each}" for each in ("prerm", "postrm")]
-    for name, host in looked_at(evidence).items():
+    for name, host in observed_hosts(evidence).items():
         if host.purge_deletes_data and (host.installed or host.node is not None):
             yield Finding.warning(
                 "HOST-015",
@@ -141,8 +153,11 @@ def unused_package(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def unknown_options(evidence: ClusterEvidence) -> Iterator[Finding]:
-    """etcd only logs a warning for an environment variable that it does not know."""
-    for name, host in looked_at(evidence).items():
+    """Report each ETCD_* variable of a running member that is not an option of etcd.
+
+    etcd only logs a warning for an environment variable that it does not know.
+    """
+    for name, host in observed_hosts(evidence).items():
         status = statuses_of(evidence).get(name)
         if host.process is None or status is None:
             continue
@@ -164,7 +179,10 @@ def unknown_options(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def without_variable(member: str, meant: str, evidence: ClusterEvidence) -> Remedy:
-    """Restore the member's files, unless the variable comes from one that `apply` leaves alone."""
+    """Advise how to get rid of an unknown variable, with the name that was probably `meant`.
+
+    That is `apply`, unless the variable comes from a file that `apply` leaves alone.
+    """
     hint = f"Did you mean {meant}? " if meant else ""
     return undoing_drift(member, evidence, hint) or Remedy(
         f"{hint}{'Correct' if meant else 'Remove'} it where it is set, such as in a drop-in of the unit. Then run:",
@@ -173,7 +191,8 @@ def without_variable(member: str, meant: str, evidence: ClusterEvidence) -> Reme
 
 
 def changed_program(evidence: ClusterEvidence) -> Iterator[Finding]:
-    for name, host in looked_at(evidence).items():
+    """Warn of each host whose etcd binary could not be recognised as a release."""
+    for name, host in observed_hosts(evidence).items():
         if isinstance(host.binary, Unknown):
             yield Finding.warning(
                 "HOST-011",
@@ -188,7 +207,7 @@ RULES = (
     shared_kernel,
     unfit_filesystem,
     full_disk,
-    restarts,
+    crash_loops,
     not_enabled,
     failed_backup,
     unused_package,

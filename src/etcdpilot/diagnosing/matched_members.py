@@ -1,19 +1,21 @@
 """Matches the member list of an external cluster with its hosts, and classifies each member."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from etcdpilot.diagnosing.cluster_state import counted_members, standing
 from etcdpilot.diagnosing.option_edits import installed_as
 from etcdpilot.diagnosing.start_faults import FailedMember, failed_members, is_outsider
 from etcdpilot.model.repair_picture import Data, HostState, MemberPicture, Seat, ServiceState
-from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.reports.evidence import ClusterEvidence, MemberEvidence
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.member_state import Standing
 
 
 class MatchedMember(NamedTuple):
+    """Joins a member's entry in the member list with what was read on its host."""
+
     name: str
     seat: Seat
     standing: Standing
@@ -23,38 +25,57 @@ class MatchedMember(NamedTuple):
 
     @property
     def picture(self) -> MemberPicture:
-        """Assume that a member whose host was not read can start."""
+        """Describe the member as the repair table takes it: its service, its data and its seat.
+
+        A member whose host was not read is assumed to be able to start.
+        """
         service = ServiceState.WORKS if self.standing.works else ServiceState.DOWN
         data = Data.UNUSABLE if self.failed and self.failed.is_spoiled else Data.UNKNOWN
         return MemberPicture(self.name, HostState.UP, service, data, self.seat)
 
 
 def matched_members(evidence: ClusterEvidence) -> list[MatchedMember]:
-    examined, members = failed_members(evidence), []
-    listed = counted_members(evidence) or (() if examined else evidence.members)
-    for member in listed:
-        failed = next((x for x in examined if x.entry and x.entry == member.entry), None)
-        seat = Seat.LEARNER if member.entry and member.entry.is_learner else Seat.VOTER
-        installed = installed_as(failed.asked if failed else member.name, evidence)
-        name = failed.name if failed else member.name
-        urls = member.entry.peer_urls if member.entry else ()
-        members.append(
-            MatchedMember(name, seat, standing(member, evidence), installed, failed, urls)
-        )
-    for failed in (each for each in examined if each.entry is None):
-        is_out = failed.is_supported or is_outsider(failed, evidence) or not may_vote(failed)
-        seat, installed = Seat.OUT if is_out else Seat.VOTER, installed_as(failed.asked, evidence)
-        members.append(MatchedMember(failed.name, seat, Standing.DOWN, installed, failed))
+    """List all members of an external cluster, each with its host and its examination.
+
+    Members that only a host shows are included. Without a member list, so are the voters that only
+    the files of the others name.
+    """
+    examined = failed_members(evidence)
+    listed = counted_members(evidence)
+    if not listed and not examined:
+        listed = evidence.members
+    members = [match_listed(member, examined, evidence) for member in listed]
+    members += [match_unlisted(failed, evidence) for failed in examined if failed.entry is None]
     return members if listed else [*members, *unread_voters(members)]
 
 
-def unread_voters(read: list[MatchedMember]) -> Iterator[MatchedMember]:
-    """Count the voters that only the files of the others name, if nobody gives a member list.
+def match_listed(
+    member: MemberEvidence, examined: Sequence[FailedMember], evidence: ClusterEvidence
+) -> MatchedMember:
+    """Join a member of the member list with its host, and with its examination if it has one."""
+    failed = next((each for each in examined if each.entry and each.entry == member.entry), None)
+    seat = Seat.LEARNER if member.entry and member.entry.is_learner else Seat.VOTER
+    installed = installed_as(failed.asked if failed else member.name, evidence)
+    name = failed.name if failed else member.name
+    urls = member.entry.peer_urls if member.entry else ()
+    return MatchedMember(name, seat, standing(member, evidence), installed, failed, urls)
 
-    The first node of kubeadm names only itself in its options, so those count last.
+
+def match_unlisted(failed: FailedMember, evidence: ClusterEvidence) -> MatchedMember:
+    """Describe a member that no member list has: it is down, and a voter unless known to be out."""
+    is_out = failed.is_supported or is_outsider(failed, evidence) or not may_vote(failed)
+    seat = Seat.OUT if is_out else Seat.VOTER
+    installed = installed_as(failed.asked, evidence)
+    return MatchedMember(failed.name, seat, Standing.DOWN, installed, failed)
+
+
+def unread_voters(read: list[MatchedMember]) -> Iterator[MatchedMember]:
+    """Yield the voters whose hosts were not read, and that only the files of the others name.
+
+    The first node of kubeadm names only itself in its options, so options count less than data.
     """
     voters = [each.failed for each in read if each.failed and each.seat is Seat.VOTER]
-    size = max((each.data.voters or len(each.first_peers) for each in voters), default=0)
+    size = max((voter.data.voters or len(voter.first_peers) for voter in voters), default=0)
     named = iter(other_voters(voters).items())
     for number in range(len(voters), size):
         name, urls = next(named, (f"member {number + 1}", ()))
@@ -62,18 +83,28 @@ def unread_voters(read: list[MatchedMember]) -> Iterator[MatchedMember]:
 
 
 def other_voters(read: list[FailedMember]) -> dict[str, tuple[str, ...]]:
-    """Return their peer URLs by name: from the newest data, or else from `initial-cluster`."""
+    """Return the peer URLs, by name, of the voters that are not among the members that were `read`.
+
+    They come from the member list in the newest data, or else from `initial-cluster`.
+    """
     newest = max(read, key=lambda each: (bool(each.data.stored), each.data.logged), default=None)
     if newest is None:
         return {}
-    voters = {x.name or f"{x.id:x}": x.peer_urls for x in newest.data.stored if not x.is_learner}
-    pairs = (x.partition("=") for x in newest.asked.options.get("initial-cluster", "").split(","))
-    voters = voters or {name.strip(): (url.strip(),) for name, _, url in pairs if url}
-    known = {word for each in read for word in (each.name, *each.asked.peer_urls)}
+    stored = (entry for entry in newest.data.stored if not entry.is_learner)
+    voters = {entry.name or f"{entry.id:x}": entry.peer_urls for entry in stored}
+    if not voters:
+        for peer in newest.asked.options.get("initial-cluster", "").split(","):
+            name, _, url = peer.partition("=")
+            if url:
+                voters[name.strip()] = (url.strip(),)
+    known: set[str] = set()
+    for member in read:
+        known.update((member.name, *member.asked.peer_urls))
     return {name: urls for name, urls in voters.items() if known.isdisjoint((name, *urls))}
 
 
 def may_vote(member: FailedMember) -> bool:
+    """Tell whether a failed member may be a voter: it is neither a learner nor known as removed."""
     if member.entry is not None:
         return not member.entry.is_learner
-    return not any(each.fault is StartFault.REMOVED for each in member.faults)
+    return not any(fault.fault is StartFault.REMOVED for fault in member.faults)

@@ -9,7 +9,7 @@ from etcdpilot.diagnosing.cluster_state import (
     statuses_of,
     undoing_drift,
 )
-from etcdpilot.diagnosing.hosts import looked_at
+from etcdpilot.diagnosing.hosts import observed_hosts
 from etcdpilot.diagnosing.option_edits import restart_with, with_places
 from etcdpilot.diagnosing.thresholds import NEVER_COMPACTED
 from etcdpilot.model.advice import Act, Advice, instruct
@@ -37,7 +37,7 @@ def options_of(evidence: ClusterEvidence) -> dict[str, Mapping[str, str]]:
     }
     return flags | {
         name: running_options(host.process)
-        for name, host in looked_at(evidence).items()
+        for name, host in observed_hosts(evidence).items()
         if host.process is not None
     }
 
@@ -122,7 +122,9 @@ def would_start_alone(evidence: ClusterEvidence) -> Iterator[Finding]:
     if evidence.managed and not evidence.hosts:
         return  # the hosts, which have the markers, were not inspected
     members = [member.name for member in members_of(evidence)]
-    guarded = [name for name, host in looked_at(evidence).items() if isinstance(host.marker, Known)]
+    guarded = [
+        name for name, host in observed_hosts(evidence).items() if isinstance(host.marker, Known)
+    ]
     for name, options in options_of(evidence).items():
         if name in guarded:
             continue

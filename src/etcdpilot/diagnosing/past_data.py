@@ -31,6 +31,7 @@ from etcdpilot.model.units import time_text
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.evidence import ClusterEvidence
+    from etcdpilot.model.reports.kept_copies import KeptCopy
     from etcdpilot.model.reports.past_data import DataStart, NearbyCopy, PastData
     from etcdpilot.model.spec.backups import BackupMark
 
@@ -49,37 +50,48 @@ ACCEPT = Remedy(
 GO_BACK = "To get them back, and give up what was written since:"
 
 
-def with_lost_writes(found: Sequence[Finding], evidence: ClusterEvidence) -> list[Finding]:
-    """Add the losses after all other findings: those may name the cause, and cure it."""
-    past, errors = evidence.past, {each.rule for each in found if each.severity.is_bad}
+def with_lost_writes(findings: Sequence[Finding], evidence: ClusterEvidence) -> list[Finding]:
+    """Add findings if the cluster lacks writes of its backups, or of older data on its hosts.
+
+    They come after all other findings, because those may name the cause, and cure it.
+    """
+    past = evidence.past
+    errors = {finding.rule for finding in findings if finding.severity.is_bad}
     if past is None or not errors.isdisjoint((*OF_HISTORIES, EMPTY_CONTAINER)):
-        return list(found)
+        return list(findings)
     losses = list(started_empty(evidence)) or list(started_without_mount(past))
-    if losses and (with_mounts := [each for each in found if each.rule == EMPTY_CONTAINER]):
-        found = [each for each in found if each.rule != EMPTY_CONTAINER]
+    with_mounts = [finding for finding in findings if finding.rule == EMPTY_CONTAINER]
+    if losses and with_mounts:
+        findings = [finding for finding in findings if finding.rule != EMPTY_CONTAINER]
         losses = [replace(each, severity=Severity.ERROR) for each in with_mounts]  # now proven
     losses += behind_its_backup(past, evidence)
-    causes = (x for x in found if x.severity.is_bad and x.denies is None and x.where != CLUSTER)
-    if first := next(causes, None):
-        later = f"Keep that copy. First follow the finding {first.rule}."
-        losses = [each.instead(later) for each in losses]
+    for cause in findings:
+        if cause.severity.is_bad and cause.denies is None and cause.where != CLUSTER:
+            later = f"Keep that copy. First follow the finding {cause.rule}."
+            losses = [loss.instead(later) for loss in losses]
+            break
     no_cure = FindingFacts()  # only a person goes back
-    return [*found, *(replace(x, denies=HealthQuestion.DATA, facts=no_cure) for x in losses)]
+    losses = [replace(loss, denies=HealthQuestion.DATA, facts=no_cure) for loss in losses]
+    return [*findings, *losses]
 
 
 def is_restored_since(mark: BackupMark, past: PastData) -> bool:
-    """Tell whether somebody has chosen a snapshot since. etcdutl and k3s keep the cluster ID."""
+    """Tell whether a member's data was restored from a snapshot after this backup was taken.
+
+    The cluster ID does not show that, because etcdutl and k3s keep it.
+    """
     taken = int(mark.backup.taken_at.timestamp())
-    return any(each.restored_at and each.restored_at > taken for each in past.starts)
+    return any(start.restored_at and start.restored_at > taken for start in past.starts)
 
 
 def behind_its_backup(past: PastData, evidence: ClusterEvidence) -> Iterator[Finding]:
-    missed = [each for each in past.backups.missed if not is_restored_since(each, past)]
+    """Report a cluster that lacks writes which one of its backups has, with the way back."""
+    missed = [mark for mark in past.backups.missed if not is_restored_since(mark, past)]
     if not missed:
         return
     mark = max(missed, key=lambda each: each.backup.revision)
     backup = mark.backup
-    is_own = past.has_file or is_as_old_as(mark, past)
+    is_own = past.has_file or existed_at_backup(mark, past)
     whose = "its own backup" if is_own else "a backup with its ID and address"
     what = f"The cluster lacks writes of {whose}, taken at {time_text(backup.taken_at)}."
     if mark.missed_at and mark.missed_at < backup.revision:
@@ -92,7 +104,7 @@ def behind_its_backup(past: PastData, evidence: ClusterEvidence) -> Iterator[Fin
     way_back = Remedy(GO_BACK, Command("restore {}", name))
     if not evidence.managed:
         way_back = Remedy("To get them back, restore that backup on all members.")
-    remedy = Remedy(comparing(name), way_back, ACCEPT)
+    remedy = Remedy(diff_advice(name), way_back, ACCEPT)
     if is_own:
         yield Finding.error(BEHIND_BACKUP, CLUSTER, what, why, remedy)
     else:
@@ -100,13 +112,17 @@ def behind_its_backup(past: PastData, evidence: ClusterEvidence) -> Iterator[Fin
         yield Finding.warning(BEHIND_BACKUP, CLUSTER, what, why, remedy)
 
 
-def is_as_old_as(mark: BackupMark, past: PastData) -> bool:
+def existed_at_backup(mark: BackupMark, past: PastData) -> bool:
     """Tell whether the present data existed when the backup was taken."""
-    times = (each.origin.began if each.origin else each.restored_at for each in past.starts)
-    return any(each and each < mark.backup.taken_at.timestamp() for each in times)
+    for start in past.starts:
+        began = start.origin.began if start.origin else start.restored_at
+        if began and began < mark.backup.taken_at.timestamp():
+            return True
+    return False
 
 
-def comparing(name: str) -> Remedy:
+def diff_advice(name: str) -> Remedy:
+    """Advise the command that shows which keys of this backup or copy the cluster lacks."""
     return Remedy("To see which keys are missing:", Command("backup diff {} --summary", name))
 
 
@@ -118,18 +134,29 @@ def abandoned_copies(evidence: ClusterEvidence) -> list[tuple[DataStart, NearbyC
     leave another WAL. etcd deletes the first WAL file in time, so a noted copy needs no new proof.
     """
     past = evidence.past
-    if past is None or any(each.is_accepted for each in past.starts):
+    if past is None or any(start.is_accepted for start in past.starts):
         return []
-    pairs = [(start, each) for start in past.starts for each in start.copies]
-    if any(each.restored_at for each in past.starts):
-        return [(x, y) for x, y in pairs if x.restored_at and is_left_behind(y, x, past, evidence)]
-    older = [(x, y) for x, y in pairs if is_older(y, x, evidence) and not is_given_up(y, x, past)]
+    is_restored = any(start.restored_at for start in past.starts)
+    older, noted, left_behind = [], [], []
+    for start in past.starts:
+        if is_restored and not start.restored_at:
+            continue
+        for nearby in start.copies:
+            if is_left_behind(nearby, start, past, evidence):
+                left_behind.append((start, nearby))
+            if is_restored:  # a restore gives up what was before it
+                continue
+            if is_older(nearby, start, evidence) and not is_given_up(nearby, start, past):
+                older.append((start, nearby))
+            if start.origin is None and start.key_of(nearby) in past.noted:
+                noted.append((start, nearby))
     holders = len({start.member for start, _ in older})
-    return [
-        *((x, y) for x, y in older if was_of_cluster(y, x, holders, evidence)),
-        *((x, y) for x, y in pairs if x.origin is None and x.key_of(y) in past.noted),
-        *((x, y) for x, y in pairs if is_left_behind(y, x, past, evidence)),
+    of_cluster = [
+        (start, nearby)
+        for start, nearby in older
+        if was_of_cluster(nearby, start, holders, evidence)
     ]
+    return [*of_cluster, *noted, *left_behind]
 
 
 def is_left_behind(
@@ -142,7 +169,10 @@ def is_left_behind(
 
 
 def is_older(nearby: NearbyCopy, start: DataStart, evidence: ClusterEvidence) -> bool:
-    """Tell whether it has writes from before the empty start. A damaged copy may have some."""
+    """Tell whether a nearby copy has writes from before the member's empty start.
+
+    A damaged copy may have some.
+    """
     revision = nearby.copy.revision
     if start.origin is None or revision == 1:
         return False
@@ -153,7 +183,7 @@ def is_older(nearby: NearbyCopy, start: DataStart, evidence: ClusterEvidence) ->
 
 
 def is_given_up(nearby: NearbyCopy, start: DataStart, past: PastData) -> bool:
-    """Tell whether somebody has asked for a new cluster in its place, as after `destroy`."""
+    """Tell whether somebody asked for a new cluster in place of this copy, as after `destroy`."""
     assert start.origin is not None
     if nearby.copy.cluster_id not in ("", as_hex(start.origin.cluster_id)):
         return nearby.is_ours or past.built_at is not None
@@ -163,25 +193,32 @@ def is_given_up(nearby: NearbyCopy, start: DataStart, past: PastData) -> bool:
 def was_of_cluster(
     nearby: NearbyCopy, start: DataStart, holders: int, evidence: ClusterEvidence
 ) -> bool:
-    """Tell the data of the whole cluster from that of one member which had run alone."""
+    """Tell whether a nearby copy is of the whole cluster, and not of one member that ran alone.
+
+    It is if its member list has a majority of the present founders, or as many `holders` have one.
+    """
     assert start.origin is not None
     founders, former = start.origin.founders, dict(nearby.members)
-    names = {each.entry.id: each.entry.name for each in evidence.members if each.entry}
+    names = {member.entry.id: member.entry.name for member in evidence.members if member.entry}
     shared = sum(each in former or names.get(each) in former.values() for each in founders)
     return max(shared, holders) >= majority(len(founders))
 
 
 def present_revision(evidence: ClusterEvidence) -> int:
+    """Return the highest revision that any member reports, or 0 if none answers."""
     return max((each.revision for each in statuses_of(evidence).values()), default=0)
 
 
 def started_empty(evidence: ClusterEvidence) -> Iterator[Finding]:
+    """Report a cluster that started empty or from an earlier copy, beside data that it lacks."""
     pairs = sorted(abandoned_copies(evidence), key=lambda each: each[1].copy.name)
     if not pairs:
         return
     start, best = max(pairs, key=lambda each: each[1].copy.revision or 0)
     copy, origin = best.copy, start.origin
-    when = f" at {time_text(datetime.fromtimestamp(origin.began, UTC))}" if origin else ""
+    when = ""
+    if origin:
+        when = f" at {time_text(datetime.fromtimestamp(origin.began, UTC))}"
     has = f"has revision {copy.revision}" if copy.revision else f"was not read: {copy.problem}"
     what = f"The cluster started empty{when}, beside older data. {copy.name} {has}."
     why = f"Clients get only what was written since. It is now at revision {present_revision(evidence)}."
@@ -202,7 +239,7 @@ def started_without_mount(past: PastData) -> Iterator[Finding]:
     if not starts:
         return
     when = time_text(datetime.fromtimestamp(starts[0].began, UTC))
-    places = listed(tuple(f"{each.lost_mount} of {each.member}" for each in starts))
+    places = listed(tuple(f"{start.lost_mount} of {start.member}" for start in starts))
     what = f"The cluster started empty at {when}. Its earlier data was on the mount {places}."
     why = "No fstab had that mount, so a reboot ends it. Clients get only what was written since."
     remedy = Remedy(
@@ -219,27 +256,34 @@ def started_without_mount(past: PastData) -> Iterator[Finding]:
 
 
 def way_back_to(nearby: NearbyCopy, evidence: ClusterEvidence) -> Remedy:
-    """Advise no rebuild while the old cluster may still serve on other hosts."""
-    name, entries = nearby.copy.name, [each.entry for each in evidence.members if each.entry]
+    """Advise how to get back the keys of an abandoned copy.
+
+    No rebuild is advised while the old cluster may still serve on other hosts.
+    """
+    name = nearby.copy.name
     if evidence.managed:
-        return Remedy(comparing(name), GO_BACK, Command("restore {}", name))
+        return Remedy(diff_advice(name), GO_BACK, Command("restore {}", name))
     if nearby.is_on_other_volume:
         return Remedy(
             "`data-dir`, a mount, or the name of a volume or project, may have changed. If that was a mistake, "
             "change it back. First save what was written since:",
             Command("backup save since.db"),
         )
-    ids, names = {each.id for each in entries}, {each.name for each in entries}
-    others = tuple(sorted(y for x, y in nearby.members if y and x not in ids and y not in names))
+    entries = [member.entry for member in evidence.members if member.entry]
+    ids, names = {entry.id for entry in entries}, {entry.name for entry in entries}
+    named = ((member_id, member) for member_id, member in nearby.members if member)
+    others = tuple(
+        sorted(member for id_, member in named if id_ not in ids and member not in names)
+    )
     if others and len(nearby.members) > 1:
         return Remedy(
             f"That data is of a cluster with {listed(others)}, which may still serve its keys. "
             "Change nothing yet. Name all hosts:",
             Command("doctor --host HOST…"),
-            comparing(name),
+            diff_advice(name),
         )
     return Remedy(
-        comparing(name),
+        diff_advice(name),
         "If `data-dir` or a mount was changed by mistake, change it back.",
         "If you need those keys, and can give up what was written since:",
         Command("repair --rebuild --backup {}", name),
@@ -247,17 +291,18 @@ def way_back_to(nearby: NearbyCopy, evidence: ClusterEvidence) -> Remedy:
 
 
 def data_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> HealthAnswer:
+    """Answer whether the cluster still has the data it had, by its backups and older copies."""
     faults = against(HealthQuestion.DATA, findings, (EMPTY_CONTAINER,))
-    if errors := [each for each in faults if each.severity.is_bad]:
+    if errors := [fault for fault in faults if fault.severity.is_bad]:
         if errors[0].rule == BEHIND_BACKUP:
             return HealthAnswer.no("it lacks writes that its own backup has", errors)
         return HealthAnswer.no("it lacks the writes of older data on its hosts", errors)
     if faults:
         return HealthAnswer.in_doubt("it lacks the writes of a backup that may be its own")
-    if any(each.rule in OF_HISTORIES and each.severity.is_bad for each in findings):
+    if any(finding.rule in OF_HISTORIES and finding.severity.is_bad for finding in findings):
         return HealthAnswer.not_checked("there is more than one history")
-    is_accepted = evidence.past and any(each.is_accepted for each in evidence.past.starts)
-    if not is_accepted and any(each.rule == EMPTY_CONTAINER for each in findings):
+    is_accepted = evidence.past and any(start.is_accepted for start in evidence.past.starts)
+    if not is_accepted and any(finding.rule == EMPTY_CONTAINER for finding in findings):
         return HealthAnswer.in_doubt("it has no keys, and data on its host may be its own")
     if not quorum_of(evidence).holds:
         return HealthAnswer.not_checked("no quorum has answered")
@@ -272,8 +317,11 @@ def data_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> Healt
 def answer_for_other_data(
     member: InstalledMember, evidence: ClusterEvidence, findings: Sequence[Finding]
 ) -> HealthAnswer:
-    """The search has read a directory that this member does not use. A static pod outside its
-    volumes has started empty, and only other voters could have given it the keys."""
+    """Answer the question of data for a member that does not use the directory which was searched.
+
+    It is no for a lone static pod outside its volumes: that has started empty, and only other
+    voters could have given it the keys. Otherwise it is "not checked".
+    """
     outside = [x for x in findings if (x.rule, x.where) == (NEXT_START_LOSES_DATA, member.name)]
     is_alone = quorum_of(evidence).voters == 1
     if outside and member.is_static_pod and is_alone and member.seen.data_folders:
@@ -282,35 +330,45 @@ def answer_for_other_data(
 
 
 def answer_without_loss(past: PastData, evidence: ClusterEvidence) -> HealthAnswer:
+    """Answer the question of data if no loss was found: yes only with a proof."""
     if past.backups.has_failed:
         return HealthAnswer.in_doubt("no member answered the comparison with its backup")
-    if failed := next((each for each in past.starts if each.problem), None):
+    if failed := next((start for start in past.starts if start.problem), None):
         return HealthAnswer.in_doubt(f"the search beside {failed.member} failed: {failed.problem}")
-    if unseen := [each.name for each in evidence.installed if each.seen.has_failed]:
+    if unseen := [member.name for member in evidence.installed if member.seen.has_failed]:
         return HealthAnswer.in_doubt(f"the search on the host of {min(unseen)} has failed")
-    if unowned := [each.of_unknown_owner for each in past.starts if each.of_unknown_owner]:
+    if unowned := [start.of_unknown_owner for start in past.starts if start.of_unknown_owner]:
         return HealthAnswer.not_checked(f"no etcd uses {min(unowned)}, which may be its data")
     proofs = []
-    if reached := [x.backup.revision for x in past.backups.marks if x.missed_at is None]:
+    if reached := [mark.backup.revision for mark in past.backups.marks if mark.missed_at is None]:
         if past.backups.is_by_revision:
             reason = f"it has reached the revision of its backup, {max(reached)}, but no key could be compared"
             return HealthAnswer.not_checked(reason)
         proofs.append(f"it is not behind its backup of revision {max(reached)}")
-    starts = [each for each in past.starts if not each.is_closed]
-    unknown = [x.copy for start in starts if start.origin is None for x in start.copies]
+    starts = [start for start in past.starts if not start.is_closed]
+    unknown = copies_of_unknown_age(starts)
     is_ahead = any((each.revision or 0) > present_revision(evidence) for each in unknown)
-    if past.backups.is_accepted or any(each.is_accepted for each in starts):
+    if past.backups.is_accepted or any(start.is_accepted for start in starts):
         proofs.append("apart from a loss that was accepted")
-    elif any(each.restored_at for each in starts):
+    elif any(start.restored_at for start in starts):
         proofs.append("it continues the snapshot from which it was restored")
     elif is_ahead or (unknown and not proofs):
         name = min(each.name for each in unknown)
         return HealthAnswer.not_checked(f"the WAL no longer shows whether it continues {name}")
     elif starts and not unknown:
-        names = listed(tuple(sorted(each.member for each in starts)))
+        names = listed(tuple(sorted(start.member for start in starts)))
         proofs.append(f"{names} did not start empty beside older data")
     if proofs:
         return HealthAnswer.yes("; ".join(proofs))
     return HealthAnswer.not_checked(
         "no backup of it is known, and its data directories were not read"
     )
+
+
+def copies_of_unknown_age(starts: Sequence[DataStart]) -> list[KeptCopy]:
+    """Return the copies beside members whose WAL no longer shows how their data began."""
+    copies = []
+    for start in starts:
+        if start.origin is None:
+            copies += [nearby.copy for nearby in start.copies]
+    return copies

@@ -10,16 +10,21 @@ from etcdpilot.diagnosing.cluster_state import (
     quorum_of,
     standings_of_voters,
 )
-from etcdpilot.diagnosing.data import digests_in, raised
+from etcdpilot.diagnosing.data import active_alarms, digests_in
 from etcdpilot.diagnosing.past_data import data_answer
 from etcdpilot.diagnosing.reach_answers import clients_answer, restart_answer
 from etcdpilot.model.codes.names import (
+    BACKUP_STORE_MISSING,
     CORRUPT_ALARM,
+    DAMAGED_BACKUP,
     DATABASE_FULL,
     DIFFERENT_CLUSTERS,
     DIFFERENT_DATA,
     DIFFERENT_REVISIONS,
     FAILED_WRITE,
+    NO_MEMBER_ANSWERS,
+    NO_QUORUM,
+    NO_RECENT_BACKUP,
     SPLIT_BRAIN,
 )
 from etcdpilot.model.etcd.comparison import TOO_LARGE, comparable
@@ -37,7 +42,8 @@ OF_ALARMS = (CORRUPT_ALARM, DATABASE_FULL)
 
 
 def health_answers(evidence: ClusterEvidence, findings: Sequence[Finding]) -> HealthAnswers:
-    has_errors = any(each.severity.is_bad for each in findings)
+    """Answer the five questions: service, clients' access, data, a restart, and a restore."""
+    has_errors = any(finding.severity.is_bad for finding in findings)
     if reason := why_nothing_is_known(evidence):
         unknown = dict.fromkeys(HealthQuestion, HealthAnswer.in_doubt(reason))
         return HealthAnswers(unknown, has_errors)
@@ -52,6 +58,7 @@ def health_answers(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
 
 
 def why_nothing_is_known(evidence: ClusterEvidence) -> str:
+    """Return why no question of health can be answered, or an empty string if they can be."""
     desired = evidence.desired
     if desired and desired.outdated and desired.outdated.misleads:
         return "this machine is outdated"
@@ -63,17 +70,19 @@ def why_nothing_is_known(evidence: ClusterEvidence) -> str:
 
 
 def service_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> HealthAnswer:
-    """Require a quorum, every voter, the same data on each, and no alarm."""
+    """Answer whether the cluster serves. A yes needs all voters, the same data, and no alarm."""
     if denial := service_denial(evidence, findings):
         return denial
     voters = standings_of_voters(evidence)
-    if not any(x.signs.proves_quorum for x in counted_members(evidence) or evidence.members):
+    members = counted_members(evidence) or evidence.members
+    if not any(member.signs.proves_quorum for member in members):
         return HealthAnswer.in_doubt("no voter has answered a quorum read")
     if not (voters and quorum_of(evidence).is_listed):
         return HealthAnswer.not_checked("a quorum serves, but its member list was not shown")
-    if apart := {name: each for name, each in voters.items() if each.is_out_of_reach}:
-        return HealthAnswer.not_checked(f"a quorum serves, but {described(apart)}")
-    if any(each.denied or each.signs.refuses_login for each in evidence.members):
+    unreached = {name: standing for name, standing in voters.items() if standing.is_out_of_reach}
+    if unreached:
+        return HealthAnswer.not_checked(f"a quorum serves, but {described(unreached)}")
+    if any(member.denied or member.signs.refuses_login for member in evidence.members):
         return HealthAnswer.not_checked("a quorum serves, but this user may not see its state")
     if isinstance(evidence.alarms, Unknown):
         return unanswered("all voters serve, but the alarms were not read", evidence.alarms)
@@ -89,23 +98,33 @@ def service_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
 
 
 def service_denial(evidence: ClusterEvidence, findings: Sequence[Finding]) -> HealthAnswer | None:
+    """Return a no with its reason if the evidence proves that the cluster does not serve fully.
+
+    The reasons are different data, an alarm, a failed voter, no quorum, or a failed test write.
+    Without such proof, return None.
+    """
+
     def errors(*rules: str) -> list[Finding]:
+        """Return the findings that speak against the service, with the errors of these rules."""
         return against(HealthQuestion.SERVICE, findings, rules)
 
     quorum = quorum_of(evidence)
     if faults := errors(*OF_DIFFERENT_DATA):
         return HealthAnswer.no("the members have different data", faults)
-    if alarms := tuple(dict.fromkeys(each.type.value for each in raised(evidence))):
+    alarms = tuple(dict.fromkeys(alarm.type.value for alarm in active_alarms(evidence)))
+    if alarms:
         return HealthAnswer.no(f"etcd has raised {listed(alarms)}", errors(*OF_ALARMS))
-    if {evidence.has_process(each.name) for each in evidence.members} == {False}:
-        return HealthAnswer.no("no member runs", errors("CLU-003", "CLU-022"))
+    if {evidence.has_process(member.name) for member in evidence.members} == {False}:
+        return HealthAnswer.no("no member runs", errors(NO_QUORUM, NO_MEMBER_ANSWERS))
     if quorum.may_hold_elsewhere:
         return None
-    if failed := {x: each for x, each in standings_of_voters(evidence).items() if each.has_failed}:
+    voters = standings_of_voters(evidence)
+    failed = {name: standing for name, standing in voters.items() if standing.has_failed}
+    if failed:
         lead = "a quorum serves, but" if quorum.holds else "no quorum:"
-        own = (x for x in findings if x.where in failed and x.severity.is_bad)
-        return HealthAnswer.no(f"{lead} {described(failed)}", (*own, *errors("CLU-003")))
-    if faults := errors("CLU-003"):
+        own = (each for each in findings if each.where in failed and each.severity.is_bad)
+        return HealthAnswer.no(f"{lead} {described(failed)}", (*own, *errors(NO_QUORUM)))
+    if faults := errors(NO_QUORUM):
         return HealthAnswer.no("no quorum", faults)
     if faults := errors(FAILED_WRITE):
         return HealthAnswer.no("a test write has failed", faults)
@@ -113,20 +132,24 @@ def service_denial(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
 
 
 def unanswered(what: str, cause: Unknown) -> HealthAnswer:
-    """Tell a limit of this look from a probe that has failed."""
+    """Answer "not checked" if a size limit or a permission is the cause, and else "in doubt"."""
     if cause == TOO_LARGE or cause.kind is NoAnswer.PERMISSION_DENIED:
         return HealthAnswer.not_checked(f"{what}: {cause.why}")
     return HealthAnswer.in_doubt(f"{what}: {cause.why}")
 
 
 def restore_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> HealthAnswer:
-    """Require a verified backup that is as recent as the cluster file asks, and is still there."""
+    """Answer whether the cluster could be restored from a backup.
+
+    A yes needs a verified backup that is as recent as the cluster file asks, and is still there.
+    """
     backups = evidence.desired.backups if evidence.desired else None
     if backups is None:
         return HealthAnswer.not_checked("backups are known only with a cluster file and its state")
 
     def no(reason: str, rule: str) -> HealthAnswer:
-        return HealthAnswer.no(reason, (each for each in findings if each.rule == rule))
+        """Answer no for this reason, and point to the findings of that rule."""
+        return HealthAnswer.no(reason, (finding for finding in findings if finding.rule == rule))
 
     newest = backups.newest
     if newest is None or backups.age is None:
@@ -134,16 +157,16 @@ def restore_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
             return HealthAnswer.not_checked("the members' own backups were never collected")
         if backups.wanted_every is None:
             return HealthAnswer.not_checked("etcdpilot has taken no backup, and knows of no other")
-        return no("there is no verified backup", "BAK-001")
+        return no("there is no verified backup", NO_RECENT_BACKUP)
     if any(newest.where.startswith(each) for each in backups.missing_stores):
-        return no("the store of the newest backup is missing", "BAK-019")
+        return no("the store of the newest backup is missing", BACKUP_STORE_MISSING)
     if any(newest.name in where or newest.where == where for where, _ in backups.damage):
-        return no("a copy of the newest backup is damaged or missing", "BAK-011")
+        return no("a copy of the newest backup is damaged or missing", DAMAGED_BACKUP)
     age = roughly(backups.age)
     if backups.overdue:
-        return no(f"only from a backup that is {age} old", "BAK-001")
+        return no(f"only from a backup that is {age} old", NO_RECENT_BACKUP)
     if backups.predates_restore:
-        return no("only from a backup that is older than the last restore", "BAK-001")
+        return no("only from a backup that is older than the last restore", NO_RECENT_BACKUP)
     if backups.is_newest_present is False:
         return HealthAnswer.not_checked(f"this machine does not have the backup {newest.where}")
     proof = f"the newest verified backup is {age} old, at revision {newest.revision}"

@@ -67,11 +67,12 @@ OF_FILES = (CONTRADICTING_OPTION, SECOND_MANIFEST, BAD_CONTAINER_SETTING, LINT_P
 
 
 def weakest(answers: Mapping[str, HealthAnswer]) -> HealthAnswer:
-    """Name the members if their answers differ."""
+    """Combine the members' answers into the worst one. If they differ, its reason names members."""
     if not answers:
         return HealthAnswer.not_checked("the members are not known")
 
     def strength(answer: HealthAnswer) -> tuple[bool, bool, bool]:
+        """Return a sort key that orders answers from the worst: no, in doubt, not checked, yes."""
         return answer.reply is not Reply.NO, not answer.is_in_doubt, answer.reply is Reply.YES
 
     worst = min(answers.values(), key=strength)
@@ -86,33 +87,45 @@ def weakest(answers: Mapping[str, HealthAnswer]) -> HealthAnswer:
 
 
 def clients_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> HealthAnswer:
+    """Answer whether clients can reach every voter at the URLs that it advertises."""
     if faults := against(HealthQuestion.CLIENTS, findings, OF_ADDRESSES):
         reason = IN_THE_WAY.get(faults[0].rule, "an address or API that clients use does not work")
         return HealthAnswer.no(reason, faults)
-    return weakest({x.name: way_to(x, evidence) for x in evidence.members if x.is_voter})
+    voters = (member for member in evidence.members if member.is_voter)
+    return weakest({voter.name: access_to_member(voter, evidence) for voter in voters})
 
 
-def way_to(member: MemberEvidence, evidence: ClusterEvidence) -> HealthAnswer:
+def access_to_member(member: MemberEvidence, evidence: ClusterEvidence) -> HealthAnswer:
+    """Answer whether clients can reach this one member."""
     if not (member.answers or member.denied) or member.is_indirect:
-        return way_to_silent(member, evidence)
-    return with_pod_readiness(way_to_host(member, evidence), member.name, evidence)
+        return access_to_silent(member, evidence)
+    return with_pod_readiness(access_to_answering(member, evidence), member.name, evidence)
 
 
-def way_to_host(member: MemberEvidence, evidence: ClusterEvidence) -> HealthAnswer:
+def access_to_answering(member: MemberEvidence, evidence: ClusterEvidence) -> HealthAnswer:
+    """Answer whether clients can reach a member that answers us, by the best probe at hand.
+
+    That is its container's health check, a probe from another host, or our own request.
+    """
     installed = installed_as(member.name, evidence)
     engine = installed.engine if installed else None
     if engine and engine.check and not engine.check.has_passed:
         unknown = HealthAnswer.in_doubt if engine.check.failures else HealthAnswer.not_checked
         return unknown("the health check of the container has not passed yet")
-    if port := next((x for x in evidence.client_ports if x.member == member.name), None):
-        return way_through(port)
+    for port in evidence.client_ports:
+        if port.member == member.name:
+            return access_by_probe(port)
     if engine and engine.address is not None:
-        return way_into(engine)
-    return way_from_here(member, evidence)
+        return access_to_container(engine)
+    return access_from_here(member, evidence)
 
 
-def way_to_silent(member: MemberEvidence, evidence: ClusterEvidence) -> HealthAnswer:
-    """Doubt a port that should have answered: on its own host, or on that of a plain member."""
+def access_to_silent(member: MemberEvidence, evidence: ClusterEvidence) -> HealthAnswer:
+    """Answer "in doubt" or "not checked" for clients' access to a member that gave us no answer.
+
+    It is in doubt if the port should have answered: we asked from its own host, or from that of a
+    plain member.
+    """
     if evidence.entrances:
         return HealthAnswer.not_checked("only the given endpoint was reached")
     is_on_host = any(not x.engine and not x.manager.owns_members for x in evidence.installed)
@@ -122,7 +135,8 @@ def way_to_silent(member: MemberEvidence, evidence: ClusterEvidence) -> HealthAn
     return HealthAnswer.not_checked("no answer at the client URL")
 
 
-def way_through(port: PortAccess) -> HealthAnswer:
+def access_by_probe(port: PortAccess) -> HealthAnswer:
+    """Turn the result of probing a client port from other hosts into an answer for its clients."""
     match port.reach:
         case PortReach.OPEN:
             return HealthAnswer.yes("another machine reaches the advertised URLs")
@@ -138,14 +152,15 @@ def way_through(port: PortAccess) -> HealthAnswer:
             return HealthAnswer.in_doubt(f"the client port is closed to {listed(port.refused)}")
 
 
-def way_into(engine: Engine) -> HealthAnswer:
+def access_to_container(engine: Engine) -> HealthAnswer:
+    """Answer yes for clients' access to a container that has answered at its own address."""
     if engine.check:
         return HealthAnswer.yes("the container answers at its address, and passes its health check")
     return HealthAnswer.yes("the container answers at its address")
 
 
-def way_from_here(member: MemberEvidence, evidence: ClusterEvidence) -> HealthAnswer:
-    """Judge a member by the URLs at which etcdpilot has asked it."""
+def access_from_here(member: MemberEvidence, evidence: ClusterEvidence) -> HealthAnswer:
+    """Answer whether clients can reach a member, by the URLs at which etcdpilot has asked it."""
     advertised = urls_in(*member.entry.client_urls) if member.entry else ()
     if not advertised:
         return HealthAnswer.not_checked("no http or https URL is advertised")
@@ -154,7 +169,7 @@ def way_from_here(member: MemberEvidence, evidence: ClusterEvidence) -> HealthAn
         return HealthAnswer.not_checked(f"{url} fails from here: {obstacle.value}")
     if all(is_own_machine(each.host) for each in advertised):
         return HealthAnswer.yes("the advertised URLs work, but only on the same machine")
-    is_tunnelled = any(each.member == member.name for each in evidence.tunnels)
+    is_tunnelled = any(tunnel.member == member.name for tunnel in evidence.tunnels)
     if is_tunnelled or installed_as(member.name, evidence):
         return HealthAnswer.not_checked("etcd was asked only from its own host")
     if evidence.installed:
@@ -163,36 +178,42 @@ def way_from_here(member: MemberEvidence, evidence: ClusterEvidence) -> HealthAn
 
 
 def restart_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> HealthAnswer:
+    """Answer whether every voter would start again, with its data, after a restart or a reboot."""
     if faults := against(HealthQuestion.RESTART, findings, (*OF_LOSS, *OF_START)):
-        is_loss = any(each.rule in OF_LOSS for each in faults)
+        is_loss = any(fault.rule in OF_LOSS for fault in faults)
         return HealthAnswer.no(f"a restart would {'risk the data' if is_loss else 'fail'}", faults)
-    if disabled := [each for each in findings if each.rule == SERVICE_NOT_ENABLED]:
+    if disabled := [finding for finding in findings if finding.rule == SERVICE_NOT_ENABLED]:
         return HealthAnswer.no("a service is not enabled, so a reboot leaves it down", disabled)
     if not (evidence.hosts or evidence.installed):
         return HealthAnswer.not_checked("files and volumes cannot be read through endpoints")
-    errors = (x for x in findings if x.severity.is_bad and x.where != ISSUED)
-    if fault := next((x for x in errors if x.rule.startswith(OF_FILES)), None):
+    errors = [finding for finding in findings if finding.severity.is_bad]
+    of_files = (each for each in errors if each.where != ISSUED and each.rule.startswith(OF_FILES))
+    isolating = (error for error in errors if error.isolates)
+    fault = next(of_files, None) or next(isolating, None)
+    if fault:
         return HealthAnswer.not_checked(f"first correct {fault.rule}")
-    if apart := next((x for x in findings if x.isolates and x.severity.is_bad), None):
-        return HealthAnswer.not_checked(f"first correct {apart.rule}")
-    return weakest({x.name: next_start_of(x, evidence) for x in evidence.members if x.is_voter})
+    voters = (member for member in evidence.members if member.is_voter)
+    return weakest({voter.name: restart_of_member(voter, evidence) for voter in voters})
 
 
-def next_start_of(member: MemberEvidence, evidence: ClusterEvidence) -> HealthAnswer:
+def restart_of_member(member: MemberEvidence, evidence: ClusterEvidence) -> HealthAnswer:
+    """Answer whether this one member would start again with its data."""
     if not standing(member, evidence).works:
         return HealthAnswer.not_checked("the member does not work now")
-    if (seen := examination_of(member, evidence)) and not seen.is_examined:
+    examination = examination_of(member, evidence)
+    if examination and not examination.is_examined:
         return HealthAnswer.in_doubt("the look at its open files has failed")
     if evidence.managed:
-        return next_own_start(member.name, evidence)
+        return restart_of_managed(member.name, evidence)
     installed = installed_as(member.name, evidence)
     if installed is None:
         unknown = HealthAnswer.in_doubt if evidence.unread_hosts else HealthAnswer.not_checked
         return unknown("the host was not read")
-    return with_pod_claim(next_installed_start(installed), member.name, evidence)
+    return with_pod_claim(restart_of_external(installed), member.name, evidence)
 
 
-def next_own_start(name: str, evidence: ClusterEvidence) -> HealthAnswer:
+def restart_of_managed(name: str, evidence: ClusterEvidence) -> HealthAnswer:
+    """Answer whether a member of the cluster file would start again: yes if its files match."""
     host, wanted, desired = evidence.host(name), evidence.wanted, evidence.desired
     if host is None or wanted is None or desired is None:
         return HealthAnswer.not_checked("the host was not read")
@@ -210,7 +231,8 @@ def next_own_start(name: str, evidence: ClusterEvidence) -> HealthAnswer:
     return HealthAnswer.yes(f"the data is on {place}, and the files match the cluster file")
 
 
-def next_installed_start(member: InstalledMember) -> HealthAnswer:
+def restart_of_external(member: InstalledMember) -> HealthAnswer:
+    """Answer whether an external cluster's member would start again, by its files and process."""
     start, engine = member.seen.next_start, member.engine
     is_readable = member.files and (member.process or (engine and member.host))
     if member.seen.has_failed or (start is None and is_readable):
@@ -225,10 +247,11 @@ def next_installed_start(member: InstalledMember) -> HealthAnswer:
         return HealthAnswer.not_checked("no file shows all options of the next start")
     if start is None:
         return HealthAnswer.not_checked("the process could not be read")
-    return compared_start(member, start)
+    return restart_by_comparison(member, start)
 
 
-def compared_start(member: InstalledMember, start: NextStart) -> HealthAnswer:
+def restart_by_comparison(member: InstalledMember, start: NextStart) -> HealthAnswer:
+    """Answer whether a member's next start would be like its last one: same data, binary, files."""
     engine = member.engine
     if not start.uses_its_data:
         return HealthAnswer.not_checked(f"etcd was not seen to use {member.data}")

@@ -1,6 +1,6 @@
-"""All rules, and the order of their findings."""
+"""Runs all rules over the evidence, and puts their findings in order."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
 
 from etcdpilot.diagnosing import (
@@ -73,123 +73,166 @@ RULES: tuple[Rule, ...] = (
 )
 
 
-def found_by(rules: tuple[Rule, ...], evidence: ClusterEvidence) -> list[Finding]:
-    return [finding for rule in rules for finding in rule(evidence)]
+def run_rules(rules: tuple[Rule, ...], evidence: ClusterEvidence) -> list[Finding]:
+    """Return the findings of these rules, in the order of the rules."""
+    findings: list[Finding] = []
+    for rule in rules:
+        findings += rule(evidence)
+    return findings
 
 
 def on_outdated_machine(evidence: ClusterEvidence, outdated: Outdatedness) -> tuple[Finding, ...]:
-    """That comes first, because every remedy is refused until then. The cluster is not compared
-    with the outdated file and records."""
+    """Diagnose from a machine whose cluster file or state is outdated, and report that first.
+
+    Every remedy is refused until then. The cluster is not compared with the outdated file and
+    records.
+    """
     first = Finding.error("TOOL-005", CLUSTER, outdated.what, outdated.why, outdated.remedy)
     if not outdated.misleads:
         return (first, *diagnose(replace(evidence, desired=None)))
     from etcdpilot.diagnosing.outdated_machine import certain_findings
 
-    found = certain_findings(replace(evidence, desired=None), first, outdated)
-    return (first, *sorted(found, key=lambda finding: finding.severity.rank))
+    findings = certain_findings(replace(evidence, desired=None), first, outdated)
+    return (first, *by_severity(findings))
 
 
-def with_causes_on_hosts(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
-    """Each kind goes before the earlier ones."""
-    if any(each.files for each in evidence.installed):
+def with_causes_on_hosts(findings: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
+    """Add mistakes in the members' files, kills for lack of memory, and faults of kubeadm's nodes.
+
+    Each of these kinds goes before the earlier ones.
+    """
+    if any(member.files for member in evidence.installed):
         from etcdpilot.diagnosing.views.findings import with_mistakes
 
-        found = with_mistakes(found, evidence)
+        findings = with_mistakes(findings, evidence)
     if evidence.memory_kills:
         from etcdpilot.diagnosing.memory_kills import with_memory_kills
 
-        found = with_memory_kills(found, evidence)
-    hosts = (each.observed.value for each in evidence.hosts if isinstance(each.observed, Known))
-    if any(each.node for each in hosts) or isinstance(evidence.manager, Kubeadm):
+        findings = with_memory_kills(findings, evidence)
+    hosts = (host.observed.value for host in evidence.hosts if isinstance(host.observed, Known))
+    if any(host.node for host in hosts) or isinstance(evidence.manager, Kubeadm):
         from etcdpilot.diagnosing.kubeadm_nodes import with_node_faults
 
-        found = with_node_faults(found, evidence)
-    return found
+        findings = with_node_faults(findings, evidence)
+    return findings
 
 
 def with_faults_of_working_members(
-    found: list[Finding], evidence: ClusterEvidence
+    findings: list[Finding], evidence: ClusterEvidence
 ) -> list[Finding]:
-    """Add what keeps clients away, or would go wrong at a restart. It explains no outage."""
-    if any(each.reach.is_closed for each in evidence.client_ports):
+    """Add findings about what keeps clients away, or would go wrong at a restart.
+
+    None of them explains an outage.
+    """
+    if any(port.reach.is_closed for port in evidence.client_ports):
         from etcdpilot.diagnosing.client_access import with_closed_ports
 
-        found = with_closed_ports(found, evidence)
-    if any(each.seen.blocked_containers for each in evidence.installed):
+        findings = with_closed_ports(findings, evidence)
+    if any(member.seen.blocked_containers for member in evidence.installed):
         from etcdpilot.diagnosing.containers import blocked_by_members
 
-        found = [*blocked_by_members(evidence), *found]
-    if any(each.fails_its_check for each in evidence.installed):
+        findings = [*blocked_by_members(evidence), *findings]
+    if any(member.fails_its_check for member in evidence.installed):
         from etcdpilot.diagnosing.health_checks import failing_checks
 
-        found = [*found, *failing_checks(evidence)]
-    if any(each.seen.next_start or each.obstacle for each in evidence.installed):
+        findings = [*findings, *failing_checks(evidence)]
+    if any(member.seen.next_start or member.obstacle for member in evidence.installed):
         from etcdpilot.diagnosing.views.findings import with_restart_risks
 
-        found = with_restart_risks(found, evidence)
+        findings = with_restart_risks(findings, evidence)
     if evidence.edited_starts and evidence.desired and not evidence.desired.is_changing:
         from etcdpilot.diagnosing.own_starts import failing_next_starts
 
-        found = [*found, *failing_next_starts(evidence)]
-    return found
+        findings = [*findings, *failing_next_starts(evidence)]
+    return findings
 
 
 def diagnose(evidence: ClusterEvidence) -> tuple[Finding, ...]:
-    """Everything that is wrong, the worst first."""
+    """Return a finding for everything that the evidence shows to be wrong, the worst first."""
     if evidence.desired and evidence.desired.outdated:
         return on_outdated_machine(evidence, evidence.desired.outdated)
-    if evidence.desired and evidence.desired.being_destroyed:
-        found = found_by((desired.refused,), evidence)
-    elif evidence.desired and evidence.desired.restoring and evidence.desired.lost:
+    findings = first_findings(evidence)
+    findings = with_explanations(findings, evidence)
+    findings = with_stops_and_access(findings, evidence)
+    findings = without_certificates_of_down_members(findings)
+    findings = with_fitted_advice(findings, evidence)
+    return tuple(by_severity(with_lost_writes(findings, evidence)))
+
+
+def first_findings(evidence: ClusterEvidence) -> list[Finding]:
+    """Run all rules, or just a few if the cluster is being destroyed, restored or is not built."""
+    state = evidence.desired
+    if state and state.being_destroyed:
+        return run_rules((desired.refused,), evidence)
+    if state and state.restoring and state.lost:
         # The members have old data or none, because the restored data is not in its place yet.
-        found = found_by((desired.unfinished_restore,), evidence)
-    elif evidence.desired and not evidence.desired.exists:
-        found = found_by(desired.BEFORE_THE_FIRST_START, evidence)
-    else:
-        found = with_certificates(evidence.findings, found_by(RULES, evidence))
-        found = with_causes_first(found, evidence)
+        return run_rules((desired.unfinished_restore,), evidence)
+    if state and not state.exists:
+        return run_rules(desired.BEFORE_THE_FIRST_START, evidence)
+    findings = with_certificates(evidence.findings, run_rules(RULES, evidence))
+    return with_causes_first(findings, evidence)
+
+
+def with_explanations(findings: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
+    """Add the causes that logs, pods, data and files show, and put them before their symptoms."""
     if evidence.starts or evidence.servers:
         from etcdpilot.diagnosing.embedded import with_embedded_outages
         from etcdpilot.diagnosing.starts import with_failed_starts
 
-        found = with_embedded_outages(with_failed_starts(found, evidence), evidence)
-    found = with_pod_findings(found, evidence)
+        findings = with_embedded_outages(with_failed_starts(findings, evidence), evidence)
+    findings = with_pod_findings(findings, evidence)
     if evidence.desired is None or not evidence.desired.restoring:
-        found = with_histories(found, evidence)
-    found = with_other_ca_first(list(without_accusing_others(found, evidence)))
-    found.sort(key=lambda each: each.rule != WRONG_PEER_SCHEME)  # it keeps started members apart
-    found.sort(
-        key=lambda each: each.rule != FORCE_NEW_CLUSTER
-    )  # `force-new-cluster` separates histories
-    found = with_causes_on_hosts(found, evidence)
-    found = list(without_choosing_starts(found, evidence))
-    found = peer_urls.with_moved_members(found, evidence)
-    if not (evidence.desired and (evidence.desired.restoring or evidence.desired.being_destroyed)):
-        found = membership.with_stops(found, evidence)
-        found = with_faults_of_working_members(found, evidence)
+        findings = with_histories(findings, evidence)
+    findings = with_other_ca_first(list(without_accusing_others(findings, evidence)))
+    # A wrong scheme keeps started members apart, and `force-new-cluster` separates histories.
+    findings.sort(key=lambda finding: finding.rule != WRONG_PEER_SCHEME)
+    findings.sort(key=lambda finding: finding.rule != FORCE_NEW_CLUSTER)
+    findings = with_causes_on_hosts(findings, evidence)
+    findings = list(without_choosing_starts(findings, evidence))
+    return peer_urls.with_moved_members(findings, evidence)
+
+
+def with_stops_and_access(findings: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
+    """Add members stopped on purpose, faults of working members, and hosts without a route."""
+    state = evidence.desired
+    if not (state and (state.restoring or state.being_destroyed)):
+        findings = membership.with_stops(findings, evidence)
+        findings = with_faults_of_working_members(findings, evidence)
     if evidence.tunnels:
         from etcdpilot.diagnosing.routes import with_missing_routes
 
-        found = with_missing_routes(found, evidence)
-    down = {finding.where for finding in found if finding.rule in (MEMBER_DOWN, MEMBER_LOST_DATA)}
-    shown = (
-        finding
-        for finding in found
-        if finding.rule != SERVES_OTHER_CERTIFICATE or finding.where not in down
-    )
-    found = merged(with_workable_advice(shown, evidence), evidence)
-    if any(each.engine or each.seen.container for each in evidence.installed):
+        findings = with_missing_routes(findings, evidence)
+    return findings
+
+
+def without_certificates_of_down_members(findings: list[Finding]) -> list[Finding]:
+    """Drop the findings that a member which is down serves another certificate than its own.
+
+    Such a member serves nothing, so another program has answered at its port.
+    """
+    down = {each.where for each in findings if each.rule in (MEMBER_DOWN, MEMBER_LOST_DATA)}
+    return [x for x in findings if x.rule != SERVES_OTHER_CERTIFICATE or x.where not in down]
+
+
+def with_fitted_advice(findings: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
+    """Merge equal findings, add log events, and fit the advice to this cluster and its quorum."""
+    findings = merged(with_workable_advice(findings, evidence), evidence)
+    if any(member.engine or member.seen.container for member in evidence.installed):
         from etcdpilot.diagnosing.containers import for_containers
 
-        found = for_containers(found, evidence)
-    found.sort(key=lambda finding: finding.severity.rank)
+        findings = for_containers(findings, evidence)
+    findings = by_severity(findings)
     if evidence.events:
         from etcdpilot.diagnosing.log_events import with_log_events
 
-        found = with_log_events(found, evidence)
-    if has_steps_to_judge(found, evidence):
+        findings = with_log_events(findings, evidence)
+    if has_steps_to_judge(findings, evidence):
         from etcdpilot.diagnosing.printed_steps import with_judged_steps
 
-        found = with_judged_steps(found, evidence)
-    found = with_lost_writes(found, evidence)
-    return tuple(sorted(found, key=lambda finding: finding.severity.rank))
+        findings = with_judged_steps(findings, evidence)
+    return findings
+
+
+def by_severity(findings: Iterable[Finding]) -> list[Finding]:
+    """Sort the findings with the worst first. Those of equal severity keep their order."""
+    return sorted(findings, key=lambda finding: finding.severity.rank)

@@ -48,8 +48,11 @@ OPENED = ("/db", ".snap", ".snap.db", ".wal", ".tmp")  # by etcd; people leave c
 
 @dataclass(frozen=True, slots=True)
 class FailedMember:
-    """`faults`: what must be repaired, in this order. `is_supported`: the other members are known
-    to have a quorum. That does not prove that they have its writes."""
+    """Holds the verdict on a member that does not work or has just started, with its evidence.
+
+    `faults` has what must be repaired, in this order. `is_supported`: the other members are known
+    to have a quorum. That does not prove that they have its writes.
+    """
 
     name: str
     seen: StartEvidence
@@ -61,19 +64,24 @@ class FailedMember:
 
     @property
     def asked(self) -> StartQuestion:
+        """Return where the member's data, log and options are."""
         return self.seen.asked
 
     @property
     def data(self) -> DataReport:
+        """Return what its data directory shows, or an empty report if that was not read."""
         return self.seen.data.value if isinstance(self.seen.data, Known) else NOT_READ
 
     @property
     def log(self) -> LogReport:
+        """Return what the end of its log shows, or an empty report if that was not read."""
         return self.seen.log.value if isinstance(self.seen.log, Known) else LogReport()
 
     @property
     def failure(self) -> Crash | None:
-        return (self.log.repeated if self.works else last_failure(self.seen, self.log)) or self.loop
+        """Return how it has last failed. If it works now, only a repeated failure counts."""
+        crash = self.log.repeated if self.works else last_failure(self.seen, self.log)
+        return crash or self.loop
 
     @property
     def changed_file(self) -> str:
@@ -85,22 +93,27 @@ class FailedMember:
 
     @property
     def is_empty(self) -> bool:
-        """Known to have no data."""
+        """Tell whether its data directory was read, and has neither a WAL nor damaged files."""
         return isinstance(self.seen.data, Known) and not (self.data.has_wal or self.data.damage)
 
     @property
     def has_no_write(self) -> bool:
+        """Tell whether its data was read, and no client has ever written to it."""
         return isinstance(self.seen.data, Known) and self.data.has_no_write
 
     @property
     def must_keep_running(self) -> bool:
-        """Only its process has its data. A quorum can do without an idle member's deleted data."""
+        """Tell whether only its process still has its data, so that a stop could lose writes.
+
+        A quorum can do without the deleted data of a member that takes no part.
+        """
         is_spare = self.is_supported and not (self.works or self.seen.displaced)
         return self.seen.is_detached and not is_spare
 
     @property
     def is_spoiled(self) -> bool:
-        return any(each.fault.spoils_data for each in self.faults)
+        """Tell whether one of its faults keeps it from going on with the data that it has."""
+        return any(fault.fault.spoils_data for fault in self.faults)
 
     @property
     def stored_urls(self) -> tuple[str, ...]:
@@ -110,18 +123,27 @@ class FailedMember:
 
     @property
     def first_peers(self) -> list[str]:
+        """Return the peer URLs in its option `initial-cluster`."""
         return re.findall(r"=(\w+://[^,\s]+)", self.asked.options.get("initial-cluster", ""))
 
     @property
     def foreign_files(self) -> tuple[ListedFile, ...]:
-        """Those of its data that its user probably cannot use."""
-        own = (x for x in self.seen.files if stat.S_ISDIR(x.mode) or x.path.endswith(OPENED))
-        own = (each for each in own if not each.path.endswith("/lost+found"))
-        return tuple(each for each in own if not is_usable(each, self.seen.uid))
+        """Return the files and directories of its data that its user probably may not write."""
+        unusable = []
+        for file in self.seen.files:
+            is_opened = stat.S_ISDIR(file.mode) or file.path.endswith(OPENED)
+            if not is_opened or file.path.endswith("/lost+found"):
+                continue
+            if not is_usable(file, self.seen.uid):
+                unusable.append(file)
+        return tuple(unusable)
 
 
 def is_usable(file: ListedFile, uid: int) -> bool:
-    """Its groups are not known, so they get the benefit of the doubt."""
+    """Tell whether the user with this uid may read and write the file, by its owner and mode.
+
+    The user's groups are not known, so they get the benefit of the doubt.
+    """
     needed = 0o7 if stat.S_ISDIR(file.mode) else 0o6
     modes = (file.mode >> 6,) if file.uid == uid else (file.mode >> 3, file.mode)
     return not uid or any(each & needed == needed for each in modes)
@@ -130,21 +152,32 @@ def is_usable(file: ListedFile, uid: int) -> bool:
 def member_for(
     asked: StartQuestion, evidence: ClusterEvidence, own_id: str = ""
 ) -> MemberEvidence | None:
-    """Another etcd may have taken its ports, so a member that answers must have its name too."""
+    """Find the listed member that belongs to this etcd on a host, by name, peer URL or `own_id`.
+
+    Another etcd may have taken its ports, so a member that works must have its name too. `own_id`
+    is the member ID in its data.
+    """
     if evidence.managed:
-        return next((each for each in evidence.members if each.name == asked.name), None)
-    listed = [(each, each.entry) for each in evidence.members if each.entry is not None]
+        return next((member for member in evidence.members if member.name == asked.name), None)
     installed = installed_as(asked, evidence)
     name = running_name(installed, evidence) if installed else asked.name
-    named = [(each, entry) for each, entry in listed if entry.name == name]
-    at_urls = [(x, entry) for x, entry in listed if set(entry.peer_urls) & set(asked.peer_urls)]
-    of_data = [(each, entry) for each, entry in listed if as_hex(entry.id) == own_id]
-    silent = [(x, entry) for x, entry in (*at_urls, *of_data) if not standing(x, evidence).works]
-    if asked.host and "initial-advertise-peer-urls" not in asked.options:  # its file may be gone
-        on_host = [(x, entry) for x, entry in listed if f"//{asked.host}:" in str(entry.peer_urls)]
-        silent += [(x, entry) for x, entry in on_host if not standing(x, evidence).works]
-    both = [each for each in named if each in at_urls]
-    return next((each for each, _ in (*both, *silent, *named)), None)
+    # Without its own peer URL, as when its file is gone, its host must identify it.
+    is_known_by_host = asked.host and "initial-advertise-peer-urls" not in asked.options
+    named, at_urls, with_id, on_host = [], [], [], []
+    for member in evidence.members:
+        if member.entry is None:
+            continue
+        if member.entry.name == name:
+            named.append(member)
+        if set(member.entry.peer_urls) & set(asked.peer_urls):
+            at_urls.append(member)
+        if as_hex(member.entry.id) == own_id:
+            with_id.append(member)
+        if is_known_by_host and f"//{asked.host}:" in str(member.entry.peer_urls):
+            on_host.append(member)
+    certain = [member for member in named if member in at_urls]
+    silent = [each for each in (*at_urls, *with_id, *on_host) if not standing(each, evidence).works]
+    return next(iter((*certain, *silent, *named)), None)
 
 
 def running_name(member: InstalledMember, evidence: ClusterEvidence) -> str:
@@ -154,73 +187,98 @@ def running_name(member: InstalledMember, evidence: ClusterEvidence) -> str:
     if member.seen.running is not None:
         return member.seen.running.get("name") or "default"
     # The process has read a configuration file, so only the member list still has the name.
-    on_host = [
-        entry.name
-        for entry in entries_of(evidence)
-        if any(url.host in member.seen.addresses for url in urls_in(*entry.peer_urls))
-    ]
+    on_host = []
+    for entry in entries_of(evidence):
+        if any(url.host in member.seen.addresses for url in urls_in(*entry.peer_urls)):
+            on_host.append(entry.name)
     is_only_one = len(on_host) == 1 and len(member.data_on_host) <= 1
     return on_host[0] if is_only_one and on_host[0] else member.name
 
 
 def failed_members(evidence: ClusterEvidence) -> tuple[FailedMember, ...]:
-    found = (failed_member(each, evidence) for each in evidence.starts)
-    return tuple(replace(each, faults=tuple(faults_of(each, evidence))) for each in found)
+    """Return each member whose log and data were examined, with the faults that they show."""
+    members = []
+    for examination in evidence.starts:
+        member = failed_member(examination, evidence)
+        members.append(replace(member, faults=tuple(faults_of(member, evidence))))
+    return tuple(members)
 
 
-def failed_member(seen: StartEvidence, evidence: ClusterEvidence) -> FailedMember:
-    own_id = seen.data.value.member_id if isinstance(seen.data, Known) else ""
-    member = member_for(seen.asked, evidence, own_id)
+def failed_member(examination: StartEvidence, evidence: ClusterEvidence) -> FailedMember:
+    """Match an examined etcd with the member list, and decide whether it works or crash-loops.
+
+    It also notes whether the others have a quorum. The faults are not filled in yet.
+    """
+    own_id = examination.data.value.member_id if isinstance(examination.data, Known) else ""
+    member = member_for(examination.asked, evidence, own_id)
     works = member is not None and bool(standing(member, evidence).works)
-    if seen.runs is False and member is not None and standing(member, evidence).runs_in_vain:
-        seen = replace(seen, runs=None)  # its process was not recognised
-    name, entry = seen.asked.name, member.entry if member else None
-    found = FailedMember(
-        member.name if member and entry and entry.name else name, seen, entry, False, works
-    )
-    known = {*found.first_peers, *(url for _, _, urls in found.data.members for url in urls)}
-    others = (url for each in entries_of(evidence) for url in each.peer_urls)
-    is_ours = entry is not None or bool((known - set(seen.asked.peer_urls)).intersection(others))
-    is_ours |= found.is_empty and is_outsider(found, evidence)  # a founder names only itself
+    if examination.runs is False and member is not None and standing(member, evidence).runs_in_vain:
+        examination = replace(examination, runs=None)  # its process was not recognised
+    entry = member.entry if member else None
+    name = member.name if member and entry and entry.name else examination.asked.name
+    failed = FailedMember(name, examination, entry, is_supported=False, works=works)
+    is_ours = entry is not None or names_listed_peer(failed, evidence)
+    is_ours |= failed.is_empty and is_outsider(failed, evidence)  # a founder names only itself
     # The kubelet starts a stopped member again. Another one may have been stopped on purpose.
-    comes_back = bool(evidence.manager.stopped_by) and not seen.asked.obstacle
+    comes_back = bool(evidence.manager.stopped_by) and not examination.asked.obstacle
     is_recent = has_run_less(LAST_HOUR, member, evidence) if works else comes_back
-    loop = found.log.cut_short if is_recent and seen.restarts >= MANY_RESTARTS else None
-    return replace(found, is_supported=is_ours and quorum_of(evidence).holds, loop=loop)
+    loop = failed.log.cut_short if is_recent and examination.restarts >= MANY_RESTARTS else None
+    return replace(failed, is_supported=is_ours and quorum_of(evidence).holds, loop=loop)
+
+
+def names_listed_peer(member: FailedMember, evidence: ClusterEvidence) -> bool:
+    """Tell whether its options or its data name another member that the member list has too."""
+    peer_urls = set(member.first_peers)
+    for _, _, urls in member.data.members:
+        peer_urls.update(urls)
+    peer_urls -= set(member.asked.peer_urls)
+    return any(peer_urls.intersection(entry.peer_urls) for entry in entries_of(evidence))
 
 
 def has_run_less(seconds: float, member: MemberEvidence | None, evidence: ClusterEvidence) -> bool:
+    """Tell whether the member's metrics show that it has started less than so many seconds ago."""
     metrics = metrics_of(evidence).get(member.name) if member else None
     return metrics is not None and evidence.now.timestamp() - metrics.started < seconds
 
 
 def is_outsider(member: FailedMember, evidence: ClusterEvidence) -> bool:
-    """Tell whether the member list lacks it, unless that is of an etcd that has taken its ports."""
+    """Tell whether there is a member list, and it lacks this member.
+
+    The list does not count if another etcd has taken the member's ports: it may be that one's.
+    """
     return bool(entries_of(evidence)) and member.entry is None and not member.seen.listeners
 
 
 def is_unfounded(evidence: ClusterEvidence) -> bool:
-    """Tell whether all founders were seen, and none has data or has logged a run."""
+    """Tell whether the cluster has never formed: no founder has data, or has ever served clients.
+
+    All members of `initial-cluster` must have been examined.
+    """
     members = failed_members(evidence)
-    blank = (each for each in members if each.is_empty or each.data.never_had_leader)
-    unused = (x for x in blank if not (x.log.has_served or x.seen.unmounted))
-    urls = {url for each in unused for url in each.asked.peer_urls}
-    return all(each.first_peers and urls.issuperset(each.first_peers) for each in members)
+    urls: set[str] = set()
+    for member in members:
+        is_blank = member.is_empty or member.data.never_had_leader
+        if is_blank and not (member.log.has_served or member.seen.unmounted):
+            urls.update(member.asked.peer_urls)
+    return all(member.first_peers and urls.issuperset(member.first_peers) for member in members)
 
 
 def entries_of(evidence: ClusterEvidence) -> tuple[MemberEntry, ...]:
+    """Return the member list, or nothing if no member gave it."""
     return evidence.entries.value if isinstance(evidence.entries, Known) else ()
 
 
 def faults_of(member: FailedMember, evidence: ClusterEvidence) -> Iterator[Crash]:
-    """At most one of its surroundings, and then one of its data."""
+    """Yield what is wrong with a member: at most one fault of its surroundings, then one of its
+    data.
+    """
     if place := member.seen.unmounted:  # whatever lies there now is not its data
         yield Crash("", StartFault.DISK_FAILS, f"the disk of its data is not mounted at {place}")
         return
     if member.works:
         if member.failure and not member.changed_file:
             yield with_culprits(member.failure, member.seen)
-        elif crash := fault_while_running(member) or apart(member, evidence):
+        elif crash := fault_while_running(member) or cluster_id_mismatch(member, evidence):
             yield crash
         return
     if member.must_keep_running and (crash := fault_while_running(member)):
@@ -234,61 +292,71 @@ def faults_of(member: FailedMember, evidence: ClusterEvidence) -> Iterator[Crash
         of_data, logged = replace(of_data or logged, line=logged.line), None
     elif logged and of_data and logged.fault in (StartFault.UNKNOWN, StartFault.MEMBER_LIST):
         of_data, logged = replace(of_data, line=logged.line), None
-    around = explained_fault(logged, member) if logged else unlogged_fault(member)
-    if not (around or of_data):
-        around = apart(member, evidence)
-    yield from filter(None, (around, of_data))
+    of_surroundings = explained_fault(logged, member) if logged else unlogged_fault(member)
+    if not (of_surroundings or of_data):
+        of_surroundings = cluster_id_mismatch(member, evidence)
+    yield from filter(None, (of_surroundings, of_data))
 
 
 def logged_fault(member: FailedMember, evidence: ClusterEvidence) -> Crash | None:
-    """Return what is left of its last failure beside what was observed since.
+    """Return the member's last logged failure, unless observations show that its cause is gone.
 
     This is the one place where an observation outranks the line with which a member has failed.
     """
-    log, seen = member.log, member.seen
+    log, examination = member.log, member.seen
     crash = member.failure
     if crash is None or member.changed_file:
-        is_locked = log.waiting and log.waiting.fault is StartFault.LOCKED and seen.runs
+        is_locked = log.waiting and log.waiting.fault is StartFault.LOCKED and examination.runs
         return log.waiting if is_locked else None
     if crash.fault.spoils_data and crash.fault is not StartFault.LOST_DATA:
         place = f"{member.asked.data}/member"
-        is_new = any(x.path == place and x.changed > log.written + LATER for x in seen.files)
-        may_be_whole = member.data.has_wal or not isinstance(seen.data, Known)
+        changes = (file.changed for file in examination.files if file.path == place)
+        is_new = any(changed > log.written + LATER for changed in changes)
+        may_be_whole = member.data.has_wal or not isinstance(examination.data, Known)
         if member.is_empty or (is_new and may_be_whole and not member.data.unchecked):
             return None
     if crash.fault is StartFault.LOST_DATA and member.entry and not member.entry.client_urls:
         return None if member.is_empty else crash  # it was added again
-    if crash.fault is StartFault.PORT and seen.listeners == ():
+    if crash.fault is StartFault.PORT and examination.listeners == ():
         return None
     if crash.line and crash.fault in BEFORE_SERVING and has_got_further(member, evidence):
         return None
-    return failed_join(crash, evidence) if crash.entry.endswith("nobody-to-join") else crash
+    return (
+        explained_join_failure(crash, evidence) if crash.entry.endswith("nobody-to-join") else crash
+    )
 
 
 def has_got_further(member: FailedMember, evidence: ClusterEvidence) -> bool:
-    """Tell whether the process that runs now has given us its status, and has logged no failure."""
-    asked, started = member_for(member.asked, evidence), member.seen.started
-    if asked is None or asked.signs.answer is None or started is None or not evidence.asked_at:
+    """Tell whether the member's present process has given us its status, and logged no failure."""
+    answering, started = member_for(member.asked, evidence), member.seen.started
+    if (
+        answering is None
+        or answering.signs.answer is None
+        or started is None
+        or not evidence.asked_at
+    ):
         return False
     is_same = started < evidence.asked_at.timestamp() - LATER
     return is_same and max(member.log.written, member.log.failed_at) < started
 
 
-def failed_join(crash: Crash, evidence: ClusterEvidence) -> Crash:
-    """Its log says that nobody answers. Members that answer us in any way need no start."""
-    serving = tuple(each.name for each in evidence.members if isinstance(each.read, Known))
+def explained_join_failure(crash: Crash, evidence: ClusterEvidence) -> Crash:
+    """Reword the failure "nobody to join" if other members do run: then it cannot connect to them.
+
+    Members that answer us in any way need no start.
+    """
+    serving = tuple(member.name for member in evidence.members if isinstance(member.read, Known))
     running = tuple(
-        each.name
-        for each in evidence.members
-        if each.answers or each.signs.refuses_tls or standing(each, evidence).runs_in_vain
+        member.name
+        for member in evidence.members
+        if member.answers or member.signs.refuses_tls or standing(member, evidence).runs_in_vain
     )
     if not (serving or running):
         return crash
-    others = (
-        f"the serving cluster of {in_words(serving)}"
-        if serving
-        else f"the running etcd of {in_words(running)}"
-    )
+    if serving:
+        others = f"the serving cluster of {in_words(serving)}"
+    else:
+        others = f"the running etcd of {in_words(running)}"
     return replace(
         crash,
         sentence=f"it tries to join, but cannot connect to {others}",
@@ -300,27 +368,27 @@ def failed_join(crash: Crash, evidence: ClusterEvidence) -> Crash:
 def is_failed_join(member: FailedMember, evidence: ClusterEvidence) -> bool:
     """Tell whether k3s or the like has added it as a member, and it has never taken part."""
     is_awaited = member.entry is not None and not member.entry.client_urls
-    cannot_join = any(each.entry.endswith("nobody-to-join") for each in member.faults)
+    cannot_join = any(fault.entry.endswith("nobody-to-join") for fault in member.faults)
     return isinstance(evidence.manager, Embedded) and (is_awaited or cannot_join)
 
 
 def explained_fault(crash: Crash, member: FailedMember) -> Crash:
-    """With what its host shows now."""
-    seen, sentence = member.seen, crash.sentence
-    if (named := with_culprits(crash, seen)) != crash:
+    """Make a crash more exact with what the host shows now, such as the file or port at fault."""
+    examination, sentence = member.seen, crash.sentence
+    if (named := with_culprits(crash, examination)) != crash:
         return named
     # A new cluster has the version 3.0 until its members have agreed on one.
     minors = re.findall(r"\b3\.([1-9]\d*)", f"{member.data.version} {member.log.version}")
     if crash.fault is StartFault.UNKNOWN and minors and int(minors[-1]) > int(minors[0]) + 1:
         crash, sentence = replace(crash, fault=StartFault.RELEASE), "its binary is too new"
     if crash.fault is StartFault.PERMISSION:
-        sentence = wrong_owner(member) or denial(crash, member.asked)
-    elif crash.fault is StartFault.DISK_FULL and seen.free_bytes is not None:
-        left = "no inodes" if seen.free_inodes == 0 else size(seen.free_bytes)
-        sentence = f"the disk of {member.asked.data} {'is' if is_full(seen) else 'was'} full, and has {left} left"
-    elif crash.fault is StartFault.PORT and (taken := listener(crash, seen)):
+        sentence = wrong_owner(member) or permission_denied_text(crash, member.asked)
+    elif crash.fault is StartFault.DISK_FULL and examination.free_bytes is not None:
+        left = "no inodes" if examination.free_inodes == 0 else size(examination.free_bytes)
+        sentence = f"the disk of {member.asked.data} {'is' if is_full(examination) else 'was'} full, and has {left} left"
+    elif crash.fault is StartFault.PORT and (taken := port_holder(crash, examination)):
         sentence = f"its port is in use: {taken[1] or 'another program'} listens on {taken[0]}"
-    elif crash.fault is StartFault.DISK_FAILS and seen.is_read_only:
+    elif crash.fault is StartFault.DISK_FAILS and examination.is_read_only:
         sentence = f"the file system of {member.asked.data} is mounted read-only"
     elif crash.fault is StartFault.CERTIFICATE and not crash.values:
         # etcd loads the pair for peers before it starts, and that for clients in a listener.
@@ -337,7 +405,8 @@ def explained_fault(crash: Crash, member: FailedMember) -> Crash:
     return replace(crash, sentence=sentence)
 
 
-def denial(crash: Crash, asked: StartQuestion) -> str:
+def permission_denied_text(crash: Crash, asked: StartQuestion) -> str:
+    """Say which file etcd was denied, and for a container, where its data is on the host."""
     sentence = (
         f"it may not read or write {denied_path(crash) or 'one of its files'} (permission denied)"
     )
@@ -346,16 +415,21 @@ def denial(crash: Crash, asked: StartQuestion) -> str:
 
 
 def denied_path(crash: Crash) -> str:
-    found = re.search(r"(/[^\s:]+): permission denied", crash.line)
-    return found[1] if found else ""
+    """Return the path before "permission denied" in the crash's log line, or an empty string."""
+    match = re.search(r"(/[^\s:]+): permission denied", crash.line)
+    return match[1] if match else ""
 
 
 def not_added(member: FailedMember) -> str:
+    """Return the sentence that this member's peer URL is not in the member list."""
     return f"it was not added to the cluster: {member.asked.peer_urls[0]} is not in the member list"
 
 
 def unlogged_fault(member: FailedMember) -> Crash | None:
-    """What will keep it from starting."""
+    """Return what will keep a stopped member from starting, although its log shows no failure.
+
+    That is a wrong owner, a read-only or full disk, a port in use, or a missing `member add`.
+    """
     if member.seen.runs is not False:
         return None
     if sentence := wrong_owner(member):
@@ -372,33 +446,41 @@ def unlogged_fault(member: FailedMember) -> Crash | None:
 
 
 def fault_while_running(member: FailedMember) -> Crash | None:
-    """Owners count only under systemd, which shows the files of a dynamic user as nobody's."""
-    seen = member.seen
-    if seen.displaced:
+    """Return a fault of a running member's data: it is deleted, hidden, read-only, or not its own.
+
+    Owners count only under systemd, which shows the files of a dynamic user as nobody's.
+    """
+    examination = member.seen
+    if examination.displaced:
         sentence = (
             f"its next start would use {member.asked.data}, which is not the data it has open"
         )
         return Crash("", StartFault.DISK_FAILS, sentence)
-    if seen.is_detached:
+    if examination.is_detached:
         return Crash(
             "", StartFault.DISK_FAILS, "its database or WAL was deleted, or is hidden by a mount"
         )
-    if seen.is_read_only and seen.files:
+    if examination.is_read_only and examination.files:
         return explained_fault(Crash("", StartFault.DISK_FAILS), member)
-    has_owners = seen.unit.properties and all(each.owner != "nobody" for each in seen.files)
+    has_owners = examination.unit.properties and all(
+        file.owner != "nobody" for file in examination.files
+    )
     sentence = wrong_owner(member) if has_owners else ""
     return Crash("", StartFault.PERMISSION, sentence) if sentence else None
 
 
-def is_full(seen: StartEvidence) -> bool:
-    """A file that was prepared for the WAL is used again."""
-    prepared = sum(each.size for each in seen.files if each.path.endswith(".tmp"))
-    is_small = seen.free_bytes is not None and seen.free_bytes + prepared < WAL_FILE
-    return is_small or seen.free_inodes == 0 or seen.free_bytes == 0
+def is_full(examination: StartEvidence) -> bool:
+    """Tell whether the member's disk has no inodes left, or no room for another WAL file.
+
+    A file that was prepared for the WAL counts as room, because etcd uses it again.
+    """
+    prepared = sum(file.size for file in examination.files if file.path.endswith(".tmp"))
+    is_small = examination.free_bytes is not None and examination.free_bytes + prepared < WAL_FILE
+    return is_small or examination.free_inodes == 0 or examination.free_bytes == 0
 
 
 def ways_to_free_disk(name: str, evidence: ClusterEvidence) -> Remedy:
-    """Name the files of etcd that can go from the disk of this member."""
+    """Advise which files of etcd can be deleted from the disk of this member."""
     fillers = dict(evidence.fillers).get(name)
     if fillers is None:
         return Remedy("Kept copies of old data may fill it. To list them:", Command("backup list"))
@@ -406,6 +488,7 @@ def ways_to_free_disk(name: str, evidence: ClusterEvidence) -> Remedy:
 
 
 def wrong_owner(member: FailedMember) -> str:
+    """Describe the first data file that the member's user may not write. Empty if there is none."""
     for file in member.foreign_files:
         if file.uid == member.seen.uid:
             return f"its user may not write {file.path}, whose mode is {stat.S_IMODE(file.mode):o}"
@@ -413,16 +496,21 @@ def wrong_owner(member: FailedMember) -> str:
     return ""
 
 
-def listener(crash: Crash, seen: StartEvidence) -> tuple[str, str] | None:
+def port_holder(crash: Crash, examination: StartEvidence) -> tuple[str, str] | None:
+    """Return the address and the program that listen on the port which etcd could not bind."""
     port = re.search(r"(:\d+): bind", crash.line)
-    return next((x for x in seen.listeners or () if not port or x[0].endswith(port[1])), None)
+    for address, program in examination.listeners or ():
+        if not port or address.endswith(port[1]):
+            return address, program
+    return None
 
 
 def data_fault(member: FailedMember, evidence: ClusterEvidence) -> Crash | None:
+    """Return why the member's data is unusable: foreign, of a removed member, damaged, or lost."""
     if sentence := foreign_data(member, evidence):
         return Crash("", StartFault.FOREIGN_DATA, sentence)
     data = member.data
-    listed_ids = {as_hex(each.id) for each in entries_of(evidence)}
+    listed_ids = {as_hex(entry.id) for entry in entries_of(evidence)}
     if member.is_supported and data.member_id and data.member_id not in listed_ids:
         again = ", and was added again with a new ID" if member.entry else ""
         sentence = f"it still has the data of the member {data.member_id}, which was removed from the cluster{again}"
@@ -445,34 +533,43 @@ def data_fault(member: FailedMember, evidence: ClusterEvidence) -> Crash | None:
 
 
 def foreign_data(member: FailedMember, evidence: ClusterEvidence) -> str:
-    """The WAL begins with the IDs of its member and of its cluster."""
+    """Say whose data the member has, if that is another cluster's or member's. Otherwise "".
+
+    The WAL begins with the IDs of its member and of its cluster.
+    """
     data, place = member.data, member.asked.data
     clusters = {
-        as_hex(each.status.value.cluster_id)
-        for each in evidence.members
-        if isinstance(each.status, Known) and isinstance(each.read, Known)
+        as_hex(member.status.value.cluster_id)
+        for member in evidence.members
+        if isinstance(member.status, Known) and isinstance(member.read, Known)
     }
     if member.is_supported and data.cluster_id and clusters and data.cluster_id not in clusters:
         return (
             f"{place} has the data of another cluster (cluster ID mismatch: {data.cluster_id}, and the other members "
             f"have {min(clusters)})"
         )
-    listed = (
-        [(as_hex(x.id), x.name, x.peer_urls) for x in entries_of(evidence)]
-        if member.is_supported
-        else data.members
-    )
-    owners = [(name, urls) for each, name, urls in listed if each == data.member_id]
-    own = {each for each, _, urls in listed if set(urls) & set(member.asked.peer_urls)}
+    listed = data.members
+    if member.is_supported:
+        listed = tuple(
+            (as_hex(entry.id), entry.name, entry.peer_urls) for entry in entries_of(evidence)
+        )
+    owner_urls = [urls for member_id, _, urls in listed if member_id == data.member_id]
+    own_ids = {
+        member_id for member_id, _, urls in listed if set(urls) & set(member.asked.peer_urls)
+    }
     is_new = member.is_supported and member.entry is None
-    if owners and (own or is_new) and data.member_id not in own:
-        return f"{place} is a copy of the data of another member, {owners[0][1][0]} (ID {data.member_id})"
+    if owner_urls and (own_ids or is_new) and data.member_id not in own_ids:
+        return f"{place} is a copy of the data of another member, {owner_urls[0][0]} (ID {data.member_id})"
     return ""
 
 
-def apart(member: FailedMember, evidence: ClusterEvidence) -> Crash | None:
-    """Members log the calls of another cluster, whichever of the two is at fault."""
-    waiting, answering = member.log.waiting, sum(each.answers for each in evidence.members)
+def cluster_id_mismatch(member: FailedMember, evidence: ClusterEvidence) -> Crash | None:
+    """Return the fault that a running member logs a cluster ID mismatch with a peer, or None.
+
+    Both sides log that, whichever is at fault. So it counts only if nothing else can tell: without
+    a cluster file, and if at most one member answers.
+    """
+    waiting, answering = member.log.waiting, sum(member.answers for member in evidence.members)
     if waiting is None or waiting.fault is not StartFault.OTHER_CLUSTER:
         return None
     if evidence.managed or answering > 1 or not (member.works or member.seen.runs):

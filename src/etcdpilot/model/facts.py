@@ -49,32 +49,37 @@ COMMANDS = {
 
 @dataclass(frozen=True, slots=True)
 class Ailment:
+    """Describes a fault that one command of etcdpilot cures, with the member that it concerns."""
+
     kind: AilmentKind
     member: str = ""
     peer_url: str = ""  # at which that member listens
 
     @property
     def command(self) -> Command:
-        """Return the change that cures it."""
+        """Return the etcdpilot command that cures this fault."""
         if self.kind is AilmentKind.OLD_PEER_URL:
             return Command("member update {} {}", self.member, self.peer_url)
         return COMMANDS[self.kind]
 
     def advice(self, purpose: str) -> Prescription:
-        """Render it in one line."""
+        """Return advice of one line: the purpose, and the command that cures this fault."""
         return Prescription(self, f"{purpose}: " + self.command)
 
     def steps(self, purpose: str, *afterwards: Advice | Command) -> Prescription:
-        """Render it with its command on a line of its own."""
+        """Return advice of several lines: the purpose, the curing command, and what comes
+        afterwards.
+        """
         return Prescription(self, Remedy(f"{purpose}:", self.command, *afterwards))
 
 
 class Prescription(Remedy):
-    """Is the advice for an ailment, on its way into a finding, a refusal or an error."""
+    """Holds advice with its ailment, so that a finding or an error can state that as a fact."""
 
     __slots__ = ("ailment",)
 
     def __init__(self, ailment: Ailment, wording: Advice) -> None:
+        """Keep the wording as the text of the remedy, and the ailment beside it."""
         super().__init__(wording)
         self.ailment = ailment
 
@@ -93,25 +98,29 @@ LOST_DATA = Ailment(AilmentKind.LOST_DATA)
 
 @dataclass(frozen=True, slots=True)
 class FindingFacts:
+    """Holds what code may know about a finding: its ailment, or the edits that would correct it."""
+
     ailment: Ailment | None = None
     edits: tuple[MemberEdit, ...] = ()  # how the members' own files and data differ from sound ones
     promise: str = ""  # for which `apply` is refused, such as I29
 
     @classmethod
     def behind(cls, advice: Advice) -> FindingFacts:
-        """Return the facts from which a rule has just rendered this advice."""
+        """Extract the ailment and the edits from which a rule has just rendered this advice."""
         ailment = advice.ailment if isinstance(advice, Prescription) else None
         return cls(ailment, member_edits(advice))
 
     @property
     def is_guess(self) -> bool:
-        return any(each.is_guess for each in self.edits)
+        """Tell whether any of the edits is only a guess at the right value."""
+        return any(edit.is_guess for edit in self.edits)
 
     @property
     def rules_out_data(self) -> bool:
         """Tell whether a member cannot take part with the data that it has."""
-        return any(isinstance(each, Rejoin) for each in self.edits)
+        return any(isinstance(edit, Rejoin) for edit in self.edits)
 
     def about(self, member: Placed | None) -> FindingFacts:
-        own = (each for each in self.edits if member and each.target.is_for(member))
+        """Return facts with only the edits for this member. For None, they are empty."""
+        own = (edit for edit in self.edits if member and edit.target.is_for(member))
         return FindingFacts(edits=tuple(own))

@@ -14,7 +14,7 @@ UNSTATED = FindingFacts()
 
 
 class Severity(Enum):
-    """From the most to the least severe."""
+    """Says how urgent a finding is. The values go from the most to the least severe."""
 
     CRITICAL = "critical"  # the cluster is down, or one event away from losing quorum or data
     ERROR = "error"  # something that ought to work does not
@@ -23,17 +23,17 @@ class Severity(Enum):
 
     @property
     def rank(self) -> int:
-        """0 for the most severe. Findings are shown in this order."""
+        """Return the place in the order in which findings are shown: 0 is the most severe."""
         return list(Severity).index(self)
 
     @property
     def is_bad(self) -> bool:
-        """Whether something does not work, or is about to stop."""
+        """Tell whether this is an error or critical: something is broken, or is about to stop."""
         return self in (Severity.CRITICAL, Severity.ERROR)
 
 
 class HealthQuestion(Enum):
-    """The five questions that decide whether a cluster is healthy."""
+    """Names one of the five questions that decide whether a cluster is healthy."""
 
     SERVICE = "service"
     CLIENTS = "clients"
@@ -43,12 +43,16 @@ class HealthQuestion(Enum):
 
     @property
     def is_about_now(self) -> bool:
+        """Tell whether the question is about the present, and not a future restart or restore."""
         return self not in (HealthQuestion.RESTART, HealthQuestion.RESTORE)
 
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """One thing that a rule found: `TLS-003 error at etcd-0 …`."""
+    """Describes one problem that a rule has found: where it is, why it matters, and what to do.
+
+    `rule` is its code, such as TLS-003. `where` is usually the name of a member, or "cluster".
+    """
 
     rule: str
     severity: Severity
@@ -72,6 +76,7 @@ class Finding:
     reason: str = field(default="", compare=False)
 
     def __post_init__(self) -> None:
+        """Derive the facts from the remedy, unless they were given."""
         if self.facts is UNSTATED:
             object.__setattr__(self, "facts", FindingFacts.behind(self.remedy))
 
@@ -82,33 +87,38 @@ class Finding:
 
     @property
     def subject(self) -> str:
-        """Name it as its user does."""
+        """Return where the finding is, as a user calls it: the member, its container, or both."""
         if self.container in ("", self.where) or self.where == "default":
             return self.container or self.where
         return f"{self.container} (member {self.where})"
 
     @staticmethod
     def warning(rule: str, where: str, what: str, why: str = "", remedy: Advice = "") -> Finding:
+        """Make a finding about something that still works today."""
         return Finding(rule, Severity.WARNING, where, what, why, remedy)
 
     @staticmethod
     def error(rule: str, where: str, what: str, why: str = "", remedy: Advice = "") -> Finding:
+        """Make a finding about something that ought to work, and does not."""
         return Finding(rule, Severity.ERROR, where, what, why, remedy)
 
     @staticmethod
     def critical(rule: str, where: str, what: str, why: str = "", remedy: Advice = "") -> Finding:
+        """Make a finding about an outage, or an imminent loss of quorum or data."""
         return Finding(rule, Severity.CRITICAL, where, what, why, remedy)
 
     def reworded(self, remedy: Advice) -> Finding:
-        """Change only what people read."""
+        """Return a copy with other advice for people. The facts that `repair` reads stay."""
         return replace(self, remedy=remedy)
 
     def instead(self, remedy: Advice) -> Finding:
-        """Withdraw its cure, for people and for `repair`, in favour of this one."""
+        """Return a copy with another remedy, which replaces the facts that `repair` acts on."""
         return replace(self, remedy=remedy, facts=FindingFacts.behind(remedy))
 
     def because_of(self, cause: Finding, remedy: Advice) -> Finding:
+        """Return a copy that names another finding as its cause, and has this remedy instead."""
         return replace(self.instead(remedy), cause=(cause.rule, cause.where))
 
     def __str__(self) -> str:
+        """Return one line with the severity, the code, the place and the problem."""
         return f"{self.severity.value} {self.rule} {self.where}: {self.what}"

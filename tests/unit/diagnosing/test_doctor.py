@@ -51,15 +51,15 @@ from etcdpilot.model.steps.steps import RestartMember
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.installed import consumers
 from etcdpilot.observing.installed.consumers import APISIX, consumers_in
-from etcdpilot.observing.members.evidence import assigned
+from etcdpilot.observing.members.evidence import matched_with_entries
 from etcdpilot.observing.probes.metrics import ahead_by, read_arguments, read_metrics
 from etcdpilot.observing.starts.causes import cause_in
 from etcdpilot.rendering.guard import GUARD
 from etcdpilot.workflows.doctor.diagnose import (
     ask_members,
     diagnosis_of,
+    recent_evidence,
     with_cause,
-    with_recent_certificates,
 )
 from tests.unit.diagnosing.failed_probes import invented_causes
 from tests.unit.doctor_evidence import (
@@ -944,7 +944,7 @@ def test_programs_on_other_machines_are_not_told_to_use_localhost() -> None:
 
 def test_two_members_with_the_same_name_are_told_apart() -> None:
     entries = tuple(entry(number, name="default") for number in (1, 2))
-    found = assigned([member(1), member(2)], entries, None)
+    found = matched_with_entries([member(1), member(2)], entries, None)
     assert [each.name for each in found] == ["1", "2"]
 
 
@@ -992,8 +992,8 @@ def test_certificates_are_looked_at_again_after_five_minutes() -> None:
         diagnosis_of(cluster_evidence(certificates_at=now - timedelta(minutes=minutes)))
         for minutes in (4, 6)
     )
-    assert with_recent_certificates(recent) is recent.evidence
-    assert with_recent_certificates(old) is None
+    assert recent_evidence(recent) is recent.evidence
+    assert recent_evidence(old) is None
 
 
 def test_every_rule_is_tested_with_a_fault() -> None:

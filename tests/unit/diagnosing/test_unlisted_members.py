@@ -11,7 +11,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rke2
 from etcdpilot.model.spec.managers import PLAIN
-from etcdpilot.observing.members.evidence import assigned
+from etcdpilot.observing.members.evidence import matched_with_entries
 from tests.unit.doctor_evidence import CLUSTER_ID, NO_LEADER, NOW, entry, member, with_signs
 
 
@@ -28,7 +28,7 @@ def server(number, *, lists, leader, revision=5000):
 def findings_about(servers, manager=PLAIN):
     """Diagnose them with the member list of the first."""
     entries = servers[0].listed
-    members = tuple(assigned(servers, entries.value, None))
+    members = tuple(matched_with_entries(servers, entries.value, None))
     evidence = ClusterEvidence("c1", NOW, members, entries, Known(()))
     return diagnose(with_signs(replace(evidence, shown_manager=manager)))
 

@@ -46,7 +46,7 @@ from etcdpilot.model.steps.steps import (
     WriteFiles,
 )
 from etcdpilot.model.steps.user_steps import EnableAuthentication
-from etcdpilot.observing.members.evidence import others_reach
+from etcdpilot.observing.members.member_pages import others_reach
 from etcdpilot.planning.checks.proof import planned_steps
 from etcdpilot.planning.commands.maintenance import (
     default_schedule,

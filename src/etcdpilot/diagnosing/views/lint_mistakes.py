@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
-from etcdpilot.diagnosing.data import raised
+from etcdpilot.diagnosing.data import active_alarms
 from etcdpilot.diagnosing.option_edits import OF_PACKAGES
 from etcdpilot.diagnosing.views.member import MemberComparison, Mistake
 from etcdpilot.lint.member_files import MemberFiles
@@ -50,7 +50,7 @@ def lint_mistakes(member: MemberComparison) -> Iterator[Mistake]:
         place = finding.place
         if not (finding.severity.is_bad or finding.rule in (UNKNOWN_OPTION, BAD_OPTION_VALUE)):
             continue
-        is_well = member.crash is None and not raised(member.evidence)
+        is_well = member.crash is None and not active_alarms(member.evidence)
         if is_well and place.document.name.startswith(OF_PACKAGES):
             continue
         what = f"{place.document.name}:{place.line}: {finding.option} {finding.what}."
@@ -96,7 +96,7 @@ def of_option(
     is_cause = mistake.is_cause and not is_unread and (not is_ignored or bool(finding.correction))
     is_cause |= is_lost and option.owned and (member.fails or option.name.endswith("client-urls"))
     is_cause |= name == "listen-peer-urls" and member.is_deaf_to_peers
-    is_cause |= name == "quota-backend-bytes" and bool(raised(member.evidence))
+    is_cause |= name == "quota-backend-bytes" and bool(active_alarms(member.evidence))
     is_cause |= bool(why_not_meant(name, member.value(name)))
     mistake = replace(mistake, is_cause=is_cause)
     if name == "initial-advertise-peer-urls" and is_outdated_list(finding, member):

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from prometheus_client.core import GaugeMetricFamily
 
 from etcdpilot.console.advice import shown
-from etcdpilot.diagnosing.data import raised
+from etcdpilot.diagnosing.data import active_alarms
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.codes.codes import EXPLANATIONS
 from etcdpilot.model.etcd.answers import AlarmType
@@ -108,7 +108,7 @@ def of_members(look: ClusterLook) -> Iterator[GaugeMetricFamily]:
             if each.entry is not None
         },
     )
-    alarms = [each.type for each in raised(evidence)]
+    alarms = [each.type for each in active_alarms(evidence)]
     yield gauges.many(
         "alarms",
         "Alarms that etcd has raised. With any of them, the cluster refuses writes.",

@@ -20,6 +20,8 @@ from etcdpilot.model.state.member_state import majority
 
 
 class CopyKind(Enum):
+    """Says where a copy of the data is: at a member, in a backup, or in recorded changes."""
+
     MEMBER = "member"
     RETURNED = "returned member"  # with the data from before a restore or recovery
     BACKUP = "backup"  # also a snapshot that k3s or RKE2 has saved
@@ -27,12 +29,13 @@ class CopyKind(Enum):
 
     @property
     def has_log(self) -> bool:
+        """Tell whether such a copy has a raft log. Only the data of a member does."""
         return self in (CopyKind.MEMBER, CopyKind.RETURNED)
 
 
 @dataclass(frozen=True, slots=True)
 class DataCopy:
-    """One copy of the data, by a member's answers or by files. None and "" mean not known."""
+    """Describes one copy of the data, by a member's answers or by files. None and "": not known."""
 
     name: str
     cluster_id: str
@@ -63,14 +66,16 @@ class DataCopy:
 
     @property
     def has_keys(self) -> bool:
+        """Tell whether it holds any key. If they were not counted, its revision decides."""
         return (self.revision or 0) > 1 if self.keys is None else self.keys > 0
 
     @property
     def voter_ids(self) -> frozenset[str]:
-        return frozenset(as_hex(each.id) for each in self.members if not each.is_learner)
+        """Return the hex IDs of the voters in the member list of this copy."""
+        return frozenset(as_hex(member.id) for member in self.members if not member.is_learner)
 
     def with_files(self, data: DataReport) -> DataCopy:
-        """Add what the member's data directory shows. Its own answers count first."""
+        """Return a copy with what the data directory shows. IDs and members it has told stay."""
         return replace(
             self,
             cluster_id=self.cluster_id or data.cluster_id,
@@ -85,7 +90,10 @@ class DataCopy:
         )
 
     def may_share_lineage(self, other: DataCopy) -> bool:
-        """Tell whether the cluster IDs allow it. A restore changes the ID; equal is no proof."""
+        """Tell whether both may be of one cluster: their cluster IDs are equal, or one is unknown.
+
+        A restore changes the ID. Equal IDs are no proof of the same history.
+        """
         return len({self.cluster_id, other.cluster_id} - {""}) < 2
 
 
@@ -101,7 +109,7 @@ def compare(kept: DataCopy, other: DataCopy) -> Relation:
     if not kept.may_share_lineage(other):
         return Relation.DIFFERS
     by_keys = other.samples.get(kept.name, Relation.UNKNOWN)
-    evidence = {by_keys, by_log(kept, other), by_revision(kept, other)}
+    evidence = {by_keys, compare_by_log(kept, other), compare_by_revision(kept, other)}
     if Relation.DIFFERS in evidence:
         return Relation.DIFFERS
     if Relation.CONTAINS in evidence:
@@ -116,56 +124,64 @@ def may_set_aside(copy: DataCopy, serving: Sequence[DataCopy]) -> bool:
     One that cannot be compared is no loss if it is of their lineage: raft gives them its writes,
     and it stays on its disk.
     """
-    is_of_lineage = any(each.cluster_id == copy.cluster_id for each in serving if each.leader)
+    is_of_lineage = any(member.cluster_id == copy.cluster_id for member in serving if member.leader)
     return copy.fate is Relation.CONTAINS or (copy.fate is Relation.UNKNOWN and is_of_lineage)
 
 
 def not_compared(name: str) -> str:
+    """Return the warning that the data of this member could not be compared, and must be kept."""
     return (
         f"Any data of {name} could not be compared with that of the other members. Keep it until you have "
         "checked that they have your keys."
     )
 
 
-def by_log(kept: DataCopy, other: DataCopy) -> Relation:
-    """Compare the logs. Two running members are read at different times: either may seem behind."""
+def compare_by_log(kept: DataCopy, other: DataCopy) -> Relation:
+    """Tell by the raft logs whether `kept` has every acknowledged write of `other`.
+
+    Two running members are read at different times, so one that only seems behind gives UNKNOWN.
+    """
     if kept.runs and other.runs and not kept.leader and kept.log.last < other.log.committed:
         return Relation.UNKNOWN
     return compare_logs(kept.log, other.log)
 
 
-def by_revision(kept: DataCopy, other: DataCopy) -> Relation:
-    """Compare a copy without a log. That it has a lower revision does not prove the same writes."""
+def compare_by_revision(kept: DataCopy, other: DataCopy) -> Relation:
+    """Return DIFFERS if `other` has a higher revision than `kept`, and otherwise UNKNOWN.
+
+    This is only for backups and recordings, which have no raft log. A lower revision does not prove
+    the same writes.
+    """
     if (kept.kind.has_log and other.kind.has_log) or not (kept.revision and other.revision):
         return Relation.UNKNOWN
     return Relation.DIFFERS if other.revision > kept.revision else Relation.UNKNOWN
 
 
 def judged(copies: Sequence[DataCopy]) -> tuple[DataCopy, ...]:
-    """Decide for the copy of each member whether the cluster has its writes."""
-    serving = [each for each in copies if each.leader]
+    """Return the copies, each with its `fate`: whether the running cluster will have its writes."""
+    serving = [copy for copy in copies if copy.leader]
     if serving:
-        return tuple(beside_quorum(each, serving) for each in copies)
-    return tuple(before_election(each, copies) for each in copies)
+        return tuple(judge_beside_quorum(copy, serving) for copy in copies)
+    return tuple(judge_before_election(copy, copies) for copy in copies)
 
 
 def with_relations(copy: DataCopy, others: Sequence[DataCopy]) -> DataCopy:
-    relations = {each.name: compare(each, copy) for each in others if each is not copy}
-    return replace(
-        copy,
-        missing_in=frozenset(x for x, each in relations.items() if each is Relation.DIFFERS),
-        found_in=frozenset(x for x, each in relations.items() if each is Relation.CONTAINS),
-    )
+    """Return the copy with the names of the others that have all its writes, or that lack some."""
+    relations = {other.name: compare(other, copy) for other in others if other is not copy}
+    lacking = (name for name, relation in relations.items() if relation is Relation.DIFFERS)
+    having = (name for name, relation in relations.items() if relation is Relation.CONTAINS)
+    return replace(copy, missing_in=frozenset(lacking), found_in=frozenset(having))
 
 
-def beside_quorum(copy: DataCopy, serving: Sequence[DataCopy]) -> DataCopy:
+def judge_beside_quorum(copy: DataCopy, serving: Sequence[DataCopy]) -> DataCopy:
+    """Return the copy with its `fate`: whether the members that are `serving` have its writes."""
     copy = with_relations(copy, serving)
     if copy.found_in or copy.leader:
         return replace(copy, fate=Relation.CONTAINS)
     return replace(copy, fate=Relation.DIFFERS if copy.missing_in else Relation.UNKNOWN)
 
 
-def before_election(copy: DataCopy, copies: Sequence[DataCopy]) -> DataCopy:
+def judge_before_election(copy: DataCopy, copies: Sequence[DataCopy]) -> DataCopy:
     """Decide whether each leader that the members could elect has the writes of this copy.
 
     In raft a majority has every committed entry, and no member that lacks one can win. Older disks
@@ -177,46 +193,60 @@ def before_election(copy: DataCopy, copies: Sequence[DataCopy]) -> DataCopy:
         return replace(copy, fate=Relation.CONTAINS)
     if copy.kind is CopyKind.RETURNED:
         return replace(copy, fate=Relation.DIFFERS)
-    others = [x for x in copies if x is not copy and x.kind is CopyKind.MEMBER]
-    unable = [x for x in others if x.is_damaged or (x.has_no_write and not x.log.last)]
-    peers = [x for x in others if x not in unable and may_vote_with(x, copy)]
+    others = [peer for peer in copies if peer is not copy and peer.kind is CopyKind.MEMBER]
+    unable = [
+        peer for peer in others if peer.is_damaged or (peer.has_no_write and not peer.log.last)
+    ]
+    peers = [peer for peer in others if peer not in unable and may_vote_with(peer, copy)]
     voters = len(copy.voter_ids) or len(others) + 1
     related = with_relations(copy, peers)
-    lacking = [each for each in peers if each.name in related.missing_in]
+    lacking = [peer for peer in peers if peer.name in related.missing_in]
     is_outnumbered = len(votes_of(lacking)) >= majority(voters)
-    is_outnumbered |= any(x.voter_ids == {x.member_id} for x in lacking)  # it elects itself
-    if is_outnumbered or any(x.log.could_outvote(copy.log) for x in lacking):
+    is_outnumbered |= any(
+        peer.voter_ids == {peer.member_id} for peer in lacking
+    )  # it elects itself
+    if is_outnumbered or any(peer.log.could_outvote(copy.log) for peer in lacking):
         return replace(related, fate=Relation.DIFFERS)
-    having = (each for each in peers if each.name in related.found_in)
+    having = (peer for peer in peers if peer.name in related.found_in)
     doubtful_voters = voters - len(votes_of((copy, *having, *unable)))
     are_all_compared = len(related.found_in) + len(lacking) == len(peers)
     is_safe = are_all_compared and (copy.runs or doubtful_voters < majority(voters))
     fate = Relation.CONTAINS if is_safe else Relation.UNKNOWN
-    salvageable = with_relations(copy, [x for x in unable if x.may_share_lineage(copy)])
+    salvageable = with_relations(copy, [peer for peer in unable if peer.may_share_lineage(copy)])
     return replace(copy, found_in=related.found_in | salvageable.found_in, fate=fate)
 
 
 def votes_of(copies: Iterable[DataCopy]) -> set[str]:
-    """Count each member once. One whose address changes is read at the old and the new one."""
-    return {each.member_id or each.name for each in copies}
+    """Return the distinct members behind these copies, by ID or else by name.
+
+    One whose address changes is read at the old and the new one, but has only one vote.
+    """
+    return {copy.member_id or copy.name for copy in copies}
 
 
 def may_vote_with(peer: DataCopy, copy: DataCopy) -> bool:
+    """Tell whether `peer` may be a voter of the same cluster as `copy`, as far as is known."""
     is_voter = not (peer.member_id and copy.voter_ids) or peer.member_id in copy.voter_ids
     return is_voter and peer.may_share_lineage(copy)
 
 
 def as_shown(copy: DataCopy) -> ShownCopy:
+    """Return the name, revision and log index of a copy, as a consent to its loss records them."""
     return ShownCopy(copy.name, copy.revision or 0, max(copy.log.last, copy.raft_index))
 
 
 def consent_covers(consent: Consent, copies: Iterable[DataCopy]) -> bool:
     """Tell whether these copies have no write beyond those that the person was told of."""
 
-    def covers(shown: ShownCopy, copy: DataCopy) -> bool:
-        has_more = (copy.revision or 0) > shown.revision or copy.log.written > shown.raft_index
-        return copy.name == shown.name and not has_more
-
     if consent.shown is None:
         return True
-    return all(any(covers(each, copy) for each in consent.shown) for copy in copies)
+    return all(was_shown(copy, consent.shown) for copy in copies)
+
+
+def was_shown(copy: DataCopy, shown_copies: Iterable[ShownCopy]) -> bool:
+    """Tell whether this copy is among those that a person was shown, and has no newer write."""
+    for shown in shown_copies:
+        has_more = (copy.revision or 0) > shown.revision or copy.log.written > shown.raft_index
+        if copy.name == shown.name and not has_more:
+            return True
+    return False

@@ -19,7 +19,10 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Diagnosis:
-    """`findings` are the worst first; `unchecked` says what could not be checked, and why."""
+    """Holds the result of `doctor`: the evidence, the quorum, and the findings, the worst first.
+
+    `unchecked` says what could not be checked, and why.
+    """
 
     evidence: ClusterEvidence = field(repr=False)  # asyncio.run formats its result twice
     quorum: Quorum
@@ -31,5 +34,5 @@ class Diagnosis:
 
     @property
     def is_bad(self) -> bool:
-        """Whether something does not work, or is about to stop."""
-        return any(each.severity.is_bad for each in self.findings)
+        """Tell whether any finding is an error or critical."""
+        return any(finding.severity.is_bad for finding in self.findings)

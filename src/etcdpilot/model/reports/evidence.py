@@ -62,32 +62,37 @@ UNKNOWN_ADMISSION = ClientAdmission()
 
 @dataclass(frozen=True, slots=True)
 class Histogram:
-    """How long something took, since the process started: (upper bound in seconds, how many took no
-    longer), by rising bound. `total`: the seconds of all together."""
+    """Counts how long operations took since the process started, as a Prometheus histogram does.
+
+    Each bucket is an upper bound in seconds, and how many took no longer. The bounds rise. `total`
+    is the sum of all durations.
+    """
 
     buckets: tuple[tuple[float, int], ...] = ()
     total: float = 0.0
 
     @property
     def count(self) -> int:
+        """Return the number of all measured operations."""
         return self.buckets[-1][1] if self.buckets else 0
 
     @property
     def mean(self) -> float:
+        """Return the mean duration in seconds, or 0 if nothing was measured."""
         return self.total / self.count if self.count else 0.0
 
     def at_least(self, share: float) -> float:
-        """What the rest beyond this share took at least: the last bound that fewer kept."""
+        """Return a lower bound of this quantile in seconds, such as of p99 for a share of 0.99."""
         wanted = share * self.count
         return max((bound for bound, kept in self.buckets if kept < wanted), default=0.0)
 
     def at_most(self, share: float) -> float:
-        """What this share took at most: the first bound that so many kept."""
+        """Return an upper bound of this quantile in seconds, such as of p99 for a share of 0.99."""
         wanted = share * self.count
         return min((bound for bound, kept in self.buckets if kept >= wanted), default=0.0)
 
     def since(self, earlier: Histogram) -> Histogram:
-        """What came after an earlier look. Everything, if the process has started again."""
+        """Return what was measured after an earlier reading, or everything after a restart."""
         if earlier.count > self.count:
             return self
         before = dict(earlier.buckets)
@@ -97,8 +102,10 @@ class Histogram:
 
 @dataclass(frozen=True, slots=True)
 class MemberMetrics:
-    """What a member's /metrics say. Counters begin when the process starts. None: this release does
-    not tell it."""
+    """Holds the values of a member's /metrics page.
+
+    Counters begin when the process starts. None means that this release does not report the value.
+    """
 
     started: float  # seconds since 1970
     wal_fsync: Histogram = Histogram()
@@ -129,21 +136,25 @@ class MemberMetrics:
     received: tuple[tuple[str, int], ...] = ()  # bytes of raft messages, by hex ID of their sender
 
     def continues_to_lead(self, before: MemberMetrics) -> bool:
-        return self.is_leader and (self.member_id, self.started) == (
-            before.member_id,
-            before.started,
-        )
+        """Tell whether it is the leader, and the same process as in the earlier metrics."""
+        is_same_process = self.member_id == before.member_id and self.started == before.started
+        return self.is_leader and is_same_process
 
     def disconnected_from(self, ids: Collection[str]) -> MemberMetrics:
-        return replace(self, connected=tuple((x, on and x not in ids) for x, on in self.connected))
+        """Return a copy in which the peers with these hex IDs count as not connected."""
+        connected = ((peer, is_on and peer not in ids) for peer, is_on in self.connected)
+        return replace(self, connected=tuple(connected))
 
     @property
     def has_watch_backlog(self) -> bool:
+        """Tell whether watchers lag behind, and many of them or many events are waiting."""
         return self.slow_watchers > 0 and max(self.slow_watchers, self.pending_events) >= BACKLOG
 
 
 @dataclass(frozen=True, slots=True)
 class Elections:
+    """Holds the leader elections that the members' logs show, with planned handovers apart."""
+
     times: tuple[str, ...] = ()  # as logged, of those that are not known as handovers
     handovers: int = 0
     is_certain: bool = False  # enough logs were read to know every handover
@@ -151,10 +162,10 @@ class Elections:
 
 @dataclass(frozen=True, slots=True)
 class MemberEvidence:
-    """One member, or an endpoint that was given and belongs to none.
+    """Holds the answers of one member, or of a given endpoint that belongs to no member.
 
-    `status` is what it says of itself, also without a quorum; `read` whether it answered a
-    linearizable read. `listed` is its own copy of the member list. `signs` decide its state.
+    `status` is what it says of itself, also without a quorum. `read` is whether it answered a
+    linearizable read. `listed` is its own copy of the member list. `signs` decide its standing.
     """
 
     name: str
@@ -179,61 +190,68 @@ class MemberEvidence:
 
     @property
     def is_indirect(self) -> bool:
+        """Tell whether its answer came only through a load balancer or a proxy."""
         return self.signs.is_indirect
 
     @property
     def is_foreign(self) -> bool:
-        """Whether another etcd answers at the address of this member."""
+        """Tell whether an etcd with another member ID answers at the address of this member."""
         if self.entry is None or not isinstance(self.status, Known):
             return False
         return self.status.value.member_id != self.entry.id
 
     @property
     def no_answer(self) -> NoAnswer | None:
+        """Return the kind of failure with which the request for its status ended, if known."""
         return self.status.kind if isinstance(self.status, Unknown) else None
 
     @property
     def answers(self) -> bool:
+        """Tell whether it has given its status, which needs no quorum."""
         return isinstance(self.status, Known)
 
     @property
     def has_too_many_connections(self) -> bool:
+        """Tell whether its client port was found to have as many connections as it accepts."""
         return self.connections is not None and self.connections.are_too_many
 
     @property
     def is_voter(self) -> bool:
+        """Tell whether the member list has it, and not as a learner."""
         return self.entry is not None and not self.entry.is_learner
 
 
 @dataclass(frozen=True, slots=True)
 class Inquiry:
-    """What was seen of every member, and through which entrances."""
+    """Holds the answers of all members, and the balancers or proxies through which some came."""
 
     members: tuple[MemberEvidence, ...]
     entrances: tuple[Entrance, ...] = ()
 
     @property
     def signs(self) -> dict[str, Signs]:
-        """The signs by name, without those of endpoints that belong to no member."""
-        return {each.name: each.signs for each in self.members if each.entry is not None}
+        """Return what was observed of each member by name, without endpoints of no member."""
+        return {member.name: member.signs for member in self.members if member.entry is not None}
 
     @property
     def standings(self) -> dict[str, Standing]:
+        """Classify each member, by name: working, down, unreachable, leaderless, and so on."""
         return standings(self.signs, is_indirect=bool(self.entrances))
 
     @property
     def proves_quorum(self) -> bool:
+        """Tell whether any voter has answered a linearizable read, which proves a quorum."""
         return any(each.proves_quorum for each in self.signs.values())
 
     @property
     def is_listed(self) -> bool:
-        """False if a proxy hides the member list: then failed members may be missing."""
-        return not any(each.hides_members for each in self.entrances)
+        """Tell whether no proxy hides the member list. That would also hide failed members."""
+        return not any(entrance.hides_members for entrance in self.entrances)
 
 
 @dataclass(frozen=True, slots=True)
 class Consumer:
-    """A program that uses the cluster, and the endpoints that it was given in a file."""
+    """Describes a program that uses the cluster, with the endpoints that its file names."""
 
     program: str  # kube-apiserver, Patroni
     where: str  # the machine: a member's name, or `this machine`
@@ -245,7 +263,7 @@ class Consumer:
 
 @dataclass(frozen=True, slots=True)
 class LivenessProbe:
-    """Which page of etcd the kubelet asks to find out whether it lives."""
+    """Names the HTTP path of etcd that a manifest gives the kubelet as its liveness probe."""
 
     where: str
     file: str
@@ -254,8 +272,11 @@ class LivenessProbe:
 
 @dataclass(frozen=True, slots=True)
 class HostEvidence:
-    """What a look at a host brought. `cause` is what the log of a member that does not run says, in
-    words, and `todo` what to do about it; both are empty if the log tells nothing."""
+    """Holds the observation of a member's host, or why there is none.
+
+    If the member does not run, `cause` says in words what its log shows, and `todo` what to do
+    about it. Both are empty if the log tells nothing.
+    """
 
     name: str  # of the member
     observed: Known[HostObservation] | Unknown
@@ -276,7 +297,7 @@ class EditedStart:
 
 @dataclass(frozen=True, slots=True)
 class DesiredState:
-    """What the cluster file and the state directory say, held against the cluster."""
+    """Holds the result of comparing a cluster with its cluster file and its state directory."""
 
     plan: Plan  # what `apply` would do
     exists: bool = True  # the cluster was built before
@@ -299,7 +320,7 @@ class DesiredState:
 
 @dataclass(frozen=True, slots=True)
 class ClusterEvidence:
-    """Everything that one look brought."""
+    """Holds everything that one diagnosis has observed. The rules read nothing else."""
 
     name: str
     now: datetime
@@ -324,9 +345,7 @@ class ClusterEvidence:
     contents: Known[Contents] | Unknown = NOT_ASKED  # only `doctor --deep` reads all keys
     write: Proof | None = None  # and tests a write
     space: SpaceForecast | None = None  # of a full database, which only `repair` measures
-    installed: tuple[
-        InstalledMember, ...
-    ] = ()  # members on machines that were read, without a file
+    installed: tuple[InstalledMember, ...] = ()  # without a cluster file: on hosts that were read
     starts: tuple[StartEvidence, ...] = ()  # of members that do not work, or have just started
     servers: tuple[StartEvidence, ...] = ()  # units of RKE2, which fail apart from etcd's pod
     memory_kills: tuple[MemoryKills, ...] = ()  # of containers
@@ -349,30 +368,37 @@ class ClusterEvidence:
 
     @property
     def manager(self) -> Manager:
+        """Return what manages the cluster's members, such as kubeadm, k3s, or a person."""
         return self.manager_of("")
 
     @property
     def unseen_certificates(self) -> tuple[str, ...]:
+        """Return a line for each place whose certificates were not read, with the reason."""
         return tuple(f"certificates of {place}: {why}" for place, why in self.unseen_places)
 
     @property
     def events(self) -> list[LogEvent]:
-        return [event for log in self.logs for event in log.events]
+        """Return the events in the recent logs of all members."""
+        events: list[LogEvent] = []
+        for log in self.logs:
+            events += log.events
+        return events
 
     @property
     def can_choose_data(self) -> bool:
         """Tell whether `repair --member` can make the data of one member that of all."""
-        has_units = bool(self.installed) and not any(each.engine for each in self.installed)
+        has_units = bool(self.installed) and not any(member.engine for member in self.installed)
         return self.managed or (has_units and self.manager.allows_repair)
 
     def manager_of(self, member: str) -> Manager:
+        """Return what manages this member, by its host if that was read, else by command lines."""
         if self.shown_manager and not self.installed:
             return self.shown_manager
         return manager_of(self.installed, member)
 
     @property
     def auth_enabled(self) -> bool | None:
-        """As the members answered; None if they did not show it."""
+        """Tell whether etcd's authentication is on. Return None if no member has shown it."""
         gateways = (each.gateway.value for each in self.members if isinstance(each.gateway, Known))
         shown = (each.auth_enabled for each in gateways if each.auth_enabled is not None)
         return next(shown, self.admission.auth_enabled)
@@ -385,9 +411,11 @@ class ClusterEvidence:
         return host.observed.value.runs if host and isinstance(host.observed, Known) else None
 
     def log_files(self, member: str) -> int:
+        """Return how many WAL and raft snapshot files this member has, or 0 if not known."""
         if (host := self.host(member)) and isinstance(host.observed, Known):
             return host.observed.value.data.log_files
         return next((each.seen.log_files for each in self.installed if each.name == member), 0)
 
     def host(self, member: str) -> HostEvidence | None:
-        return next((each for each in self.hosts if each.name == member), None)
+        """Return the evidence about the host of this member of the cluster file, if any."""
+        return next((host for host in self.hosts if host.name == member), None)

@@ -7,7 +7,7 @@ from etcdpilot.model.advice import Advice
 
 
 class ProofOf(StrEnum):
-    """The checks whose results other code looks for."""
+    """Names the health checks whose results other code looks for."""
 
     SAME_DATA = "same data on all members that answer"
     READ = "a read"
@@ -16,8 +16,11 @@ class ProofOf(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Proof:
-    """One check, and why it failed. `where`: a member, or empty for the cluster. `checked`:
-    False if it does not hold because it could not be made."""
+    """Holds the result of one health check, and why it failed.
+
+    `where` is a member, or empty for the cluster. `checked` is False if the check does not hold
+    only because it could not be made.
+    """
 
     what: str
     where: str
@@ -27,23 +30,29 @@ class Proof:
 
     @property
     def title(self) -> str:
+        """Name the check and its member for a report, such as "a read from etcd-0"."""
         return f"{self.what} from {self.where}" if self.where else self.what
 
 
 @dataclass(frozen=True, slots=True)
 class Health:
-    """`unchecked`: what cannot be checked from this machine, through no fault of the cluster."""
+    """Holds the results of all health checks of a cluster.
+
+    `unchecked` has what cannot be checked from this machine, through no fault of the cluster.
+    """
 
     proofs: tuple[Proof, ...]
     unchecked: tuple[str, ...] = ()
 
     @property
     def healthy(self) -> bool:
+        """Tell whether at least one check was made, and all have passed."""
         return bool(self.proofs) and all(proof.holds for proof in self.proofs)
 
     @property
     def data_differs(self) -> bool:
+        """Tell whether the members' data was compared, and found to differ."""
         return any(
-            each.what is ProofOf.SAME_DATA and each.checked and not each.holds
-            for each in self.proofs
+            proof.what is ProofOf.SAME_DATA and proof.checked and not proof.holds
+            for proof in self.proofs
         )

@@ -20,7 +20,7 @@ if TYPE_CHECKING:  # `status` imports this too, and has to be quick
 
 
 class StartFault(Enum):
-    """Faults of one kind have the same remedy."""
+    """Says why a member does not start. Faults of one kind have the same remedy."""
 
     # The member cannot go on with its data.
     DATABASE = auto()
@@ -48,6 +48,7 @@ class StartFault(Enum):
 
     @property
     def spoils_data(self) -> bool:
+        """Tell whether a member with this fault cannot go on with the data that it has."""
         return self.value <= StartFault.REMOVED.value
 
 
@@ -57,7 +58,7 @@ LATER = 2.0  # seconds; logs and files have their times in whole ones
 
 @dataclass(frozen=True, slots=True)
 class StartQuestion:
-    """Where to look. The paths are absolute, and those of the member's host."""
+    """Says where a member's data, log and options are. The paths are absolute, and of its host."""
 
     name: str
     options: Mapping[str, str]
@@ -74,36 +75,45 @@ class StartQuestion:
 
     @property
     def wal(self) -> str:
+        """Return the directory of its WAL: `wal-dir`, or the default in its data directory."""
         return self.options.get("wal-dir") or f"{self.data}/member/wal"
 
     @property
     def snap(self) -> str:
+        """Return the directory with its database and its raft snapshots."""
         return f"{self.data}/member/snap"
 
     @property
     def database(self) -> str:
+        """Return the path of its bbolt database file."""
         return f"{self.snap}/db"
 
     @property
     def peer_urls(self) -> tuple[str, ...]:
+        """Return the peer URLs that its options advertise, or etcd's default."""
         urls = self.options.get("initial-advertise-peer-urls") or "http://localhost:2380"
         return tuple(each.strip().rstrip("/") for each in urls.split(","))
 
     @property
     def client_urls(self) -> tuple[str, ...]:
+        """Return the client URLs that its options advertise, or etcd's default."""
         urls = self.options.get("advertise-client-urls") or "http://localhost:2379"
         return tuple(each.strip().rstrip("/") for each in urls.split(","))
 
     @property
     def folders(self) -> tuple[str, ...]:
-        """Name those that hold only etcd's own files."""
-        return (f"{self.data}/member", *([self.wal] if "wal-dir" in self.options else []))
+        """Return the directories that hold only etcd's own files: `member`, and any `wal-dir`."""
+        member = f"{self.data}/member"
+        return (member, self.wal) if "wal-dir" in self.options else (member,)
 
 
 @dataclass(frozen=True, slots=True)
 class Crash:
-    """The line with which etcd ended. `sentence` says what it means, and `todo` what to do with a
-    cluster file. `values`: what the line names, such as an option or an address."""
+    """Describes one reason why etcd exits or cannot start, with the log line that shows it.
+
+    `sentence` says what it means, and `todo` what to do with a cluster file. `values` has what the
+    line names, such as an option or an address.
+    """
 
     line: str
     fault: StartFault = StartFault.UNKNOWN
@@ -118,7 +128,7 @@ class Crash:
 
 @dataclass(frozen=True, slots=True)
 class LogReport:
-    """The end of a log."""
+    """Holds what the end of a member's log says about its last runs."""
 
     crash: Crash | None = None  # unless it has served clients or was stopped since
     waiting: Crash | None = None  # what keeps its last run from working, without ending it
@@ -147,16 +157,20 @@ class UnitReport:
 
     @property
     def restarts(self) -> int:
+        """Return how often systemd has restarted the unit by itself."""
         return int(self.properties.get("NRestarts") or 0)
 
     @property
     def needs_reload(self) -> bool:
+        """Tell whether the unit's files have changed, so it needs `systemctl daemon-reload`."""
         is_loaded = self.properties.get("LoadState") == "loaded"  # a refused unit always says yes
         return is_loaded and self.properties.get("NeedDaemonReload") == "yes"
 
 
 @dataclass(frozen=True, slots=True)
 class ListedFile:
+    """Holds the size, owner and mode of a file or directory on a member's host."""
+
     path: str
     size: int
     uid: int
@@ -167,6 +181,8 @@ class ListedFile:
 
 
 class FileState(Enum):
+    """Says in words why etcd cannot use a file that it needs for its start."""
+
     MISSING = "is missing"
     EMPTY = "is empty"
     NO_PEM = "is cut off, or is not PEM"
@@ -177,6 +193,8 @@ class FileState(Enum):
 
 @dataclass(frozen=True, slots=True)
 class BadFile:
+    """Describes a file that a start needs, and that is missing, malformed or denied."""
+
     role: str  # the option or the directive that names it
     path: str
     state: FileState
@@ -184,6 +202,7 @@ class BadFile:
 
     @property
     def problem(self) -> str:
+        """Say what is wrong with the file. If it is denied, name the owner and mode at fault."""
         if self.barrier is None:
             return self.state.value
         subject = "it" if self.barrier.path == self.path else self.barrier.path
@@ -193,7 +212,7 @@ class BadFile:
 
 @dataclass(frozen=True, slots=True)
 class Damage:
-    """`sentence` has no full stop."""
+    """Describes damage to a member's database, WAL or snapshot. `sentence` has no full stop."""
 
     fault: StartFault
     sentence: str
@@ -201,7 +220,7 @@ class Damage:
 
 @dataclass(frozen=True, slots=True)
 class DataReport:
-    """A data directory. The IDs are in hex, and empty if they cannot be read."""
+    """Holds what was read from a data directory. The IDs are in hex, and empty if unreadable."""
 
     has_wal: bool = False
     damage: tuple[Damage, ...] = ()
@@ -230,7 +249,10 @@ class DataReport:
 
     @property
     def never_had_leader(self) -> bool:
-        """Until the first election, a WAL has one entry for each founder."""
+        """Tell whether this data is of a new cluster that has never elected a leader.
+
+        Until the first election, a WAL has one entry for each founder.
+        """
         return self.revision == 1 and 0 < self.logged <= self.voters
 
     @property
@@ -245,7 +267,7 @@ class DataReport:
 
 @dataclass(frozen=True, slots=True)
 class StartEvidence:
-    """One member that does not work, or has just started."""
+    """Holds what its host shows of a member that does not work, or has just started."""
 
     asked: StartQuestion
     log: Known[LogReport] | Unknown

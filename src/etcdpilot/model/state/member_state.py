@@ -19,11 +19,15 @@ if TYPE_CHECKING:
 
 
 def majority(voters: int) -> int:
+    """Return how many of so many voters make a quorum."""
     return voters // 2 + 1
 
 
 class Standing(Enum):
-    """Three of them are called `unreachable`. They differ in what the quorum can count on."""
+    """Says how a member does: it works, is down, is unreachable, has no leader, and so on.
+
+    Users see three of the values as `unreachable`. They differ in what the quorum can count on.
+    """
 
     WORKING = auto()  # it answers a linearizable read, or it is a learner that answers
     INDIRECT = auto()  # the same, but only when a load balancer or a proxy chooses it
@@ -38,50 +42,57 @@ class Standing(Enum):
 
     @property
     def word(self) -> str:
+        """Return the short state that tables show, such as "down" or "no leader"."""
         return WORDS[self][0]
 
     @property
     def clause(self) -> str:
-        """Follows the name of one member."""
+        """Return the words that follow the name of one member, such as "is down"."""
         return WORDS[self][1]
 
     @property
     def plural_clause(self) -> str:
+        """Return the words that follow the names of several members, such as "are down"."""
         return WORDS[self][2]
 
     @property
     def works(self) -> bool | None:
-        """Whether it takes part in the cluster; None if that is not known."""
+        """Tell whether the member takes part in the cluster. Return None if that is not known."""
         if self is Standing.UNSEEN:
             return None
         return self is Standing.HIDDEN or self.answers
 
     @property
     def answers(self) -> bool:
-        """Whether this machine has heard from the member itself that it works."""
+        """Tell whether this machine has heard from the member itself that it works."""
         return self in (Standing.WORKING, Standing.INDIRECT, Standing.REFUSES_LOGIN)
 
     @property
     def has_failed(self) -> bool:
+        """Tell whether the member is known to take no part in the cluster."""
         return self.works is False
 
     @property
     def is_gone(self) -> bool:
-        """It takes no part, and gives no sign of life."""
+        """Tell whether the member takes no part in the cluster, and gives no sign of life."""
         return self.has_failed and not self.runs_in_vain
 
     @property
     def is_out_of_reach(self) -> bool:
-        """Nothing is known against it, but no request from here can be addressed to it."""
+        """Tell whether the member may well work, but this machine cannot send it a request."""
         return self in (Standing.INDIRECT, Standing.HIDDEN, Standing.UNSEEN)
 
     @property
     def may_hang(self) -> bool:
+        """Tell whether the member's process may be stuck: it is silent, or answers no reads."""
         return self in (Standing.SILENT, Standing.STALLED)
 
     @property
     def runs_in_vain(self) -> bool:
-        """Starting it would not help."""
+        """Tell whether the member runs, but has no leader or answers no reads.
+
+        Starting it would not help.
+        """
         return self in (Standing.NO_LEADER, Standing.STALLED)
 
 
@@ -101,7 +112,7 @@ WORDS = {
 
 
 class Port(Enum):
-    """What a connection to a port of a member met."""
+    """Says what happened to a connection to a port of a member."""
 
     NOT_ASKED = auto()
     NO_CONNECTION = auto()  # a firewall, a machine that is off, a tunnel that leads nowhere
@@ -112,24 +123,25 @@ class Port(Enum):
 
     @property
     def is_closed(self) -> bool:
-        """Whether the member is known not to listen there."""
+        """Tell whether the member is known not to listen there: it is closed or taken."""
         return self in (Port.REFUSES, Port.TAKEN)
 
     @property
     def accepts(self) -> bool:
+        """Tell whether the port accepts connections, whether or not the member then answers."""
         return self in (Port.HANGS, Port.RESPONDS)
 
 
 @dataclass(frozen=True, slots=True)
 class Denial(Unknown):
-    """In place of a member's status: it runs, but tells this user nothing."""
+    """Stands in place of the status of a member that runs, but denies it to this user."""
 
     explanation: Unknown | None = None  # in whole sentences, for a finding
 
 
 @dataclass(frozen=True, slots=True)
 class DoesNotRead(Unknown):
-    """In place of a member's status: it gives or denies one, but answers no linearizable read."""
+    """Stands in place of the status of a member that responds, but answers no linearizable read."""
 
     answer: MemberStatus | None = None
     denial: Denial | None = None
@@ -137,7 +149,7 @@ class DoesNotRead(Unknown):
 
 @dataclass(frozen=True, slots=True)
 class Signs:
-    """What was seen of one member. None: it is not known."""
+    """Holds the observations of one member that decide its standing. None means not known."""
 
     is_voter: bool = True
     never_started: bool = False  # the member list has no client URL for it
@@ -160,18 +172,21 @@ class Signs:
 
     @property
     def proves_quorum(self) -> bool:
-        """Tell whether a quorum serves. Every verdict of health rests on this."""
+        """Tell whether this is a voter that has answered a linearizable read, so a quorum serves.
+
+        Every verdict of health rests on this.
+        """
         return self.is_voter and self.reads and not (self.answer and self.answer.is_learner)
 
     @property
     def is_unexplained(self) -> bool:
-        """Whether further questions can tell more."""
+        """Tell whether the member gave no status for a reason that further probes have to find."""
         is_clear = self.never_started or self.refuses_login or self.has_process is False
         return self.answer is None and not is_clear
 
     @property
     def lacks_leader(self) -> bool:
-        """By its own account."""
+        """Tell whether the member's own answers or metrics show that it has no working leader."""
         if self.answer is not None:
             return self.is_voter and not self.reads
         return self.has_leader is False and not self.reads
@@ -179,7 +194,7 @@ class Signs:
 
 @dataclass(frozen=True, slots=True)
 class Viewpoint:
-    """What holds for all members of one look."""
+    """Holds the facts about the whole cluster that matter for the standing of each member."""
 
     has_quorum: bool  # a linearizable read has proved it
     lacks_quorum: bool  # nothing proves one, and a member says that it has no leader
@@ -187,22 +202,25 @@ class Viewpoint:
 
 
 def standings(members: Mapping[str, Signs], *, is_indirect: bool = False) -> dict[str, Standing]:
-    """`is_indirect`: the cluster is reached through a balancer, a proxy or a forwarded port."""
+    """Classify each member by its signs and those of the others, and return the results by name.
+
+    `is_indirect`: the cluster is reached through a balancer, a proxy or a forwarded port.
+    """
     voters = [each for each in members.values() if each.is_voter]
-    has_quorum = any(each.proves_quorum for each in voters)
-    answering = sum(each.reads or each.answer is not None for each in voters)
+    has_quorum = any(voter.proves_quorum for voter in voters)
+    answering = sum(voter.reads or voter.answer is not None for voter in voters)
     view = Viewpoint(
         has_quorum,
-        lacks_quorum=not has_quorum and any(each.lacks_leader for each in voters),
+        lacks_quorum=not has_quorum and any(voter.lacks_leader for voter in voters),
         is_partial=is_indirect or (has_quorum and answering < majority(len(voters))),
     )
     return {name: standing_of(signs, view) for name, signs in members.items()}
 
 
 def standing_of(signs: Signs, view: Viewpoint) -> Standing:
-    """From the best source: the member itself, its host, the other members, its ports."""
+    """Classify one member by the best source: itself, its host, the other members, its ports."""
     if signs.answer is not None:
-        return of_answering(signs, signs.answer, view)
+        return classify_answering(signs, signs.answer, view)
     if signs.never_started and not signs.has_process:
         return Standing.NEVER_STARTED
     if signs.has_process is False:
@@ -216,19 +234,23 @@ def standing_of(signs: Signs, view: Viewpoint) -> Standing:
     if signs.is_saturated and not view.has_quorum and signs.peer_port is not Port.HANGS:
         return Standing.UNSEEN  # it may well serve the clients that it has
     if signs.is_connected:
-        return of_connected(signs, view)
-    return of_unconnected(signs, view)
+        return classify_connected(signs, view)
+    return classify_unconnected(signs, view)
 
 
-def of_answering(signs: Signs, answer: MemberStatus, view: Viewpoint) -> Standing:
+def classify_answering(signs: Signs, answer: MemberStatus, view: Viewpoint) -> Standing:
+    """Classify a member that gave its status: it works, is stalled, or has no leader."""
     if signs.reads or not signs.is_voter:
         return Standing.INDIRECT if signs.is_indirect else Standing.WORKING
     # For an election timeout, a member still names the leader that it has lost.
     return Standing.STALLED if view.has_quorum and answer.leader else Standing.NO_LEADER
 
 
-def of_connected(signs: Signs, view: Viewpoint) -> Standing:
-    """The connections of a process that hangs stay open, so they do not prove that it works."""
+def classify_connected(signs: Signs, view: Viewpoint) -> Standing:
+    """Classify a member that gave no status, although another member is connected to it.
+
+    The connections of a process that hangs stay open, so they do not prove that it works.
+    """
     is_awake = signs.peer_port is Port.RESPONDS
     if signs.peer_port is Port.HANGS:
         return Standing.SILENT
@@ -241,7 +263,8 @@ def of_connected(signs: Signs, view: Viewpoint) -> Standing:
     return Standing.HIDDEN if view.has_quorum else Standing.UNSEEN
 
 
-def of_unconnected(signs: Signs, view: Viewpoint) -> Standing:
+def classify_unconnected(signs: Signs, view: Viewpoint) -> Standing:
+    """Classify by its ports a member that gave no status, and to which no peer reports a link."""
     is_cut_off = signs.is_connected is False
     if is_stopped(signs, view):
         return Standing.DOWN
@@ -254,8 +277,11 @@ def of_unconnected(signs: Signs, view: Viewpoint) -> Standing:
 
 
 def is_stopped(signs: Signs, view: Viewpoint) -> bool:
-    """Whether its ports show that it does not run. A firewall can refuse connections too, and
-    behind a forwarded port an address may mean another machine. So one sign is not enough."""
+    """Tell whether the ports of a member show that it does not run.
+
+    One sign is not enough: a firewall can refuse connections too, and behind a forwarded port an
+    address may mean another machine.
+    """
     if signs.has_process or signs.peer_port.accepts:
         return False
     is_cut_off = signs.is_connected is False
@@ -265,10 +291,11 @@ def is_stopped(signs: Signs, view: Viewpoint) -> bool:
 
 
 def described(members: Mapping[str, Standing]) -> str:
-    """Such as `etcd-0 has no leader, and etcd-1 and etcd-2 are down`."""
+    """Say how these members do, such as "etcd-0 has no leader, and etcd-1 and etcd-2 are down"."""
     groups: dict[tuple[str, str], list[str]] = {}
-    for name, each in members.items():
-        groups.setdefault((each.clause, each.plural_clause), []).append(name)
-    return ", and ".join(
-        f"{listed(tuple(names))} {clauses[len(names) > 1]}" for clauses, names in groups.items()
-    )
+    for name, standing in members.items():
+        groups.setdefault((standing.clause, standing.plural_clause), []).append(name)
+    parts = []
+    for (singular, plural), names in groups.items():
+        parts.append(f"{listed(tuple(names))} {plural if len(names) > 1 else singular}")
+    return ", and ".join(parts)

@@ -31,7 +31,7 @@ ABSENT = Absent()
 
 @dataclass(frozen=True, slots=True)
 class Machine:
-    """Hardware and system of a host. Memory in bytes; `clock` in seconds since 1970."""
+    """Describes the hardware and system of a host. Memory is in bytes, `clock` in Unix time."""
 
     architecture: str  # amd64, arm64, or what uname says
     system: str
@@ -50,7 +50,7 @@ class Machine:
 
 @dataclass(frozen=True, slots=True)
 class Process:
-    """A running etcd: its arguments without argv[0], its ETCD_* environment, the file it runs."""
+    """Describes a running etcd: its arguments without argv[0], ETCD_* variables, and binary."""
 
     pid: int
     executable: str
@@ -70,7 +70,7 @@ class Process:
 
 @dataclass(frozen=True, slots=True)
 class ServiceObservation:
-    """The state of a systemd unit, or of the process of a local member."""
+    """Holds the state of a systemd unit, or of the process of a local member."""
 
     fragment: str  # the unit file in force; empty when there is none
     enabled: bool
@@ -82,20 +82,21 @@ class ServiceObservation:
 
     @property
     def is_stopping(self) -> bool:
-        """Its process may still exist, but serves no client any more."""
+        """Tell whether the service is shutting down. A remaining process serves no client."""
         return self.active == "deactivating"
 
     @property
     def has_ended(self) -> bool:
-        """Nothing starts it again by itself."""
+        """Tell whether the service is stopped or has failed, and will not restart by itself."""
         return self.active in ("inactive", "failed")
 
 
 @dataclass(frozen=True, slots=True)
 class DataObservation:
-    """A data directory. `last_index`: from the names of its WAL and snapshot files, or 0.
+    """Holds what a data directory shows without reading its database.
 
-    The IDs come from the beginning of the WAL, in hex; empty if they cannot be read.
+    `last_index` comes from the names of its WAL and snapshot files, or is 0. The IDs come from the
+    beginning of the WAL, in hex. They are empty if they cannot be read.
     """
 
     exists: bool
@@ -112,7 +113,7 @@ class DataObservation:
 
     @property
     def has_files(self) -> bool:
-        """Of a member, whether or not that can start with them."""
+        """Tell whether it has the files of a member, whether or not etcd can start with them."""
         return self.has_member or self.lacks_wal
 
 
@@ -127,7 +128,7 @@ class StoredData:
 
 @dataclass(frozen=True, slots=True)
 class Marker:
-    """`etcdpilot.json` on a host: the identity of its cluster, for all state directories."""
+    """Holds `etcdpilot.json` of a host, which tells every state directory whose cluster it is."""
 
     cluster: str
     member: str
@@ -140,7 +141,7 @@ class Marker:
 
 @dataclass(frozen=True, slots=True)
 class InstalledEtcd:
-    """Any etcd that runs on a host, or that systemd or Kubernetes would start there."""
+    """Describes any etcd that runs on a host, or that systemd or Kubernetes would start there."""
 
     # `etcd.service`, the path of a static pod's manifest, or empty: started by hand or in a
     # container
@@ -162,6 +163,8 @@ class InstalledEtcd:
 
 @dataclass(frozen=True, slots=True)
 class HostObservation:
+    """Holds what was read on the host of one member: its files, service, process and data."""
+
     machine: Machine
     files: tuple[FileObservation, ...]
     certificates: tuple[tuple[str, CertificateFacts], ...]  # path, what the certificate there says
@@ -172,9 +175,7 @@ class HostObservation:
     marker: Known[Marker] | Absent | Unknown
     busy_ports: tuple[int, ...]  # wanted ports on which something listens
     interface_addresses: tuple[tuple[str, str], ...] = ()  # interface, address
-    sources: tuple[
-        str, ...
-    ] = ()  # the addresses that its connections to the other members come from
+    sources: tuple[str, ...] = ()  # the addresses from which it connects to the other members
     etcds: tuple[InstalledEtcd, ...] = ()  # every other etcd on the host
     failed_backup: str = ""  # the unit that takes backups on the host, if its last run failed
     installed: bool = True  # whether etcdpilot has installed `binary`; not asked for local members
@@ -187,29 +188,32 @@ class HostObservation:
 
     @property
     def runs(self) -> bool:
+        """Tell whether the member has an etcd process now."""
         return self.process is not None
 
     @property
     def runs_on_deleted_data(self) -> bool:
+        """Tell whether the member's process runs with data that was deleted or moved away."""
         return self.process is not None and self.process.has_deleted_data
 
     @property
     def holder_of_deleted_data(self) -> int | None:
-        """Return the ID of the member's process, if only that still has the data."""
+        """Return the PID of the member if only its process still has the data, or else None."""
         return self.process.pid if self.process and self.runs_on_deleted_data else None
 
     @property
     def is_starting(self) -> bool:
-        """It is not ready yet, or has failed and will be started again."""
+        """Tell whether the service is not ready yet, or has failed and will be started again."""
         return self.service.active == "activating"
 
     @property
     def is_stopping(self) -> bool:
+        """Tell whether the member's service is shutting down."""
         return self.service.is_stopping
 
     @property
     def is_up(self) -> bool:
-        """Whether it runs, or soon will."""
+        """Tell whether the member runs, or its service is active or starting."""
         return self.runs or self.is_starting or self.service.active == "active"
 
     @property
@@ -219,44 +223,52 @@ class HostObservation:
 
     @property
     def is_between_crashes(self) -> bool:
+        """Tell whether the member has been restarted by its supervisor, and has no process now."""
         return self.service.restarts > 0 and not self.runs
 
     @property
     def has_just_crashed(self) -> bool:
-        """Whether its supervisor has had to start it again within the last minute."""
+        """Tell whether its supervisor has had to start the member again within the last minute."""
         return self.service.restarts > 0 and self.machine.clock - self.started < 60
 
     @property
     def is_enabled(self) -> bool:
-        """Only means something with the ability `starts_at_boot`."""
+        """Tell whether the service starts at boot, where the platform has `starts_at_boot`."""
         return self.service.enabled
 
     @property
     def started(self) -> float:
-        """Seconds since 1970 by the host's clock; 0 if it does not run, or if that is unknown."""
+        """Return when the process started, in Unix time by the host's clock, or 0 if not known."""
         return self.process.started if self.process else 0.0
 
     def once_stopped(self) -> HostObservation:
-        """The expected state after it was stopped and disabled."""
+        """Return the observation that is expected after the member was stopped and disabled."""
         service = replace(self.service, enabled=False, active="inactive")
         return replace(self, process=None, service=service, busy_ports=())
 
     def has_installed(self, release: Version) -> bool:
-        """An etcd of somebody else does not count: it has no folder with its etcdutl, and its owner
-        may replace it."""
+        """Tell whether etcdpilot has installed this release of etcd for the member.
+
+        An etcd of somebody else does not count: it has no folder with its etcdutl, and its owner
+        may replace it.
+        """
         return self.installed and self.binary == Known(release)
 
     def file(self, path: str) -> FileObservation | None:
+        """Return what was read of the file at this path, or None if it is missing or unread."""
         return next((file for file in self.files if file.path == path), None)
 
     def certificate(self, path: str) -> CertificateFacts | None:
+        """Return what the certificate at this path says, or None if none was read there."""
         return next((facts for where, facts in self.certificates if where == path), None)
 
 
 @dataclass(frozen=True, slots=True)
 class LoginRefused(Denial):
-    """In place of a member's status. etcd checks a login only after a linearizable read, so the
-    member runs, and has a quorum."""
+    """Stands in place of the status of a member that refuses our user or password.
+
+    etcd checks a login only after a linearizable read, so the member runs, and has a quorum.
+    """
 
 
 NOT_LISTED = Unknown("it is not in the member list")
@@ -264,38 +276,43 @@ NOT_LISTED = Unknown("it is not in the member list")
 
 @dataclass(frozen=True, slots=True)
 class EtcdObservation:
-    """The answers of etcd. For a member without a status, the reason."""
+    """Holds the member list, the alarms, and each member's status or why it gave none."""
 
     members: Known[tuple[MemberEntry, ...]] | Unknown
-    statuses: tuple[
-        tuple[str, Known[MemberStatus] | Unknown], ...
-    ]  # by name in the cluster file, or by first URL
+    # By name in the cluster file, or by first URL.
+    statuses: tuple[tuple[str, Known[MemberStatus] | Unknown], ...]
     alarms: tuple[Alarm, ...] = ()
     unread_alarms: Unknown | None = None  # why `alarms` is empty, if the request failed
 
     def status(self, name: str) -> Known[MemberStatus] | Unknown:
-        """Until it restarts, a member answers only at its earlier address."""
-        found = dict(self.statuses)
-        own = found.get(name, NOT_LISTED)
-        before = found.get(earlier(name))
+        """Return the status of this member, or the reason why it gave none.
+
+        A member that moves answers only at its earlier address until it restarts, so that counts
+        too.
+        """
+        statuses = dict(self.statuses)
+        own = statuses.get(name, NOT_LISTED)
+        before = statuses.get(earlier(name))
         return before if isinstance(own, Unknown) and isinstance(before, Known) else own
 
     @property
     def answers(self) -> dict[str, MemberStatus]:
-        """The status of each member that gave one, by name."""
+        """Return the status of each member that gave one, by name."""
         return known_values(self.statuses)
 
     @property
     def refusing(self) -> dict[str, LoginRefused]:
-        """The members that refuse the login. Empty if another one accepts it: then they are of
-        another cluster."""
+        """Return the members that refuse our login, by name.
+
+        It is empty if another member accepts the login: then those are of another cluster.
+        """
         if self.answers:
             return {}
         return {name: each for name, each in self.statuses if isinstance(each, LoginRefused)}
 
     @property
     def returned(self) -> tuple[ReturnedMember, ...]:
-        """Those that answer with a former ID of this cluster."""
+        """Return the members that answer with the cluster ID from before a restore or recovery."""
         return tuple(
             status.member(name)
             for name, status in self.statuses
@@ -305,7 +322,7 @@ class EtcdObservation:
 
 @dataclass(frozen=True, slots=True)
 class Observation:
-    """All hosts of the cluster file, and the cluster, at one time."""
+    """Holds what was observed of all hosts of the cluster file, and of etcd, at one time."""
 
     hosts: tuple[tuple[str, Known[HostObservation] | Unknown], ...]  # by member name
     etcd: EtcdObservation
@@ -315,26 +332,34 @@ class Observation:
     stored: tuple[tuple[str, StoredData], ...] = ()  # of members that are down, if it was read
 
     def host(self, member: str) -> Known[HostObservation] | Unknown:
+        """Return the observation of this member's host, or the reason why there is none."""
         return dict(self.hosts).get(member, Unknown("it is not in the cluster file"))
 
     @property
     def reachable(self) -> dict[str, HostObservation]:
+        """Return the observation of each host that was reached, by the name of its member."""
         return known_values(self.hosts)
 
     @property
     def unreachable(self) -> dict[str, str]:
+        """Return why each of the other hosts was not reached, by the name of its member."""
         return {name: host.why for name, host in self.hosts if isinstance(host, Unknown)}
 
     def with_hosts(self, members: Iterable[MemberSpec]) -> list[tuple[MemberSpec, HostObservation]]:
         """Pair these members with their hosts, and leave out those that were not reached."""
         hosts = self.reachable
-        return [(each, hosts[each.name]) for each in members if each.name in hosts]
+        return [(member, hosts[member.name]) for member in members if member.name in hosts]
 
     def without_silent_nodes(self) -> Observation:
-        """A member on such a node can be replaced, but neither stopped nor copied."""
+        """Return a copy in which pods on nodes that do not report count as unreachable hosts.
+
+        A member on such a node can be replaced, but neither stopped nor copied.
+        """
         silent = {
             name: Unknown(f"The node {host.silent_node} of {name} does not report to Kubernetes.")
             for name, host in self.reachable.items()
             if host.silent_node
         }
-        return replace(self, hosts=tuple((name, silent.get(name, x)) for name, x in self.hosts))
+        return replace(
+            self, hosts=tuple((name, silent.get(name, host)) for name, host in self.hosts)
+        )

@@ -46,8 +46,8 @@ async def observe(
 def misses_ready_pod(etcd: EtcdObservation, host_observations: Hosts) -> bool:
     """Tell whether a member gave no answer although its pod is ready.
 
-    The way to it may only have been slow: forwarded ports share the API server with the look at the
-    pods.
+    The way to it may only have been slow: forwarded ports share the API server with requests for
+    the pods.
     """
     pods = ((name, host.value.pod) for name, host in host_observations if isinstance(host, Known))
     return any(

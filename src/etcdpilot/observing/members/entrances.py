@@ -46,11 +46,15 @@ async def recognise(
     answering: Mapping[str, int],
     entries: Entries,
 ) -> tuple[tuple[Entrance, ...], dict[str, Endpoint]]:
-    """The entrances among the endpoints. Also the member's own address for each endpoint that is
-    only another name of it. `answering`: the member ID that has answered at each endpoint."""
+    """Find the endpoints that are balancers, proxies or forwarded ports, and return them.
+
+    The second result has, for each endpoint that is only another name of a member, that member's
+    own address. `answering` has the member ID that has answered at each endpoint.
+    """
     within = time_to_answer(connection, ANSWER_SECONDS)
 
-    async def of(name: str) -> Entrance | Endpoint | None:
+    async def classify(name: str) -> Entrance | Endpoint | None:
+        """Return what this endpoint is: an entrance, a member's own address, or None if neither."""
         if await is_other_name(connection.endpoints[name], answering.get(name), entries):
             return None
         entrance = await classify_endpoint(connection, name, entries, within)
@@ -61,16 +65,19 @@ async def recognise(
         for name in listening
         if not is_explained(connection.endpoints[name], answering.get(name), entries)
     ]
-    found = dict(zip(names, await asyncio.gather(*map(of, names)), strict=True))
+    classified = dict(zip(names, await asyncio.gather(*map(classify, names)), strict=True))
     return (
-        tuple(each for each in found.values() if isinstance(each, Entrance)),
-        {name: each for name, each in found.items() if isinstance(each, Endpoint)},
+        tuple(each for each in classified.values() if isinstance(each, Entrance)),
+        {name: each for name, each in classified.items() if isinstance(each, Endpoint)},
     )
 
 
 def is_explained(endpoint: Endpoint, member_id: int | None, entries: Entries) -> bool:
-    """Whether one member advertises this endpoint, and no other has answered there. `member_id`:
-    of the one that answered."""
+    """Tell whether the member list shows what this endpoint is, so that it needs no probe.
+
+    It does if one member advertises it and no other has answered there, or if a stranger has.
+    `member_id` is of the one that answered.
+    """
     if isinstance(entries, Unknown):
         return entries != HIDDEN_BY_PROXY
     owners = [entry.id for entry in owners_of(endpoint, entries.value)]
@@ -81,13 +88,19 @@ def is_explained(endpoint: Endpoint, member_id: int | None, entries: Entries) ->
 
 
 def owners_of(endpoint: Endpoint, entries: Sequence[MemberEntry]) -> list[MemberEntry]:
-    """Those that advertise it, with any scheme. If none does, those of this machine: kubeadm's
-    members listen on 127.0.0.1 too, at the port that they advertise."""
+    """Return the members that advertise the host and port of this endpoint, with any scheme.
+
+    For a loopback endpoint that none advertises, they are those of this machine: kubeadm's members
+    listen on 127.0.0.1 too, at the port that they advertise.
+    """
     hosts = {entry: list(advertised_hosts(entry, endpoint.port)) for entry in entries}
-    exact = [x for x, own in hosts.items() if endpoint.host in own or endpoint.name in own]
+    exact = [entry for entry, own in hosts.items() if endpoint.host in own or endpoint.name in own]
     # Members that serve only the loopback address, as those of k0s, differ in their peer URLs.
-    inward = [x for x, own in hosts.items() if own and all(map(is_own_machine, own))]
-    beside = [x for x in inward if any(is_at(endpoint.host, url) for url in x.peer_urls)]
+    beside = []
+    for entry, own in hosts.items():
+        is_loopback_only = own and all(map(is_own_machine, own))
+        if is_loopback_only and any(is_peer_on_host(endpoint.host, url) for url in entry.peer_urls):
+            beside.append(entry)
     if len(exact) != 1 and len(beside) == 1:
         return beside
     if exact or not is_own_machine(endpoint.host):
@@ -95,8 +108,8 @@ def owners_of(endpoint: Endpoint, entries: Sequence[MemberEntry]) -> list[Member
     return [entry for entry, own in hosts.items() if any(map(is_this_machine, own))]
 
 
-def is_at(host: str, peer_url: str) -> bool:
-    """Whether the peer URL is on that host, and is not itself on the loopback address."""
+def is_peer_on_host(host: str, peer_url: str) -> bool:
+    """Tell whether the peer URL is on that host, and is not itself on the loopback address."""
     try:
         peer = Endpoint.parse(peer_url).host
     except SpecError:
@@ -107,6 +120,7 @@ def is_at(host: str, peer_url: str) -> bool:
 
 
 def advertised_hosts(entry: MemberEntry, port: int) -> Iterator[str]:
+    """Yield the host of each client URL that this member advertises with that port."""
     for url in entry.client_urls:
         with suppress(SpecError):
             if (own := Endpoint.parse(url)).port == port:
@@ -114,9 +128,9 @@ def advertised_hosts(entry: MemberEntry, port: int) -> Iterator[str]:
 
 
 async def is_other_name(endpoint: Endpoint, member_id: int | None, entries: Entries) -> bool:
-    """Whether DNS leads only to where the member that has answered says it is, and no other."""
+    """Tell whether the endpoint is only another DNS name for the member that has answered there."""
     listed = entries.value if isinstance(entries, Known) else ()
-    urls = [url for each in listed if each.id == member_id for url in each.client_urls[:1]]
+    urls = [entry.client_urls[0] for entry in listed if entry.id == member_id and entry.client_urls]
     if not urls or sum(urls[0] in each.client_urls for each in listed) > 1:
         return False
     try:
@@ -130,6 +144,7 @@ async def is_other_name(endpoint: Endpoint, member_id: int | None, entries: Entr
 
 
 def is_this_machine(host: str) -> bool:
+    """Tell whether the host is loopback, or an IP address of this machine."""
     from etcdpilot.observing.installed.consumers import is_here
 
     return is_own_machine(host) or (is_address(host) and is_here(host))
@@ -138,44 +153,53 @@ def is_this_machine(host: str) -> bool:
 async def classify_endpoint(
     connection: ClusterConnection, name: str, entries: Entries, within: float
 ) -> Entrance | None:
-    """Find out what is behind an endpoint. None if no member of this cluster answers there."""
+    """Tell by several connections whether an endpoint is a balancer, a proxy or a forwarded port.
+
+    Return None if no member of this cluster answers there.
+    """
     endpoint = connection.endpoints[name]
     listed = entries.value if isinstance(entries, Known) else ()
     count = min(LINES_FOR_EACH_MEMBER * (len(listed) or USUAL_MEMBERS), MOST_LINES)
     connections = [endpoint, endpoint, *(replace(endpoint, line=each) for each in range(1, count))]
-    found = await asyncio.gather(*(sighting(connection, each, within) for each in connections))
+    answers = await asyncio.gather(*(sighting(connection, each, within) for each in connections))
     ids = {entry.id for entry in listed}
-    seen = distinct(each for each in found if each and (not ids or each.status.member_id in ids))
-    if not seen:
+    members = one_for_each_member(
+        answer for answer in answers if answer and (not ids or answer.status.member_id in ids)
+    )
+    if not members:
         return None
     hides_members = entries == HIDDEN_BY_PROXY
-    kind = EntranceKind.BALANCER if len(seen) > 1 else EntranceKind.FORWARDED
-    if hides_members or len(distinct(filter(None, found[:2]))) > 1:  # on one connection
+    kind = EntranceKind.BALANCER if len(members) > 1 else EntranceKind.FORWARDED
+    if (
+        hides_members or len(one_for_each_member(filter(None, answers[:2]))) > 1
+    ):  # on one connection
         kind = EntranceKind.PROXY
-    return Entrance(name, str(endpoint), kind, seen, hides_members=hides_members)
+    return Entrance(name, str(endpoint), kind, members, hides_members=hides_members)
 
 
 async def metrics_behind(
     entrances: Sequence[Entrance], connection: ClusterConnection, within: float
 ) -> tuple[MemberMetrics, ...]:
-    """As many pages as each has shown members. A page names the member that it comes from."""
+    """Fetch metrics through each balancer or proxy, once for each member that it has shown.
+
+    Each page names the member that it comes from.
+    """
     from etcdpilot.observing.probes.pages import metrics_at
 
-    pages = await asyncio.gather(
-        *(
-            metrics_at(connection.endpoints[each.name], connection, within)
-            for each in entrances
-            for _ in each.sightings
-        )
-    )
-    return tuple(each.value for each in pages if isinstance(each, Known))
+    endpoints = []
+    for entrance in entrances:
+        endpoints += [connection.endpoints[entrance.name]] * len(entrance.sightings)
+    pages = await asyncio.gather(*(metrics_at(each, connection, within) for each in endpoints))
+    return tuple(page.value for page in pages if isinstance(page, Known))
 
 
 async def own_address(
     entrance: Entrance, entries: Entries, connection: ClusterConnection
 ) -> Endpoint | None:
-    """Where the only member behind an entrance answers at its own URL. Then the entrance hides
-    nothing: it is another name of that member."""
+    """Return the own endpoint of the only member behind an entrance, if it answers there too.
+
+    The entrance then hides nothing: it is another name of that member.
+    """
     member_id = entrance.sightings[0].status.member_id
     listed = entries.value if isinstance(entries, Known) else ()
     entry = next((each for each in listed if each.id == member_id and each.client_urls), None)
@@ -183,45 +207,55 @@ async def own_address(
         return None
     given = connection.endpoints[entrance.name]
     try:
-        way = await client_endpoint(entry)
+        own = await client_endpoint(entry)
     except SpecError:
         return None
-    way = replace(way, secure=way.secure or given.secure)
-    return way if await is_one_process(way, given, connection) else None
+    own = replace(own, secure=own.secure or given.secure)
+    return own if await is_one_process(own, given, connection) else None
 
 
-async def is_one_process(way: Endpoint, given: Endpoint, connection: ClusterConnection) -> bool:
-    """The IDs do not prove it: etcd derives them from the peer URLs and the token, so all that
-    start with the defaults have the same. The metrics come first, because they need no password."""
+async def is_one_process(own: Endpoint, given: Endpoint, connection: ClusterConnection) -> bool:
+    """Tell whether two endpoints lead to the same etcd process, by start time, ID and raft index.
+
+    The IDs alone do not prove it: etcd derives them from the peer URLs and the token, so all that
+    start with the defaults have the same. The metrics come first, because they need no password.
+    """
     from etcdpilot.observing.probes.pages import metrics_at
 
-    if await time_to_connect(way, scaled(CONNECT_SECONDS)) is None:
+    if await time_to_connect(own, scaled(CONNECT_SECONDS)) is None:
         return False
     within = time_to_answer(connection, DECIDING_SECONDS)
-    pages = await asyncio.gather(*(metrics_at(x, connection, within) for x in (way, given)))
-    if len({each.value.started if isinstance(each, Known) else None for each in pages}) > 1:
+    pages = await asyncio.gather(*(metrics_at(each, connection, within) for each in (own, given)))
+    start_times = {page.value.started if isinstance(page, Known) else None for page in pages}
+    if len(start_times) > 1:
         return False
     try:
-        answers = [await own_status(connection.client().at(x), within) for x in (way, given, way)]
+        answers = []
+        for endpoint in (own, given, own):
+            answers.append(await own_status(connection.client().at(endpoint), within))
     except ClusterFailed:
         return False
-    indexes = [each.raft_index for each in answers]
-    return len({each.member_id for each in answers}) == 1 and indexes == sorted(indexes)
+    indexes = [answer.raft_index for answer in answers]
+    return len({answer.member_id for answer in answers}) == 1 and indexes == sorted(indexes)
 
 
-async def answers_at(way: Endpoint, member_id: int, connection: ClusterConnection) -> bool:
-    if await time_to_connect(way, scaled(CONNECT_SECONDS)) is None:
+async def answers_at(endpoint: Endpoint, member_id: int, connection: ClusterConnection) -> bool:
+    """Tell whether the member with this ID gives its status at that endpoint."""
+    if await time_to_connect(endpoint, scaled(CONNECT_SECONDS)) is None:
         return False
     try:
-        status = await own_status(connection.client().at(way), scaled(ANSWER_SECONDS))
+        status = await own_status(connection.client().at(endpoint), scaled(ANSWER_SECONDS))
     except ClusterFailed:
         return False
     return status.member_id == member_id
 
 
 async def sighting(connection: ClusterConnection, line: Endpoint, within: float) -> Sighting | None:
-    """The read follows the status: a proxy that takes members in turn would else give all requests
-    of one kind to the same members."""
+    """Ask over one connection which member answers, and whether it reads. None if none answers.
+
+    The read follows the status: a proxy that takes members in turn would else give all requests of
+    one kind to the same members.
+    """
     pinned = connection.client().at(line)
     try:
         status = await own_status(pinned, within)
@@ -236,31 +270,38 @@ async def sighting(connection: ClusterConnection, line: Endpoint, within: float)
     return Sighting(status, reads=False)
 
 
-def distinct(sightings: Iterable[Sighting]) -> tuple[Sighting, ...]:
-    """One for each member: one with a read, if there is any."""
-    by_id = {each.status.member_id: each for each in sorted(sightings, key=lambda x: x.reads)}
+def one_for_each_member(sightings: Iterable[Sighting]) -> tuple[Sighting, ...]:
+    """Keep one sighting of each member, sorted by ID, and prefer one with a successful read."""
+    by_id = {each.status.member_id: each for each in sorted(sightings, key=lambda each: each.reads)}
     return tuple(by_id[each] for each in sorted(by_id))
 
 
-def known_to(entrances: Sequence[Entrance], pages: Iterable[MemberMetrics]) -> dict[int, bool]:
-    """For a hidden member list: by ID, whether a member is a learner, as far as is known. Metrics
-    also name removed members, so only those count that are connected."""
+def member_ids_behind(
+    entrances: Sequence[Entrance], pages: Iterable[MemberMetrics]
+) -> dict[int, bool]:
+    """Return the IDs of the members behind a proxy, each with whether it is known as a learner.
+
+    They come from statuses and metrics. Metrics also name removed members, so only connected ones
+    count.
+    """
     from etcdpilot.observing.probes.metrics import HEX_ID
 
-    seen = [each.status for entrance in entrances for each in entrance.sightings]
-    named = [each.leader for each in seen if each.leader]
-    named += [
-        int(other, 16)
-        for metrics in pages
-        for other, connected in metrics.connected
-        if connected and HEX_ID.fullmatch(other)
-    ]
-    return dict.fromkeys(named, False) | {each.member_id: each.is_learner for each in seen}
+    statuses = []
+    for entrance in entrances:
+        statuses += [sighting.status for sighting in entrance.sightings]
+    named = [status.leader for status in statuses if status.leader]
+    for metrics in pages:
+        for peer, is_connected in metrics.connected:
+            if is_connected and HEX_ID.fullmatch(peer):
+                named.append(int(peer, 16))
+    return dict.fromkeys(named, False) | {each.member_id: each.is_learner for each in statuses}
 
 
 async def client_endpoint(entry: MemberEntry) -> Endpoint:
-    """Its client URL. If that names its own machine, or a host that is unknown here, the address at
-    which the other members reach it, with the port for clients."""
+    """Return the endpoint at which this machine asks a listed member, usually its first client URL.
+
+    If that URL is loopback, or does not resolve here, the host of its peer URL is used instead.
+    """
     client = Endpoint.parse(entry.client_urls[0])
     peer = Endpoint.parse(next(iter(entry.peer_urls), entry.client_urls[0]))
     if is_own_machine(client.host):
@@ -271,9 +312,9 @@ async def client_endpoint(entry: MemberEntry) -> Endpoint:
 
 
 async def resolved(endpoint: Endpoint) -> frozenset[str]:
-    """The addresses that this machine finds for the host."""
+    """Return the IP addresses that this machine finds for the endpoint's host, or none."""
     try:
-        found = await asyncio.get_running_loop().getaddrinfo(endpoint.host, endpoint.port)
+        records = await asyncio.get_running_loop().getaddrinfo(endpoint.host, endpoint.port)
     except OSError:
         return frozenset()
-    return frozenset(str(each[4][0]) for each in found)
+    return frozenset(str(each[4][0]) for each in records)

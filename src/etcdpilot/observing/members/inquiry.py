@@ -45,10 +45,13 @@ async def inquire(
     recorded: RecordedState,
     hosts: Hosts = (),
 ) -> Inquiry:
-    """Complete an observation for `status` or a plan. `hosts`: those that were observed."""
+    """Find out why members gave no status, and return what is then known about all members.
+
+    This completes an observation for `status` or a plan. `hosts` are those that were observed.
+    """
     entrances = await entrances_of(connection, observed)
     first = first_inquiry(roster, observed, recorded, hosts, entrances)
-    silent = [each for each in first.members if each.entry and each.signs.is_unexplained]
+    silent = [member for member in first.members if member.entry and member.signs.is_unexplained]
     if not silent:
         return first
     is_indirect = any(each.is_entrance for each in connection.endpoints.values())
@@ -80,21 +83,25 @@ class Inquirer:
         members: Sequence[MemberEvidence],
         metrics: Awaitable[Pages] | None = None,
     ) -> tuple[MemberEvidence, ...]:
-        """Return all members, the silent ones with further signs. `metrics` fetches those that the
-        members do not carry already."""
+        """Probe the `silent` members' ports, add what their peers say of them, and return all
+        members.
+
+        `metrics` fetches the pages that the members do not carry already.
+        """
         answers = (each.signs.answer for each in members if each.entry and each.signs.answer)
-        cluster_id = next((as_hex(each.cluster_id) for each in answers), self.recorded_id)
-        probing = asyncio.gather(*(self.with_ports(each, cluster_id) for each in silent))
+        cluster_id = next((as_hex(answer.cluster_id) for answer in answers), self.recorded_id)
+        probing = asyncio.gather(*(self.with_ports(member, cluster_id) for member in silent))
         pages, probed = await asyncio.gather(metrics or asyncio.sleep(0, ()), probing)
         dead = await self.unheard_among(probed, members, pages)
         further = [page.disconnected_from(dead) for _, page in pages]
-        explained = [without_connections(each, dead) for each in members]
+        explained = [without_connections(member, dead) for member in members]
         for before, after in zip(silent, probed, strict=True):
             member = without_connections(after, dead)
             explained[members.index(before)] = with_reported_signs(member, explained, further)
         return tuple(explained)
 
     async def with_ports(self, member: MemberEvidence, cluster_id: str) -> MemberEvidence:
+        """Probe the client and peer ports of a silent member, and add the results to its signs."""
         if member.denied:
             return member
         client, peer = await asyncio.gather(self.client_port(member), self.peer_port(member))
@@ -103,53 +110,60 @@ class Inquirer:
         return replace(member, signs=signs)
 
     async def client_port(self, member: MemberEvidence) -> Port:
+        """Return whether the member's client port responds, hangs or refuses. Probe if needed."""
         from etcdpilot.observing.probes.ports import knock
 
-        way = self.client_endpoint(member)
-        if way is None or member.signs.client_port is not Port.NOT_ASKED:
+        endpoint = self.client_endpoint(member)
+        if endpoint is None or member.signs.client_port is not Port.NOT_ASKED:
             return member.signs.client_port
         if member.no_answer not in (NoAnswer.SILENT, NoAnswer.HANGING):
             return Port.RESPONDS
-        if member.no_answer is NoAnswer.SILENT and is_opaque(way):
+        if member.no_answer is NoAnswer.SILENT and is_opaque(endpoint):
             return Port.NO_CONNECTION
-        port = await knock(way, self.within)
+        port = await knock(endpoint, self.within)
         if not port.accepts:
             return port
         # On a busy machine a call can time out although the port is served.
-        greeting = client_hello(way) if way.secure else HTTP2_GREETING
-        return Port.RESPONDS if await answer_to(greeting, way, self.within) else Port.HANGS
+        greeting = client_hello(endpoint) if endpoint.secure else HTTP2_GREETING
+        return Port.RESPONDS if await answer_to(greeting, endpoint, self.within) else Port.HANGS
 
     async def peer_port(self, member: MemberEvidence) -> PeerAnswer:
-        """Ask it once. Behind a bare tunnel, the peer URL means nothing to this machine."""
+        """Probe the member's peer port, unless that was done, or it cannot be reached from here.
+
+        Behind a bare tunnel, the peer URL means nothing to this machine.
+        """
         from etcdpilot.observing.probes.ports import PeerAnswer, ask_peer
 
-        way = self.client_endpoint(member)
+        endpoint = self.client_endpoint(member)
         entry = member.entry or (self.roster.entry(member.name) if self.roster else None)
         was_asked = member.signs.peer_port is not Port.NOT_ASKED
-        if was_asked or entry is None or not entry.peer_urls or (way and is_opaque(way)):
+        if was_asked or entry is None or not entry.peer_urls or (endpoint and is_opaque(endpoint)):
             return PeerAnswer(port=member.signs.peer_port)
         return await ask_peer(entry.peer_urls[0], self.connection.credentials, self.within)
 
     async def unheard_among(
         self, silent: Sequence[MemberEvidence], members: Sequence[MemberEvidence], pages: Pages
     ) -> frozenset[str]:
-        """Return the IDs of those that only seem to be connected to the leader."""
+        """Return the IDs of silent members that the leader counts as connected, but hears nothing
+        from.
+        """
         from etcdpilot.observing.members.heartbeats import unheard
 
         suspects = [
-            as_hex(each.entry.id)
-            for each in silent
-            if each.entry and not (each.denied or each.signs.peer_port.accepts)
+            as_hex(member.entry.id)
+            for member in silent
+            if member.entry and not (member.denied or member.signs.peer_port.accepts)
         ]
-        carried = {
-            way: each.metrics.value
-            for each in members
-            if isinstance(each.metrics, Known) and (way := self.client_endpoint(each))
-        }
+        carried = {}
+        for member in members:
+            endpoint = self.client_endpoint(member)
+            if endpoint and isinstance(member.metrics, Known):
+                carried[endpoint] = member.metrics.value
         return await unheard(suspects, carried | dict(pages), self.connection)
 
 
 def without_connections(member: MemberEvidence, dead: Collection[str]) -> MemberEvidence:
+    """Return the member with metrics in which the peers with the `dead` IDs are not connected."""
     if not isinstance(member.metrics, Known):
         return member
     return replace(member, metrics=Known(member.metrics.value.disconnected_from(dead)))
@@ -158,16 +172,17 @@ def without_connections(member: MemberEvidence, dead: Collection[str]) -> Member
 async def entrances_of(
     connection: ClusterConnection, observed: EtcdObservation
 ) -> tuple[Entrance, ...]:
+    """Probe the endpoints that are marked as balancers or proxies, and return what each hides."""
     names = [name for name, each in connection.endpoints.items() if each.is_entrance]
     if not names:
         return ()
     from etcdpilot.observing.members.entrances import classify_endpoint
 
     within = time_to_answer(connection, ANSWER_SECONDS)
-    found = await asyncio.gather(
+    entrances = await asyncio.gather(
         *(classify_endpoint(connection, name, observed.members, within) for name in names)
     )
-    return tuple(filter(None, found))
+    return tuple(filter(None, entrances))
 
 
 async def all_metrics(
@@ -175,10 +190,10 @@ async def all_metrics(
     observed: EtcdObservation,
     entrances: Sequence[Entrance],
 ) -> Pages:
-    """From every endpoint that has not let this client wait. They need no login."""
+    """Fetch the metrics from every endpoint that has responded. They need no login."""
     from etcdpilot.observing.probes.pages import metrics_at
 
-    shared = {each.name: len(each.sightings) for each in entrances}
+    shared = {entrance.name: len(entrance.sightings) for entrance in entrances}
     awake = [
         name
         for name, status in observed.statuses
@@ -186,6 +201,9 @@ async def all_metrics(
         and not isinstance(status, OfFormerCluster)
     ]
     within = scaled(ANSWER_SECONDS) + CROSSINGS * connection.distance
-    ways = [connection.endpoints[name] for name in awake for _ in range(shared.get(name, 1))]
-    pages = await asyncio.gather(*(metrics_at(way, connection, within) for way in ways))
-    return [(way, x.value) for way, x in zip(ways, pages, strict=True) if isinstance(x, Known)]
+    endpoints = []
+    for name in awake:
+        endpoints += [connection.endpoints[name]] * shared.get(name, 1)
+    pages = await asyncio.gather(*(metrics_at(each, connection, within) for each in endpoints))
+    answers = zip(endpoints, pages, strict=True)
+    return [(endpoint, page.value) for endpoint, page in answers if isinstance(page, Known)]

@@ -19,7 +19,7 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.members import signs
 
 if TYPE_CHECKING:
-    from etcdpilot.model.state.entrances import Entrance
+    from etcdpilot.model.state.entrances import Entrance, Sighting
 
 
 def membership(
@@ -28,24 +28,25 @@ def membership(
     recorded: RecordedState,
     inquiry: Inquiry | None = None,
 ) -> Membership:
-    """The members by their names in the cluster file. Without an `inquiry`, it is not known why
-    silent members are silent."""
+    """Conclude the state of every member from etcd's answers, by its name in the cluster file.
+
+    Without an `inquiry`, it is not known why silent members are silent.
+    """
     entries = known_members(roster, observed, recorded)
     inquiry = inquiry or first_inquiry(roster, observed, recorded)
     is_listed = isinstance(observed.members, Known)
-    states = {
-        name: state_of(entry, observed if is_listed else None) for name, entry in entries.items()
-    }
-    voting = (name for name in observed.refusing if states.get(name) is MemberState.DOWN)
-    states |= dict.fromkeys(voting, MemberState.VOTING)
+    listed = observed if is_listed else None
+    states = {name: state_of(entry, listed) for name, entry in entries.items()}
+    for name in observed.refusing:
+        if states.get(name) is MemberState.DOWN:  # a refused login proves that it votes
+            states[name] = MemberState.VOTING
     # A member that answers when nobody gives the list may belong to another cluster.
     trusted = is_listed or not inquiry.is_listed
-    seen = inquiry.standings
-    standings = {
-        name: seen[name] if trusted or seen[name] is not Standing.WORKING else Standing.UNSEEN
-        for name in states
-        if name in seen
-    }
+    observed_standings = inquiry.standings
+    standings = {name: observed_standings[name] for name in states if name in observed_standings}
+    if not trusted:
+        working = [name for name in standings if standings[name] is Standing.WORKING]
+        standings |= dict.fromkeys(working, Standing.UNSEEN)
     return replace(
         Membership.from_states(states),
         standings=tuple(standings.items()),
@@ -61,7 +62,7 @@ def first_inquiry(
     hosts: signs.Hosts = (),
     entrances: tuple[Entrance, ...] = (),
 ) -> Inquiry:
-    """What the answers and the hosts say, without further questions."""
+    """Describe each member by the answers and host observations at hand, without further probes."""
     entries = known_members(roster, observed, recorded)
     is_listed = isinstance(observed.members, Known)
     members = []
@@ -82,8 +83,10 @@ def first_inquiry(
 def unasked_member(
     name: str, entry: MemberEntry | None, named: RosterEntry | None
 ) -> MemberEvidence:
-    urls = (url for each in (entry, named) if each for url in each.client_urls)
-    url = next(urls, "")
+    """Make the empty evidence of a member, with its client URL from the list or the roster."""
+    listed_urls = entry.client_urls if entry else ()
+    roster_urls = named.client_urls if named else ()
+    url = next(iter((*listed_urls, *roster_urls)), "")
     # Of a member that has started since the cluster was found, there is no address to ask at yet.
     if entry and named and not named.client_urls:
         entry = replace(entry, client_urls=())
@@ -93,7 +96,10 @@ def unasked_member(
 def with_answers(
     member: MemberEvidence, observed: EtcdObservation, entrances: Sequence[Entrance]
 ) -> MemberEvidence:
-    """Find its answers by its ID, because another member may answer at its address."""
+    """Add to a member the status that it gave, directly or through a balancer or a proxy.
+
+    The status is found by the member's ID, because another member may answer at its address.
+    """
     member_id = member.entry.id if member.entry else None
     for status in reversed(own_answers(observed)):
         # A member that was just promoted may still call itself a learner, and counts as working.
@@ -105,7 +111,9 @@ def with_answers(
             and status.answer.member_id == member_id
         ):
             return signs.with_status(member, status)
-    sightings = {each.status.member_id: each for way in entrances for each in way.sightings}
+    sightings: dict[int, Sighting] = {}
+    for entrance in entrances:
+        sightings |= {sighting.status.member_id: sighting for sighting in entrance.sightings}
     if member_id in sightings:
         return signs.with_sighting(member, sightings[member_id])
     member = signs.with_status(member, observed.status(member.name))
@@ -116,29 +124,35 @@ def with_answers(
 def known_members(
     roster: Roster, observed: EtcdObservation, recorded: RecordedState
 ) -> dict[str, MemberEntry]:
-    """By name. If no member gives the list, those that were found or recorded before."""
+    """Return the member list by name. If no member gave one, rebuild it from roster or records."""
     if isinstance(observed.members, Known):
         return {roster.name_of(each): each for each in observed.members.value}
-    found = [(each.name, each.id) for each in roster.entries if each.id]
-    by_name = {each.name: each for each in (*roster.former, *roster.entries)}
+    ids = [(entry.name, entry.id) for entry in roster.entries if entry.id]
+    if not ids and recorded.formed:
+        ids = list(recorded.member_ids)
+    by_name = {entry.name: entry for entry in (*roster.former, *roster.entries)}
     remembered = {}
-    for name, member_id in found or (recorded.member_ids if recorded.formed else ()):
+    for name, member_id in ids:
         entry = by_name.get(name) or RosterEntry(name, (), ())
-        remembered[called(roster, name, member_id)] = MemberEntry(
+        remembered[roster_name(roster, name, member_id)] = MemberEntry(
             int(member_id, 16), name, entry.peer_urls, entry.client_urls, entry.is_learner
         )
     return remembered
 
 
 def own_answers(observed: EtcdObservation) -> list[Known[MemberStatus] | Unknown]:
-    """Without those of endpoints that are called by their URL: they are the address of no member,
-    and another one may answer there next time."""
+    """Return the statuses from the members' own endpoints, without those named only by a URL.
+
+    Such an endpoint is the address of no member, and another member may answer there next time.
+    """
     return [status for name, status in observed.statuses if "://" not in name]
 
 
-def called(roster: Roster, name: str, member_id: str) -> str:
-    """The name of a recorded member, as `Roster.name_of` returns it: a member that is being
-    replaced has another name than its replacement."""
+def roster_name(roster: Roster, name: str, member_id: str) -> str:
+    """Return the name by which the roster calls a recorded member, as `Roster.name_of` would.
+
+    A member that is being replaced has another name than its replacement.
+    """
     entry = roster.entry(plain_name(name))
     if entry is None or not entry.retire:
         return name
@@ -146,7 +160,10 @@ def called(roster: Roster, name: str, member_id: str) -> str:
 
 
 def state_of(entry: MemberEntry, observed: EtcdObservation | None) -> MemberState:
-    """Found by its ID, because another member may answer at its address."""
+    """Return the state of a listed member, by its role and by whether any status has its ID.
+
+    Its address does not count, because another member may answer there.
+    """
     answers = observed is not None and any(
         isinstance(status, Known) and status.value.member_id == entry.id
         for status in own_answers(observed)

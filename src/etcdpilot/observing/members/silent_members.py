@@ -1,4 +1,4 @@
-"""What `doctor` asks beyond the client URLs of members, if those do not explain everything."""
+"""Probes further for `doctor`, if the members' client URLs do not explain everything."""
 
 from __future__ import annotations
 
@@ -36,7 +36,10 @@ async def entrances_among(
     connection: ClusterConnection,
     roster: Roster | None,
 ) -> tuple[Entrance, ...]:
-    """With a roster, the connection knows already which endpoints are not those of members."""
+    """Find which of the given endpoints are balancers, proxies or forwarded ports.
+
+    With a roster, the connection knows already which endpoints are not those of members.
+    """
     names = [
         each.name
         for each in given
@@ -49,21 +52,22 @@ async def entrances_among(
 
 @contextmanager
 def without_waiting_again(members: Sequence[MemberEvidence]) -> Iterator[None]:
-    """Let probes fail at once at the ports that have just had their time.
+    """Within this block, let probes fail at once at ports where these members have just timed out.
 
     This is for the rest of a diagnosis, and for trial plans. A real plan asks again.
     """
     mute = dict(MUTE.get({}))
-    for member in (each for each in members if not (each.answers or each.denied)):
-        peers = member.entry.peer_urls[:1] if member.entry else ()
-        ports = dict.fromkeys(peers, member.signs.peer_port) | {
-            member.url: member.signs.client_port
-        }
+    for member in members:
+        if member.answers or member.denied:
+            continue
+        peer_urls = member.entry.peer_urls[:1] if member.entry else ()
+        ports = dict.fromkeys(peer_urls, member.signs.peer_port)
+        ports[member.url] = member.signs.client_port
         for url, port in ports.items():
             if port in (Port.HANGS, Port.NO_CONNECTION):
                 with suppress(SpecError):
-                    way = Endpoint.parse(url)
-                    mute[way.host, way.port] = port.accepts
+                    endpoint = Endpoint.parse(url)
+                    mute[endpoint.host, endpoint.port] = port.accepts
     unheard = (as_hex(x.entry.id) for x in members if x.entry and x.signs.is_connected is False)
     tokens = MUTE.set(mute), UNHEARD.set(frozenset(unheard))
     try:
@@ -74,79 +78,100 @@ def without_waiting_again(members: Sequence[MemberEvidence]) -> Iterator[None]:
 
 
 def is_hanging(member: MemberEvidence) -> bool:
+    """Tell whether the request for the member's status has timed out."""
     return member.no_answer is NoAnswer.HANGING
 
 
 async def without_quorum(
     given: Sequence[MemberEvidence], entries: Unknown, connection: ClusterConnection
 ) -> tuple[list[MemberEvidence], Entries]:
-    """The member list from other sources, if a member may be waiting for a leader, or if only
-    learners answer. Those give no list, and go on naming a leader that is gone."""
-    pages = (each.metrics.value for each in given if isinstance(each.metrics, Known))
-    may_wait = any(map(is_hanging, given)) or any(each.has_leader is False for each in pages)
+    """Try to get the member list from leaderless members, without a login or from their peer ports.
+
+    Return the members, with what their peer ports showed, and the list, or else `entries`. It tries
+    only if a member may be waiting for a leader, or if only learners answer. Those give no list,
+    and go on naming a leader that is gone.
+    """
+    pages = (member.metrics.value for member in given if isinstance(member.metrics, Known))
+    may_wait = any(map(is_hanging, given)) or any(page.has_leader is False for page in pages)
     if not may_wait and not any(x.answers and isinstance(x.read, Unknown) for x in given):
         return list(given), entries
     from etcdpilot.observing.members.leaderless import list_in, list_without_login, peers_of
 
     listed, peers = await asyncio.gather(list_without_login(connection), peers_of(connection))
     listed = listed or list_in(peers)
-    members = [
-        replace(x, signs=Signs(peer_port=peers[x.name].port)) if x.name in peers else x
-        for x in given
-    ]
+    members = []
+    for member in given:
+        if member.name in peers:
+            member = replace(member, signs=Signs(peer_port=peers[member.name].port))
+        members.append(member)
     return members, Known(listed.members) if listed else entries
 
 
 async def with_peer_listeners(
-    members: Sequence[MemberEvidence], ways: Mapping[str, Endpoint], connection: ClusterConnection
+    members: Sequence[MemberEvidence],
+    endpoints: Mapping[str, Endpoint],
+    connection: ClusterConnection,
 ) -> list[MemberEvidence]:
-    """Of all that run, so that they can be compared, and only if one of them is isolated."""
+    """Add what the peer port of each running member shows, if one of them is cut off from the rest.
+
+    All are probed, so that their certificates and schemes can be compared.
+    """
     running = [x for x in members if x.entry and (x.answers or x.signs.peer_port is Port.RESPONDS)]
     if len(running) < 2 or not is_any_isolated(running):
         return list(members)
     from etcdpilot.observing.probes.peers import peer_listener
 
-    async def of(member: MemberEvidence) -> MemberEvidence:
-        way, urls = ways.get(member.url), member.entry.peer_urls if member.entry else ()
-        if member not in running or not urls or member.is_indirect or (way and is_opaque(way)):
+    async def with_listener(member: MemberEvidence) -> MemberEvidence:
+        """Add what this member's peer port shows, if it runs and can be probed from here."""
+        endpoint = endpoints.get(member.url)
+        urls = member.entry.peer_urls if member.entry else ()
+        is_hidden = member.is_indirect or (endpoint and is_opaque(endpoint))
+        if member not in running or not urls or is_hidden:
             return member
         return replace(member, peer=await peer_listener(urls[0], connection.credentials))
 
-    return list(await asyncio.gather(*map(of, members)))
+    return list(await asyncio.gather(*map(with_listener, members)))
 
 
 def is_any_isolated(running: Sequence[MemberEvidence]) -> bool:
-    ids = {as_hex(each.entry.id) for each in running if each.entry}
-    pages = (each.metrics.value for each in running if isinstance(each.metrics, Known))
-    if any(other in ids and not connected for x in pages for other, connected in x.connected):
-        return True
-    return any(each.is_voter and isinstance(each.read, Unknown) for each in running)
+    """Tell whether two running members are not connected, or a running voter answers no read."""
+    ids = {as_hex(member.entry.id) for member in running if member.entry}
+    pages = (member.metrics.value for member in running if isinstance(member.metrics, Known))
+    for metrics in pages:
+        if any(peer in ids and not is_connected for peer, is_connected in metrics.connected):
+            return True
+    return any(member.is_voter and isinstance(member.read, Unknown) for member in running)
 
 
-def with_connections(member: MemberEvidence, way: Endpoint | None) -> MemberEvidence:
-    """Of a member on this machine whose client port is mute."""
-    if way is None or way.behind or not member.signs.client_port.accepts or not is_hanging(member):
+def with_connections(member: MemberEvidence, endpoint: Endpoint | None) -> MemberEvidence:
+    """Add the number of open client connections, for a member on this machine that hangs."""
+    if (
+        endpoint is None
+        or endpoint.behind
+        or not member.signs.client_port.accepts
+        or not is_hanging(member)
+    ):
         return member
     from etcdpilot.observing.installed.consumers import is_here
     from etcdpilot.observing.probes.sockets import connections_at
 
-    if DETOURS or not is_here(way.host):  # with --host, even 127.0.0.1 is another machine
+    if DETOURS or not is_here(endpoint.host):  # with --host, even 127.0.0.1 is another machine
         return member
-    return replace(member, connections=connections_at(way.host, way.port))
+    return replace(member, connections=connections_at(endpoint.host, endpoint.port))
 
 
 def sightings_by_member_id(entrances: Sequence[Entrance]) -> dict[int, Sighting]:
-    return {
-        each.status.member_id: each
-        for entrance in entrances
-        if entrance.is_shared
-        for each in entrance.sightings
-    }
+    """Return the answers that have come through balancers and proxies, by member ID."""
+    sightings: dict[int, Sighting] = {}
+    for entrance in entrances:
+        if entrance.is_shared:
+            sightings |= {sighting.status.member_id: sighting for sighting in entrance.sightings}
+    return sightings
 
 
-def is_only_sighted(member: MemberEvidence, seen: Mapping[int, Sighting]) -> bool:
-    """Whether it has answered through an entrance, but not at its own URL."""
-    if member.entry is None or member.entry.id not in seen:
+def is_only_sighted(member: MemberEvidence, sightings: Mapping[int, Sighting]) -> bool:
+    """Tell whether the member has answered through a balancer or proxy, but not at its own URL."""
+    if member.entry is None or member.entry.id not in sightings:
         return False
     return not member.answers or member.is_foreign
 
@@ -157,27 +182,31 @@ async def with_sightings(
     connection: ClusterConnection,
     within: float,
 ) -> list[MemberEvidence]:
-    """Members get the status and the metrics that have come through a balancer or a proxy."""
-    seen = sightings_by_member_id(entrances)
-    listless = next((each for each in entrances if each.hides_members), None)
-    if listless is None and not any(is_only_sighted(each, seen) for each in members):
+    """Add the status and metrics of members that answer only through a balancer or a proxy."""
+    sightings = sightings_by_member_id(entrances)
+    listless = next((entrance for entrance in entrances if entrance.hides_members), None)
+    if listless is None and not any(is_only_sighted(member, sightings) for member in members):
         return list(members)
     pages = {x.member_id: x for x in await metrics_behind(entrances, connection, within)}
 
-    def sighted(name: str, url: str, entry: MemberEntry | None, each: Sighting) -> MemberEvidence:
-        page = pages.get(as_hex(each.status.member_id))
+    def sighted(
+        name: str, url: str, entry: MemberEntry | None, sighting: Sighting
+    ) -> MemberEvidence:
+        """Make the evidence of a member from its answer through a balancer or a proxy."""
+        page = pages.get(as_hex(sighting.status.member_id))
         return replace(
-            with_sighting(MemberEvidence(name, url, entry), each),
+            with_sighting(MemberEvidence(name, url, entry), sighting),
             hash=NOT_ONE_BY_ONE,
             metrics=Known(page) if page else NOT_ONE_BY_ONE,
             arguments=NOT_ONE_BY_ONE,
         )
 
     if listless is not None:
-        return [*members, *(sighted(as_hex(x), listless.url, None, seen[x]) for x in seen)]
-    return [
-        sighted(each.name, each.url, each.entry, seen[each.entry.id])
-        if each.entry and is_only_sighted(each, seen)
-        else each
-        for each in members
-    ]
+        behind = [sighted(as_hex(id_), listless.url, None, sightings[id_]) for id_ in sightings]
+        return [*members, *behind]
+    completed = []
+    for member in members:
+        if member.entry and is_only_sighted(member, sightings):
+            member = sighted(member.name, member.url, member.entry, sightings[member.entry.id])
+        completed.append(member)
+    return completed

@@ -13,7 +13,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.data import differences_in, different_data
-from etcdpilot.diagnosing.histories import giving_up, split_finding, ways_to_choose
+from etcdpilot.diagnosing.histories import split_finding, steps_to_give_up, ways_to_choose
 from etcdpilot.diagnosing.start_faults import failed_member
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.libs.identifiers import as_hex
@@ -235,7 +235,7 @@ def choice_refusal(
         remedy = Remedy(
             remedy,
             "Or, if you do not need the data that this command gives up, run this first, then repeat the command.",
-            *(giving_up(copy, evidence) for copy in leaving),
+            *(steps_to_give_up(copy, evidence) for copy in leaving),
         )
     return Refusal(split.what, split.why, remedy, split.rule, facts={"topic": Topic.HISTORY.value})
 

@@ -34,29 +34,31 @@ TRIES = 5  # a connection takes one round trip; the quickest of a few is the clo
 
 
 async def check_hosts(context: ClusterContext, load: Load) -> HostReport:
-    """All hosts of the cluster file that can be reached. Those that cannot are among the
-    findings."""
+    """Measure the disks, clocks and network of the hosts, and judge whether they suit this load.
+
+    Hosts that cannot be reached are among the findings.
+    """
     await settle_bootstrap(context)
     inputs = await look_at_whole_cluster(context)
     plan = plan_from_inputs(context, inputs)
     members = [each for each in context.wanted.members if each.name in inputs.observed.reachable]
     if not context.wanted.abilities.has_separate_machines:
         members = members[:1]  # all are on this machine
-    measured = await asyncio.gather(*(measure(each, context) for each in members))
-    ahead = await asyncio.gather(*(clock_ahead(each, context) for each in members))
+    measured = await asyncio.gather(*(measure(member, context) for member in members))
+    ahead = await asyncio.gather(*(clock_ahead(member, context) for member in members))
     hosts = tuple(
         HostCheck(
             member.name,
             inputs.observed.reachable[member.name].machine,
             clock,
-            found.writes,
-            found.unresolved,
-            found.firewall,
+            measurement.writes,
+            measurement.unresolved,
+            measurement.firewall,
             MemberUrl.parse(member.advertise_peer_urls[0]).port,
-            found.addresses,
-            listeners_of(member),
+            measurement.addresses,
+            listen_addresses(member),
         )
-        for member, found, clock in zip(members, measured, ahead, strict=True)
+        for member, measurement, clock in zip(members, measured, ahead, strict=True)
     )
     links = await all_links(list(zip(members, measured, strict=True)), inputs.observed, context)
     quota = max(member.quota or DEFAULT_QUOTA for member in context.wanted.members)
@@ -66,7 +68,7 @@ async def check_hosts(context: ClusterContext, load: Load) -> HostReport:
     findings = host_findings(
         hosts, links, tuple(refusals.values()), load, quota, context.hosts.routes.needed
     )
-    between = tuple(each for each in links if each.source != HERE)
+    between = tuple(link for link in links if link.source != HERE)
     return HostReport(load, hosts, between, findings, tuple(x for x in links if x.source == HERE))
 
 
@@ -75,44 +77,50 @@ async def all_links(
     observed: Observation,
     context: ClusterContext,
 ) -> tuple[Link, ...]:
-    """Between the hosts, and from this machine to those that it does not reach through SSH."""
+    """Probe the network between all hosts, and from this machine to those that need no tunnel."""
     if not context.wanted.abilities.has_separate_machines:
         return ()
     async with AsyncExitStack() as listeners:
 
         async def accepted_by(member: MemberSpec) -> frozenset[open_ports.Place]:
-            ssh, seen = await context.hosts.ssh(member.name), observed.reachable[member.name]
-            return await listeners.enter_async_context(open_ports.answering(member, seen, ssh))
+            """Listen on the member's free ports for a while, and return all that will answer."""
+            ssh, host = await context.hosts.ssh(member.name), observed.reachable[member.name]
+            return await listeners.enter_async_context(open_ports.answering(member, host, ssh))
 
-        accepting = frozenset().union(*await gather_all(*(accepted_by(x) for x, _ in measured)))
-        await context.hosts.routes.try_all()
-        routed = {each.member for each in context.hosts.routes.needed}
-        between = (
-            link(source, target, found, accepting, context)
-            for source, found in measured
-            for target in context.wanted.members
-            if target is not source
+        accepting = frozenset().union(
+            *await gather_all(*(accepted_by(member) for member, _ in measured))
         )
+        await context.hosts.routes.try_all()
+        routed = {tunnel.member for tunnel in context.hosts.routes.needed}
+        between = []
+        for source, measurement in measured:
+            for target in context.wanted.members:
+                if target is not source:
+                    between.append(probe_link(source, target, measurement, accepting, context))
         direct = (member for member, _ in measured if member.name not in routed)
-        return tuple(await gather_all(*between, *(link_from_here(x, accepting) for x in direct)))
+        from_here = (link_from_here(member, accepting) for member in direct)
+        return tuple(await gather_all(*between, *from_here))
 
 
-def listeners_of(member: MemberSpec) -> tuple[str, ...]:
+def listen_addresses(member: MemberSpec) -> tuple[str, ...]:
+    """Return the addresses on which the member listens for peers and clients, each once."""
     urls = (*member.listen_peer_urls, *member.listen_client_urls)
-    return tuple(dict.fromkeys(MemberUrl.parse(each).host for each in urls))
+    return tuple(dict.fromkeys(MemberUrl.parse(url).host for url in urls))
 
 
-def names_in(wanted: ClusterSpec) -> list[str]:
-    """Host names that members connect to."""
-    urls = [url for member in wanted.members for url in member.advertise_peer_urls]
-    hosts = [MemberUrl.parse(url).host for url in urls]
+def peer_host_names(wanted: ClusterSpec) -> list[str]:
+    """Return the host names in the members' peer URLs, each once, without IP addresses."""
+    hosts = []
+    for member in wanted.members:
+        hosts += [MemberUrl.parse(url).host for url in member.advertise_peer_urls]
     return [host for host in dict.fromkeys(hosts) if not is_address(host)]
 
 
 async def measure(member: MemberSpec, context: ClusterContext) -> measurements.Measured:
+    """Run the script on the member's host that times its disk, pings the others and tries DNS."""
     others = [host_of(each) for each in context.wanted.members if each is not member]
     arguments = measurements.arguments(
-        member.paths.data, others, names_in(context.wanted), host_of(member)
+        member.paths.data, others, peer_host_names(context.wanted), host_of(member)
     )
     if context.wanted.abilities.lives_in_its_folder:
         words = ("sh", "-c", measurements.MEASURE, "sh", *arguments)
@@ -132,7 +140,10 @@ async def measure(member: MemberSpec, context: ClusterContext) -> measurements.M
 
 
 async def clock_ahead(member: MemberSpec, context: ClusterContext) -> float:
-    """Seconds that the clock there is ahead of ours. The quickest answer is the most exact one."""
+    """Return by how many seconds the clock of the member's host is ahead of ours.
+
+    Of several tries, the quickest answer is the most exact one.
+    """
     if not context.wanted.abilities.has_separate_machines:
         return 0.0
     ssh = await context.hosts.ssh(member.name)
@@ -145,16 +156,17 @@ async def clock_ahead(member: MemberSpec, context: ClusterContext) -> float:
     return min(answers)[1]
 
 
-async def link(
+async def probe_link(
     source: MemberSpec,
     target: MemberSpec,
-    found: measurements.Measured,
+    measurement: measurements.Measured,
     accepting: frozenset[open_ports.Place],
     context: ClusterContext,
 ) -> Link:
-    """From one host to the ports of a member on another."""
+    """Probe the ports of `target` from the host of `source`, and add round trip and loss."""
     address = host_of(target)
-    round_trip, loss = next((way[1:] for way in found.ways if way[0] == address), (None, None))
+    pings = (ping[1:] for ping in measurement.ways if ping[0] == address)
+    round_trip, loss = next(pings, (None, None))
     ssh = await context.hosts.ssh(source.name)
     ports = await open_ports.probed(ssh.why_it_does_not_reach, target, accepting)
     if round_trip is None and not ports.blocked and ports.is_checked:
@@ -166,14 +178,19 @@ async def link(
 
 
 async def link_from_here(target: MemberSpec, accepting: frozenset[open_ports.Place]) -> Link:
+    """Probe which ports of this member are blocked for this machine."""
     ports = await open_ports.probed(open_ports.from_here, target, accepting)
     return Link(HERE, target.name, host_of(target), blocked=ports.blocked)
 
 
 async def estimated_round_trip(ssh: SshHost, address: str, port: int) -> float:
-    """Without `ping`: how much longer a connection takes than one that stays on the host."""
+    """Estimate the round trip from a host to an address in seconds, where `ping` does not work.
+
+    It is how much longer a connection takes than one that stays on the host.
+    """
 
     async def quickest(host: str) -> float:
+        """Return the seconds that the quickest of several connections to this host takes."""
         times = []
         for _ in range(TRIES):
             began = time.perf_counter()

@@ -24,43 +24,56 @@ from etcdpilot.workflows.context.external import open_endpoints
 async def with_earlier_repairs(
     evidence: ClusterEvidence, config: ClientConfig, *, always: bool = False
 ) -> ClusterEvidence:
-    """Read the records if the members show a reason for that, or `always`."""
+    """Add what earlier repairs have recorded on the hosts, and which old members are back since.
+
+    The records of rebuilds are read only if a member is alone, if cluster IDs differ, or with
+    `always`.
+    """
     evidence = replace(evidence, own_learners=frozenset(own_learners(evidence)))
     copies = evidence.copies or answering_copies(evidence)
-    ids = {each.cluster_id for each in copies} - {""}
-    has_peers = any(len(each.urls("initial-cluster")) > 1 for each in evidence.installed)
-    is_alone = has_peers and any(len(each.members) == 1 for each in copies)
+    ids = {copy.cluster_id for copy in copies} - {""}
+    has_peers = any(len(member.urls("initial-cluster")) > 1 for member in evidence.installed)
+    is_alone = has_peers and any(len(copy.members) == 1 for copy in copies)
     if not (always or is_alone or len(ids) > 1):
         return evidence
-    records = (x for x in map(rebuild_record_of, evidence.installed) if x and x.cluster_id in ids)
+    records = (
+        each
+        for each in map(rebuild_record_of, evidence.installed)
+        if each and each.cluster_id in ids
+    )
     record = max(records, key=lambda each: len(each.former_ids), default=None)
     if record is None:
         return evidence
-    marked = [
-        await as_returned(x, evidence.installed) if is_old(x, record.former_ids) else x
-        for x in evidence.copies
-    ]
-    returned = [
-        ReturnedMember(
-            each.name,
-            each.cluster_id,
-            bool(each.leader),
-            (each.place.host, each.place.where) if each.place else None,
-        )
-        for each in marked
-        if each.kind is CopyKind.RETURNED
-    ]
-    known = {each.url for each in copies} | {each.name for each in returned}
+    marked = []
+    for copy in evidence.copies:
+        if is_old(copy, record.former_ids):
+            copy = await as_returned(copy, evidence.installed)
+        marked.append(copy)
+    returned = [returned_member(copy) for copy in marked if copy.kind is CopyKind.RETURNED]
+    known = {copy.url for copy in copies} | {member.name for member in returned}
     returned += await back_on_other_hosts(record, known, config)
-    kept = [each for each in marked if each.url or not each.is_settled or each.runs]
+    kept = [copy for copy in marked if copy.url or not copy.is_settled or copy.runs]
     return replace(evidence, rebuilt=record, returned=tuple(returned), copies=tuple(kept))
+
+
+def returned_member(copy: DataCopy) -> ReturnedMember:
+    """Describe the member that holds this copy of the data from before a rebuild."""
+    place = (copy.place.host, copy.place.where) if copy.place else None
+    return ReturnedMember(copy.name, copy.cluster_id, bool(copy.leader), place)
 
 
 async def back_on_other_hosts(
     record: RebuildRecord, known: set[str], config: ClientConfig
 ) -> list[ReturnedMember]:
-    """Ask the members that were left out, unless their names or URLs are `known` already."""
-    urls = {x: url for x, url in record.left_out.items() if url and known.isdisjoint((x, url))}
+    """Return the members that a rebuild left out, and that answer again as the old cluster.
+
+    Those whose names or URLs are `known` already are not asked.
+    """
+    urls = {
+        member: url
+        for member, url in record.left_out.items()
+        if url and known.isdisjoint((member, url))
+    }
     if not urls:
         return []
     async with open_endpoints(config) as connection:
@@ -71,12 +84,18 @@ async def back_on_other_hosts(
 
 
 def is_old(copy: DataCopy, former_ids: Sequence[str]) -> bool:
-    """A member that starts empty gets the first ID again, which follows from its options."""
+    """Tell whether this copy has writes of the cluster from before a rebuild.
+
+    The ID alone is no proof: a member that starts empty gets the first ID again from its options.
+    """
     return copy.cluster_id in former_ids and not copy.has_no_write
 
 
 async def as_returned(copy: DataCopy, installed: Sequence[InstalledMember]) -> DataCopy:
-    """Mark it, and whether the rebuild has seen all its writes. One that runs may get more."""
+    """Mark a copy as one from before the rebuild, and as settled if that has seen all its writes.
+
+    A copy whose member runs is never settled, because it may get more writes.
+    """
     copy = replace(copy, kind=CopyKind.RETURNED)
     for member in installed:
         if rebuild_record_of(member) and not copy.runs:
@@ -87,6 +106,7 @@ async def as_returned(copy: DataCopy, installed: Sequence[InstalledMember]) -> D
 
 
 def own_learners(evidence: ClusterEvidence) -> Iterator[int]:
+    """Yield the IDs of the learners that one of our repairs has added."""
     for member in evidence.members:
         if member.entry and member.entry.is_learner:
             installed = installed_as(member.name, evidence)

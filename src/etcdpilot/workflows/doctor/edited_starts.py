@@ -10,7 +10,10 @@ from etcdpilot.rendering.process_options import options_in_force
 
 
 def edited_starts(inputs: PlanningInput) -> Iterator[EditedStart]:
-    """Yield the running members whose files differ. A file is missing only if it is in use."""
+    """Yield the running members whose unit or environment file differs from the cluster file.
+
+    A file that they use and that is missing counts as a difference too.
+    """
     if not inputs.wanted.abilities.has_shell:
         return
     for member, host in inputs.observed.with_hosts(inputs.wanted.members):
@@ -25,7 +28,12 @@ def edited_starts(inputs: PlanningInput) -> Iterator[EditedStart]:
             used.add(path)
             if variables := host.file(path):
                 files.append(StartFile(path, FileRole.ENVIRONMENT, variables.text))
-        named = (x for x in sorted(used & wanted.keys()) if any(x in each.text for each in files))
-        missing = tuple(each for each in named if host.file(each) is None)
-        if missing or any(lasting_lines(x.text) != setting_lines(wanted[x.path]) for x in files):
-            yield EditedStart(member.name, tuple(files), missing, member.paths.data)
+        missing = []
+        for used_path in sorted(used & wanted.keys()):
+            is_named = any(used_path in file.text for file in files)
+            if is_named and host.file(used_path) is None:
+                missing.append(used_path)
+        if missing or any(
+            lasting_lines(file.text) != setting_lines(wanted[file.path]) for file in files
+        ):
+            yield EditedStart(member.name, tuple(files), tuple(missing), member.paths.data)

@@ -24,7 +24,10 @@ HANDOVER = re.compile(r"\[term (\d{1,20})\] (?:starts to transfer leader|receive
 
 
 async def read_elections(evidence: ClusterEvidence, context: ClusterContext | None) -> Elections:
+    """Read the end of each voter's log, and return the leader elections that they show."""
+
     async def log_of(name: str) -> str:
+        """Return the last lines of this member's log, or nothing if they cannot be read in time."""
         with suppress(EtcdpilotError, TimeoutError):
             log = (
                 reader_of(context, name) if context else installed_reader(evidence.installed, name)
@@ -37,17 +40,22 @@ async def read_elections(evidence: ClusterEvidence, context: ClusterContext | No
 
 
 def parse_elections(logs: Sequence[str]) -> Elections:
-    """Read each log from the member's last start on, without the first leader that it found."""
+    """Find the elections in the members' logs, and tell planned handovers from the others.
+
+    Each log counts from the member's last start on, without the first leader that it found.
+    """
     times: dict[int, str] = {}
     for log in logs:
         _, start, run = log.rpartition("newRaft ")
         lines = (line for line in run.split("\n") if "raft.node: " in line)  # the pattern is slow
-        seen = ELECTED.findall("\n".join(lines))
-        for day, clock, zone, term in seen:
-            if not start or term != seen[0][-1]:
+        elected = ELECTED.findall("\n".join(lines))
+        for day, clock, zone, term in elected:
+            if not start or term != elected[0][-1]:
                 time = f"{day.replace('/', '-')} {clock} {ZONES.get(zone, zone)}"
                 times[int(term)] = min(time, times.get(int(term), time))
-    planned = {int(term) + 1 for log in logs for term in HANDOVER.findall(log)}
+    planned = set()
+    for log in logs:
+        planned |= {int(term) + 1 for term in HANDOVER.findall(log)}
     others = tuple(times[term] for term in sorted(times.keys() - planned))
     # A handover is logged by both of its members, so one log may be missing.
     return Elections(others, len(times) - len(others), is_certain=logs.count("") <= 1)

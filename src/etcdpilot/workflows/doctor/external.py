@@ -1,7 +1,7 @@
-"""Finds out what is wrong with a cluster that has no cluster file. Changes nothing."""
+"""Diagnoses a cluster that has no cluster file. It changes no member."""
 
 import asyncio
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -23,14 +23,13 @@ from etcdpilot.model.reports.memory_kills import MemoryKills
 from etcdpilot.model.reports.port_access import PortAccess
 from etcdpilot.model.spec.embedded_etcd import manager_shown_by
 from etcdpilot.model.spec.managers import Kubeadm, Manager
+from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.certificates.certificates_here import THIS_MACHINE
 from etcdpilot.observing.installed.consumers import (
-    consumers_in,
     files_here,
     files_on,
     is_here,
-    probes_in,
 )
 from etcdpilot.observing.members.client_paths import admission_of
 from etcdpilot.observing.members.external import require_permission
@@ -45,16 +44,18 @@ from etcdpilot.workflows.doctor.diagnose import (
     diagnosis_of,
     effort_after,
     look_deeper,
+    recent_evidence,
+    with_consumers,
     with_full_disks_searched,
     with_logs,
     with_names_and_elections,
-    with_recent_certificates,
 )
 from etcdpilot.workflows.doctor.earlier_repairs import with_earlier_repairs
 from etcdpilot.workflows.doctor.past_data import external_state, past_of_external
 from etcdpilot.workflows.doctor.running_change import running_change
 
-EACH_TIME = (PEERS_BLOCKED, NO_SHARED_CA)  # unlike the other findings about certificates
+# These findings are never carried over from recent evidence.
+CHECKED_EACH_TIME = (PEERS_BLOCKED, NO_SHARED_CA)
 
 
 @again_after_restart
@@ -68,106 +69,179 @@ async def diagnose_external_cluster(
     probes_ports: bool = False,
     is_for_repair: bool = False,
 ) -> Diagnosis:
-    """Of a cluster that is known by its endpoints."""
-    from etcdpilot.observing.certificates.external_certificates import look_at_external_certificates
-    from etcdpilot.observing.installed.host_views import (
-        with_host_view,
-        with_key_pairs,
-        with_right_cas,
-    )
+    """Diagnose a cluster without a cluster file, by its endpoints and the hosts that were read.
 
-    known = known_before = with_recent_certificates(earlier)
-    viewing = asyncio.gather(*map(with_host_view, config.installed))
-    lost_probes = asyncio.ensure_future(look_for_unread(config))
+    Slow checks of an `earlier` diagnosis are not repeated while they are recent. `deep` adds a test
+    write and a scan of all keys. With `probes_ports`, the hosts try each other's peer ports even if
+    nothing points to a firewall.
+    """
+    from etcdpilot.observing.certificates.external_certificates import look_at_external_certificates
+    from etcdpilot.observing.installed.host_views import with_host_view
+
+    recent = recent_evidence(earlier)
+    pending_hosts = asyncio.gather(*map(with_host_view, config.installed))
+    pending_probes = asyncio.ensure_future(probe_unread_hosts(config))
     has_failure: asyncio.Future[bool] = asyncio.Future()
-    pods = asyncio.ensure_future(config.pods(has_failure)) if config.pods else None
+    pending_pods = asyncio.ensure_future(config.pods(has_failure)) if config.pods else None
+
+    # What the members say.
     async with open_endpoints(config) as connection:
         effort = effort or effort_after(earlier)
         evidence = with_known_names(await ask_members(connection, effort=effort), config)
         has_failure.set_result(not all(standing(x, evidence).works for x in evidence.members))
-        if any(each.no_answer is NoAnswer.PERMISSION_DENIED for each in evidence.members):
+        if any(member.no_answer is NoAnswer.PERMISSION_DENIED for member in evidence.members):
             await require_permission(connection)
-        client_ports = asyncio.ensure_future(look_at_client_ports(config, evidence))
+        pending_ports = asyncio.ensure_future(probe_client_ports(config, evidence))
         peers_in_doubt = asyncio.ensure_future(has_doubtful_peer_ports(config))
         if deep:
             evidence = await look_deeper(evidence, connection)
-        admission = known.admission if known else await admission_of(evidence, connection)
-    if known is None:
-        ports, own = tuple(ports_of(evidence.members)), config.credentials
+        admission = recent.admission if recent else await admission_of(evidence, connection)
+
+    # What their certificates show.
+    if recent is None:
+        ports = tuple(ports_of(evidence.members))
         with without_waiting_again(evidence.members):
             report = await look_at_external_certificates(
-                name, ports, own, evidence.now, config.installed
+                name, ports, config.credentials, evidence.now, config.installed
             )
-        known = replace(
+        checked = replace(
             evidence,
             findings=report.findings,
             unseen_places=report.unseen,
             certificates_at=evidence.now,
         )
-    hosts = {x.machine.name: x.machine for x in config.installed if x.machine.is_remote}
-    installed = tuple(await viewing)
-    room = ((x.name, x.seen.free_bytes) for x in installed if x.seen.free_bytes is not None)
-    here = [] if hosts else members_here(evidence)
-    files = {x: files_on(each) for x, each in hosts.items()} or {THIS_MACHINE: dict(files_here())}
+    else:
+        checked = recent
+    evidence = with_certificate_findings(evidence, checked)
+
+    # What their hosts, pods and logs show.
+    installed = tuple(await pending_hosts)
     evidence = replace(
-        evidence,
+        with_machines(evidence, config, installed),
         name=name or evidence.name,
-        findings=tuple(each for each in known.findings if each.rule not in EACH_TIME),
-        unseen_places=known.unseen_places,
-        certificates_at=known.certificates_at,
         admission=admission,
-        installed=installed,
-        unread_hosts=tuple(host for host, _ in config.unread_hosts),
-        pods=await pods if pods else None,
+        pods=await pending_pods if pending_pods else None,
         shown_manager=manager_shown_by_members(evidence.members),
-        room=tuple(room if hosts else room_of(here)),
-        consumers=tuple(x for place, each in files.items() for x in consumers_in(place, each)),
-        probes=tuple(x for at, each in files.items() if here or hosts for x in probes_in(at, each)),
     )
-    past = asyncio.ensure_future(past_of_external(evidence, config))
-    kills = asyncio.ensure_future(look_for_kills(evidence))
-    evidence = await with_names_and_elections(evidence, known_before, connection)
+    pending_past = asyncio.ensure_future(past_of_external(evidence, config))
+    pending_kills = asyncio.ensure_future(find_memory_kills(evidence))
+    evidence = await with_names_and_elections(evidence, recent, connection)
     examining = with_installed_starts(evidence, earlier)
     evidence = await with_logs(evidence, examining, None, deep=deep, is_for_repair=is_for_repair)
     evidence = replace(
-        evidence, lost_probes=await lost_probes, memory_kills=await kills, past=await past
+        evidence,
+        lost_probes=await pending_probes,
+        memory_kills=await pending_kills,
+        past=await pending_past,
+        client_ports=await pending_ports,
     )
-    evidence = replace(evidence, client_ports=await client_ports)
+
+    # Further checks, most of them only if the evidence gives cause.
     if isinstance(evidence.manager, Kubeadm):
         from etcdpilot.observing.installed.moved_nodes import moved_nodes
 
         evidence = replace(evidence, moved_nodes=await moved_nodes(installed))
-    if crashed := {x.asked.host for x in failed_members(evidence) if x.log.crash and not x.works}:
-        paired = (with_key_pairs(x) if x.files and x.host in crashed else x for x in installed)
-        evidence = replace(evidence, installed=tuple(paired))
-    if failing := {x.asked.host for x in failed_members(evidence) if not x.works}:
-        compared = (
-            with_right_cas(x, installed) if x.host in failing else x for x in evidence.installed
-        )
-        evidence = replace(evidence, installed=tuple(compared))
-    if await peers_in_doubt or (hosts and (failing or deep or probes_ports)):
-        from etcdpilot.diagnosing.client_access import blocked_peer_ports
-        from etcdpilot.workflows.doctor.firewalls import try_peer_ports
-
-        blocked = blocked_peer_ports(await try_peer_ports(installed))
-        evidence = replace(evidence, findings=(*blocked, *evidence.findings))
-    if hosts:
+    evidence = with_key_pairs_of_crashed(evidence, installed)
+    failing_hosts = {member.asked.host for member in failed_members(evidence) if not member.works}
+    evidence = with_cas_of_failing(evidence, installed, failing_hosts)
+    is_remote = any(member.machine.is_remote for member in config.installed)
+    if await peers_in_doubt or (is_remote and (failing_hosts or deep or probes_ports)):
+        evidence = await with_blocked_peer_ports(evidence, installed)
+    if is_remote:
         evidence = await with_compared_cas(evidence, config)
-    evidence = await with_full_disks_searched(evidence, known_before, connection)
+    evidence = await with_full_disks_searched(evidence, recent, connection)
     if is_in_doubt(evidence):
         async with open_endpoints(config) as connection:
             evidence = await with_copies(evidence, connection)
-    found = diagnosis_of(await with_earlier_repairs(evidence, config, always=deep or probes_ports))
+
+    repaired = await with_earlier_repairs(evidence, config, always=deep or probes_ports)
+    diagnosis = diagnosis_of(repaired)
     if statuses_of(evidence):
         change = running_change(external_state(evidence, config), evidence.now)
-        found = replace(found, change=change)
+        diagnosis = replace(diagnosis, change=change)
     unread = (f"the host {host}: {why}" for host, why in config.unread_hosts)
-    return replace(found, unchecked=(*unread, *found.unchecked))
+    return replace(diagnosis, unchecked=(*unread, *diagnosis.unchecked))
 
 
-async def look_at_client_ports(
+def with_certificate_findings(
+    evidence: ClusterEvidence, checked: ClusterEvidence
+) -> ClusterEvidence:
+    """Copy the results about certificates from the evidence in which they were `checked`."""
+    return replace(
+        evidence,
+        findings=tuple(each for each in checked.findings if each.rule not in CHECKED_EACH_TIME),
+        unseen_places=checked.unseen_places,
+        certificates_at=checked.certificates_at,
+    )
+
+
+def with_machines(
+    evidence: ClusterEvidence, config: ClientConfig, installed: tuple[InstalledMember, ...]
+) -> ClusterEvidence:
+    """Add the installed members, their free disk space, and the clients that files name.
+
+    These come from the remote hosts, or from this machine if there are none.
+    """
+    unread_hosts = tuple(host for host, _ in config.unread_hosts)
+    evidence = replace(evidence, installed=installed, unread_hosts=unread_hosts)
+    machines = (member.machine for member in config.installed)
+    hosts = {machine.name: machine for machine in machines if machine.is_remote}
+    if hosts:
+        free_bytes = ((member.name, member.seen.free_bytes) for member in installed)
+        room = tuple((name, free) for name, free in free_bytes if free is not None)
+        texts = {name: files_on(machine) for name, machine in hosts.items()}
+        return replace(with_consumers(evidence, texts), room=room)
+    local_members = members_here(evidence)
+    evidence = with_consumers(evidence, {THIS_MACHINE: dict(files_here())})
+    probes = evidence.probes if local_members else ()  # else they are of another etcd
+    return replace(evidence, room=tuple(free_space_here(local_members)), probes=probes)
+
+
+def with_key_pairs_of_crashed(
+    evidence: ClusterEvidence, installed: Sequence[InstalledMember]
+) -> ClusterEvidence:
+    """Add which certificates and keys belong together, on the hosts where a member has crashed."""
+    from etcdpilot.observing.installed.host_views import with_key_pairs
+
+    failed = failed_members(evidence)
+    crashed_hosts = {each.asked.host for each in failed if each.log.crash and not each.works}
+    if not crashed_hosts:
+        return evidence
+    members = []
+    for member in installed:
+        is_suspect = member.files and member.host in crashed_hosts
+        members.append(with_key_pairs(member) if is_suspect else member)
+    return replace(evidence, installed=tuple(members))
+
+
+def with_cas_of_failing(
+    evidence: ClusterEvidence, installed: Sequence[InstalledMember], failing_hosts: Collection[str]
+) -> ClusterEvidence:
+    """Compare the CA files of the members on `failing_hosts` with those of the other members."""
+    from etcdpilot.observing.installed.host_views import with_right_cas
+
+    members = []
+    for member in evidence.installed:
+        is_failing = member.host in failing_hosts
+        members.append(with_right_cas(member, installed) if is_failing else member)
+    return replace(evidence, installed=tuple(members))
+
+
+async def with_blocked_peer_ports(
+    evidence: ClusterEvidence, installed: Sequence[InstalledMember]
+) -> ClusterEvidence:
+    """Let the hosts try each other's peer ports, and add findings for those that are blocked."""
+    from etcdpilot.diagnosing.client_access import blocked_peer_ports
+    from etcdpilot.workflows.doctor.firewalls import try_peer_ports
+
+    blocked = blocked_peer_ports(await try_peer_ports(installed))
+    return replace(evidence, findings=(*blocked, *evidence.findings))
+
+
+async def probe_client_ports(
     config: ClientConfig, evidence: ClusterEvidence
 ) -> tuple[PortAccess, ...]:
+    """Try whether other machines reach the members' client URLs, if any host gives us a shell."""
     has_shell = any(x.machine.login or not x.machine.is_remote for x in config.installed)
     if not has_shell:
         return ()
@@ -177,7 +251,8 @@ async def look_at_client_ports(
 
 
 async def has_doubtful_peer_ports(config: ClientConfig) -> bool:
-    remote = [each for each in config.installed if each.machine.login]
+    """Tell whether several peer ports are closed to this machine, which may mean a firewall."""
+    remote = [member for member in config.installed if member.machine.login]
     if not remote:
         return False
     from etcdpilot.workflows.doctor.firewalls import may_have_closed_peer_ports
@@ -186,10 +261,15 @@ async def has_doubtful_peer_ports(config: ClientConfig) -> bool:
 
 
 async def with_compared_cas(evidence: ClusterEvidence, config: ClientConfig) -> ClusterEvidence:
-    own, all_work = config.credentials, all(isinstance(x.read, Known) for x in evidence.members)
+    """Add findings about hosts whose certificates are from another CA than those of the others.
+
+    It checks only if a member answers no read, or needs other credentials than the rest.
+    """
+    own = config.credentials
+    all_work = all(isinstance(member.read, Known) for member in evidence.members)
     if own is None or (all_work and not own.exceptions):
         return evidence
-    if any(each.engine or not each.manager.allows_repair for each in evidence.installed):
+    if any(member.engine or not member.manager.allows_repair for member in evidence.installed):
         return evidence  # their files are not those of the host, or their manager issues them
     from etcdpilot.observing.certificates.stray_authority import authority_findings
 
@@ -198,7 +278,7 @@ async def with_compared_cas(evidence: ClusterEvidence, config: ClientConfig) -> 
 
 
 def with_known_names(evidence: ClusterEvidence, config: ClientConfig) -> ClusterEvidence:
-    """Without a member list, members would be called by their URLs."""
+    """Name the members as the configuration does, instead of by URL, if there is no member list."""
     if isinstance(evidence.entries, Known):
         return evidence
     names = dict(zip(config.endpoints, config.names, strict=False))
@@ -206,56 +286,71 @@ def with_known_names(evidence: ClusterEvidence, config: ClientConfig) -> Cluster
     return replace(evidence, members=tuple(members))
 
 
-async def look_for_kills(evidence: ClusterEvidence) -> tuple[MemoryKills, ...]:
-    """Ask the engines of the containers that are not known to have run for an hour."""
+async def find_memory_kills(evidence: ClusterEvidence) -> tuple[MemoryKills, ...]:
+    """Ask the container engines whether members were killed for lack of memory.
+
+    Members that are known to have run for an hour are left out.
+    """
     since = evidence.now.timestamp() - LAST_HOUR
     stable = {name for name, metrics in metrics_of(evidence).items() if metrics.started < since}
-    looks = []
+    requests = []
     for member in evidence.installed:
         engine = member.engine or member.seen.container
         if engine and engine.unit and member.name not in stable:
             from etcdpilot.observing.starts.memory_kills import memory_kills
 
-            looks.append(memory_kills(member, engine))
-    return tuple(filter(None, await asyncio.gather(*looks)))
+            requests.append(memory_kills(member, engine))
+    return tuple(filter(None, await asyncio.gather(*requests)))
 
 
-async def look_for_unread(config: ClientConfig) -> tuple[tuple[str, LostMemberProbes], ...]:
-    """Let the hosts probe the peers whose hosts were not read. That takes seconds if one is off."""
+async def probe_unread_hosts(config: ClientConfig) -> tuple[tuple[str, LostMemberProbes], ...]:
+    """Let the hosts that were read probe the peers whose hosts were not.
+
+    Each result comes with the peer's NAME=URL of `initial-cluster`. A host that is off takes
+    seconds.
+    """
     if not config.unread_hosts:
         return ()
     from etcdpilot.observing.probes.from_hosts import look_from
 
-    shells = {each.machine.name: each.machine.run for each in config.installed}
-    lists = (each.options.get("initial-cluster", "") for each in config.installed)
-    pairs = {pair: pair.partition("=") for each in lists for pair in each.split(",")}
-    read = {"", *(each.name for each in config.installed)}
-    unread = {pair: {name: [url]} for pair, (name, _, url) in pairs.items() if name not in read}
-    lost_probes = await asyncio.gather(*(look_from(shells, each) for each in unread.values()))
-    return tuple(zip(unread, lost_probes, strict=True))
+    shells = {member.machine.name: member.machine.run for member in config.installed}
+    read_names = {member.name for member in config.installed}
+    unread = {}
+    for member in config.installed:
+        for peer in member.options.get("initial-cluster", "").split(","):
+            name, _, url = peer.partition("=")
+            if name and name not in read_names:
+                unread[peer] = {name: [url]}
+    probes = await asyncio.gather(*(look_from(shells, urls) for urls in unread.values()))
+    return tuple(zip(unread, probes, strict=True))
 
 
 def members_here(evidence: ClusterEvidence) -> list[MemberEvidence]:
+    """Return the members whose URL is an address of this machine, and no balancer or tunnel."""
     entrances = {each.url for each in evidence.entrances}  # they may lead to another machine
     return [
-        each
-        for each in evidence.members
-        if each.url.startswith("http") and is_here(Endpoint.parse(each.url).host)
-        if each.url not in entrances
+        member
+        for member in evidence.members
+        if member.url.startswith("http") and is_here(Endpoint.parse(member.url).host)
+        if member.url not in entrances
     ]
 
 
 def manager_shown_by_members(members: Iterable[MemberEvidence]) -> Manager | None:
-    lines = (each.arguments.value for each in members if isinstance(each.arguments, Known))
-    return next(filter(None, (manager_shown_by(command_line_options(x)) for x in lines)), None)
+    """Recognise by the members' command lines what manages them, such as kubeadm or k3s."""
+    for member in members:
+        if isinstance(member.arguments, Known):
+            manager = manager_shown_by(command_line_options(member.arguments.value))
+            if manager:
+                return manager
+    return None
 
 
-def room_of(here: list[MemberEvidence]) -> Iterator[tuple[str, int]]:
-    """Free bytes on the disks of members that run on this machine, as far as they tell where their
-    data is."""
+def free_space_here(members: list[MemberEvidence]) -> Iterator[tuple[str, int]]:
+    """Yield the name and the free bytes of each local member whose command line shows its data."""
     from shutil import disk_usage
 
-    for member in here:
+    for member in members:
         if isinstance(member.arguments, Known):
             data = Path(command_line_options(member.arguments.value).get("data-dir", "/nowhere"))
             if data.is_dir():

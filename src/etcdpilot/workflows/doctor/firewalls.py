@@ -35,43 +35,55 @@ LOGIN_SECONDS = 5.0
 async def try_listed_ports(
     installed: Sequence[InstalledMember], evidence: ClusterEvidence
 ) -> tuple[PortAccess, ...]:
-    """Try the client URLs of the member list. Those in the files may not be in force yet."""
-    entries = [each.entry for each in evidence.members if each.entry]
-    running = (
-        x
-        for x in evidence.members
-        if x.answers or x.denied or standing(x, evidence) is Standing.HIDDEN
-    )
-    urls = {each.entry.name: each.entry.client_urls for each in running if each.entry}
+    """Try whether other machines reach the client URLs that the member list has for running
+    members.
+
+    The URLs in their files may not be in force yet.
+    """
+    entries = [member.entry for member in evidence.members if member.entry]
+    urls = {}
+    for member in evidence.members:
+        runs = member.answers or member.denied or standing(member, evidence) is Standing.HIDDEN
+        if runs and member.entry:
+            urls[member.entry.name] = member.entry.client_urls
     return await try_client_ports(installed, urls, has_peers=len(entries) > 1)
 
 
 async def try_configured_ports(installed: Sequence[InstalledMember]) -> tuple[PortAccess, ...]:
     """Try the client URLs in the files of remote members, without waiting for a member list."""
-    remote = [each for each in installed if each.machine.is_remote]
-    urls = {x.name: x.urls("advertise-client-urls") or x.urls("listen-client-urls") for x in remote}
-    has_peers = len(remote) > 1 or any(len(x.urls("initial-cluster")) > 1 for x in remote)
+    remote = [member for member in installed if member.machine.is_remote]
+    urls = {
+        member.name: member.urls("advertise-client-urls") or member.urls("listen-client-urls")
+        for member in remote
+    }
+    has_peers = len(remote) > 1 or any(len(member.urls("initial-cluster")) > 1 for member in remote)
     return await try_client_ports(remote, urls, has_peers=has_peers)
 
 
 async def try_client_ports(
     installed: Sequence[InstalledMember], urls: Mapping[str, Sequence[str]], *, has_peers: bool
 ) -> tuple[PortAccess, ...]:
-    """A URL that several members advertise is a load balancer, and proves nothing about one."""
+    """Try whether other machines reach each member at its `urls`, which are given by name.
+
+    A URL that several members advertise is a load balancer, and is tried only if there is no other.
+    """
     ports = []
     for member in installed:
         own = outer_urls(member, urls.get(member.name, ()))
-        theirs = urls_in(*(url for name in urls if name != member.name for url in urls[name]))
-        distinct = [each for each in own if each not in theirs] or own
-        ports.append([client_port(member, x, installed, has_peers=has_peers) for x in distinct])
+        theirs: list[MemberUrl] = []
+        for name in urls.keys() - {member.name}:
+            theirs += urls_in(*urls[name])
+        distinct = [url for url in own if url not in theirs] or own
+        ports.append([client_port(member, url, installed, has_peers=has_peers) for url in distinct])
     return await try_all(ports)
 
 
 async def try_peer_ports(installed: Sequence[InstalledMember]) -> tuple[PortAccess, ...]:
+    """Try from the other hosts whether they reach the peer URLs of each member."""
     ports = []
     for member in installed:
         urls = outer_urls(member, member.peer_urls)
-        own = (port_of(member, url, "listen-peer-urls", installed) for url in urls)
+        own = (advertised_port(member, url, "listen-peer-urls", installed) for url in urls)
         ports.append([replace(each, is_for_clients=False) for each in own if each.others])
     return await try_all(ports)
 
@@ -81,12 +93,12 @@ async def may_have_closed_peer_ports(installed: Sequence[InstalledMember]) -> bo
 
     Established connections outlast a new firewall, so a quorum does not prove them open.
     """
-    urls = [
-        x for each in installed for x in outer_urls(each, each.peer_urls) if x.host == each.host
-    ]
+    urls = []
+    for member in installed:
+        urls += [url for url in outer_urls(member, member.peer_urls) if url.host == member.host]
     if len(urls) < 2:
         return False
-    knocks = await asyncio.gather(*(knock_from_here(each, QUICK_SECONDS) for each in urls))
+    knocks = await asyncio.gather(*(knock_from_here(url, QUICK_SECONDS) for url in urls))
     return knocks.count(False) > 1
 
 
@@ -94,24 +106,32 @@ async def try_behind_tunnels(hosts: ClusterHosts, names: Collection[str]) -> tup
     """Try the client ports of these members of a cluster file from the other hosts."""
 
     async def run_on(name: str, doing: str, script: str, *arguments: str) -> bytes:
+        """Run a script that changes nothing on the host of this member, and return its output."""
         host = await asyncio.wait_for(hosts.ssh(name), scaled(LOGIN_SECONDS))
         return await host.shell.run(doing, script, *arguments, changes=False)
 
     ports, members = [], hosts.wanted.members
-    for member in (each for each in members if each.name in names):
-        others = {x.name: partial(run_on, x.name) for x in members if x is not member}
-        urls = (x for x in urls_in(*member.advertise_client_urls) if not is_own_machine(x.host))
+    for member in members:
+        if member.name not in names:
+            continue
+        others = {each.name: partial(run_on, each.name) for each in members if each is not member}
+        advertised = urls_in(*member.advertise_client_urls)
+        urls = (url for url in advertised if not is_own_machine(url.host))
         port = partial(AdvertisedPort, member.name, has_peers=bool(others))
-        ports.append([port(x, partial(run_on, member.name), others, x.port) for x in urls])
+        ports.append([port(url, partial(run_on, member.name), others, url.port) for url in urls])
     return await try_all(ports)
 
 
 async def try_all(by_member: Iterable[Sequence[AdvertisedPort]]) -> tuple[PortAccess, ...]:
+    """Probe the ports of all members at the same time, and return each member's best result."""
     return tuple(await asyncio.gather(*(best_access(each) for each in by_member if each)))
 
 
 def outer_urls(member: InstalledMember, urls: Iterable[str]) -> list[MemberUrl]:
-    """Keep what is meant for other machines. With 0.0.0.0, each of them would call itself."""
+    """Return those of a member's URLs that are meant for other machines.
+
+    0.0.0.0 is replaced by the member's address, because each of them would call itself there.
+    """
     engine, outer = member.engine, []
     for url in urls_in(*urls):
         if engine and is_internal(url, engine):
@@ -130,12 +150,16 @@ def is_internal(url: MemberUrl, engine: Engine) -> bool:
     return url.port not in engine.published or url.host in own
 
 
-def port_of(
+def advertised_port(
     member: InstalledMember, url: MemberUrl, listen: str, installed: Sequence[InstalledMember]
 ) -> AdvertisedPort:
-    machines = sorted((each.machine for each in installed), key=lambda each: each.name)
+    """Describe an advertised URL for a probe: the shells that can try it, and the listening port.
+
+    `listen` is the option that names the listener, such as `listen-peer-urls`.
+    """
+    machines = sorted((member.machine for member in installed), key=lambda each: each.name)
     others = {each.name: each.run for each in machines if each.name != member.machine.name}
-    listening = [each.port for each in urls_in(*member.urls_or_default(listen))]
+    listening = [url.port for url in urls_in(*member.urls_or_default(listen))]
     listens_at = listening[0] if listening and url.port not in listening else url.port
     pid = member.engine.pid if member.engine and member.engine.address else 0
     return AdvertisedPort(
@@ -150,8 +174,9 @@ def client_port(
     *,
     has_peers: bool,
 ) -> AdvertisedPort:
+    """Describe an advertised client URL for a probe, with the member's other addresses."""
     return replace(
-        port_of(member, url, "listen-client-urls", installed),
+        advertised_port(member, url, "listen-client-urls", installed),
         address_from_here=member.machine.login.host if member.machine.login else "",
         peer_url=next(iter(outer_urls(member, member.peer_urls)), None),
         has_peers=has_peers,
@@ -160,7 +185,10 @@ def client_port(
 
 
 def with_blocked_ports(health: Health, ports: Sequence[PortAccess]) -> Health:
-    """Fail a check that has reached the members through SSH, where their clients cannot."""
+    """Add a failed check to `health` for each client port that is closed to clients.
+
+    Its other checks may have passed only because they went through SSH.
+    """
     from etcdpilot.diagnosing.client_access import blocked_client_ports
     from etcdpilot.model.reports.health import Proof
 

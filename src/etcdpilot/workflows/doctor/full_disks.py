@@ -23,21 +23,24 @@ if TYPE_CHECKING:
 SEARCH_SECONDS = 20.0
 
 
-async def with_fillers(inventory: Inventory, known: ClusterEvidence | None) -> ClusterEvidence:
-    """Add what fills the disks. Repeated looks search as seldom as they read the certificates."""
+async def with_fillers(inventory: Inventory, recent: ClusterEvidence | None) -> ClusterEvidence:
+    """Search the disks that are short of space, and add to the evidence what fills them.
+
+    If `recent` evidence has searched the same disks, its result is used instead.
+    """
     evidence = inventory.evidence
     names = short_of_space(evidence)
-    if known is not None and names == dict(known.fillers).keys():
-        return replace(evidence, fillers=known.fillers)
+    if recent is not None and names == dict(recent.fillers).keys():
+        return replace(evidence, fillers=recent.fillers)
     places = inventory.places_of(sorted(names))
-    places += [question_about(each) for each in evidence.installed if each.name in names]
-    results = await asyncio.gather(*(search(inventory, each) for each in places))
+    places += [question_about(member) for member in evidence.installed if member.name in names]
+    results = await asyncio.gather(*(search_disk(inventory, each) for each in places))
     pairs = zip(places, results, strict=True)
     return replace(evidence, fillers=tuple((place.name, each) for place, each in pairs if each))
 
 
-async def search(inventory: Inventory, place: StartQuestion) -> DiskFillers | None:
-    """Search the fuller one of its disks. Return None if that is not possible."""
+async def search_disk(inventory: Inventory, place: StartQuestion) -> DiskFillers | None:
+    """List what fills the fuller one of a member's data and WAL disks. None if that fails."""
     with suppress(HostFailed, TimeoutError):
         async with asyncio.timeout(SEARCH_SECONDS), inventory.shell(place) as run:
             if isinstance(use := await disk_use(run, place), Known):

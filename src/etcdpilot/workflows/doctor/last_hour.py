@@ -27,17 +27,18 @@ SECONDS = 4.0
 async def read_recent_logs(
     evidence: ClusterEvidence, context: ClusterContext | None, *, deep: bool
 ) -> tuple[RecentLog, ...]:
+    """Read the last hour of all members' logs at the same time, and return the events in each."""
     if context is None:
         from etcdpilot.workflows.doctor.logs import log_of_installed
 
-        readers = [(each.name, log_of_installed(each)) for each in evidence.installed]
+        readers = [(member.name, log_of_installed(member)) for member in evidence.installed]
     else:
         from etcdpilot.drivers.registry import driver_of
 
-        hosts = known_values((each.name, each.observed) for each in evidence.hosts)
+        hosts = known_values((host.name, host.observed) for host in evidence.hosts)
         names = (name for name, host in hosts.items() if host.service.fragment)
-        readers = [(x, driver_of(context.wanted, x, context.hosts).log()) for x in names]
-    clocks = known_values((each.name, each.clock) for each in evidence.members)
+        readers = [(name, driver_of(context.wanted, name, context.hosts).log()) for name in names]
+    clocks = known_values((member.name, member.clock) for member in evidence.members)
     reads = (read_recent(name, log, clocks.get(name, 0), deep=deep) for name, log in readers)
     reading = asyncio.gather(*reads)
     await asyncio.sleep(0.001)  # the reads begin, and take about as long as loading the catalogue
@@ -46,7 +47,11 @@ async def read_recent_logs(
 
 
 async def read_recent(member: str, log: LogReader, clock: float, *, deep: bool) -> RecentLog:
-    """Read on only if the last lines show a fault, because a busy member logs a great deal."""
+    """Return the events of the last hour in one member's log, and why a part was not read.
+
+    A busy member logs a great deal, so more than its last lines are read only if these show a
+    fault, or with `deep`. `clock`: the seconds that its host is ahead.
+    """
     ahead = timedelta(seconds=int(clock))
     events: tuple[LogEvent, ...] = ()
     for most in (FEW_LINES, MANY_LINES):

@@ -43,7 +43,7 @@ SEARCH_SECONDS = 15.0
 
 
 class DataShell(NamedTuple):
-    """A shell beside the data of a member that works."""
+    """Runs scripts on the host of a working member, and knows which directories to search there."""
 
     run: RunScript
     place: StartQuestion
@@ -53,6 +53,11 @@ class DataShell(NamedTuple):
 
 
 async def past_of_cluster(evidence: ClusterEvidence, context: ClusterContext) -> PastData | None:
+    """Collect what shows whether a cluster with a cluster file has lost writes that it once had.
+
+    It compares with the backups, and searches for older data beside each member. Return None
+    without a quorum, and during a restore or `destroy`.
+    """
     desired, state = evidence.desired, context.state
     if not (desired and desired.exists and quorum_of(evidence).holds):
         return None
@@ -61,17 +66,22 @@ async def past_of_cluster(evidence: ClusterEvidence, context: ClusterContext) ->
     shells = own_shells(evidence, context)
     backups, starts = await asyncio.gather(
         compare_with_backups(marks_of(state), context.connection),
-        asyncio.gather(*map(start_of, shells)),
+        asyncio.gather(*map(read_data_start, shells)),
     )
-    if backups.missed and any(each.restored_at for each in starts):
-        starts = await asyncio.gather(*(start_of(each, needs_age=True) for each in shells))
+    if backups.missed and any(start.restored_at for start in starts):
+        starts = await asyncio.gather(*(read_data_start(shell, needs_age=True) for shell in shells))
     past = PastData(backups, tuple(starts), has_file=True)
-    if context.wanted.adopted is None and any(each.copies for each in starts):
-        past = replace(past, built_at=first_change(state))
-    return remembered(past, evidence, state)
+    if context.wanted.adopted is None and any(start.copies for start in starts):
+        past = replace(past, built_at=first_change_time(state))
+    return reconcile_with_notes(past, evidence, state)
 
 
 async def past_of_external(evidence: ClusterEvidence, config: ClientConfig) -> PastData | None:
+    """Collect what shows whether a cluster without a cluster file has lost writes that it once had.
+
+    It compares with the backups, and searches for older data and lost mounts beside each member.
+    Return None without a quorum.
+    """
     from etcdpilot.workflows.context.external import open_endpoints
 
     if not (quorum_of(evidence).holds and statuses_of(evidence)):
@@ -83,18 +93,19 @@ async def past_of_external(evidence: ClusterEvidence, config: ClientConfig) -> P
     shells = installed_shells(evidence)
     mounts = manual_mounts(evidence)
     needs_age = bool(backups.missed or any(mounts.values()) or noted_mounts(state))
-    starts = await asyncio.gather(*(start_of(each, needs_age=needs_age) for each in shells))
+    starts = await asyncio.gather(*(read_data_start(each, needs_age=needs_age) for each in shells))
     past = PastData(backups, with_lost_mounts(starts, mounts, state), bool(config.state))
-    return remembered(past, evidence, state)
+    return reconcile_with_notes(past, evidence, state)
 
 
 def manual_mounts(evidence: ClusterEvidence) -> dict[str, str]:
     """Return the mount without fstab entry, or "", of each member whose mounts were read."""
-    starts = {each.name: each.seen.next_start for each in evidence.installed}
+    starts = {member.name: member.seen.next_start for member in evidence.installed}
     return {name: start.manual_mount for name, start in starts.items() if start}
 
 
 def noted_mounts(state: StateFolder) -> Mapping[str, tuple[str, int]]:
+    """Return by member the mount without fstab entry that was noted, and when its data began."""
     with suppress(EtcdpilotError, OSError):
         return state.read(MANUAL_MOUNTS)
     return {}
@@ -108,12 +119,13 @@ def with_lost_mounts(
     After that reboot, nothing on the host points to the data: only this note does.
     """
     before = noted_mounts(state)
-    noted, marked = dict(before), []
+    noted = dict(before)
+    marked = []
     for start in starts:
         name = start.member
         former_mount, former_start = before.get(name, ("", 0))
-        is_chosen = start.is_accepted or start.has_rejoined or start.restored_at
-        if former_mount and start.began > former_start and not (is_chosen or mounts.get(name)):
+        is_intended = start.is_accepted or start.has_rejoined or start.restored_at
+        if former_mount and start.began > former_start and not (is_intended or mounts.get(name)):
             marked.append(replace(start, lost_mount=former_mount))
             continue
         marked.append(start)
@@ -130,7 +142,10 @@ def with_lost_mounts(
 
 
 async def with_newest_looked_up(backups: Backups) -> Backups:
-    """Look for the file of the newest backup. An object store is left to `backup verify`."""
+    """Add whether the file of the newest backup is still there, and has the size of its manifest.
+
+    A backup in an object store is left to `backup verify`.
+    """
     where = backups.newest.where if backups.newest else ""
     path = unquote(where.removeprefix("file://")) if where.startswith("file://") else where
     if not path.startswith("/"):
@@ -144,7 +159,7 @@ async def with_newest_looked_up(backups: Backups) -> Backups:
 
 
 def wrong_size(backup: Path) -> str:
-    """Say how its size differs from that in its manifest, if both can be read."""
+    """Say how the size of a backup differs from that in its manifest. Empty: equal, or unknown."""
     from etcdpilot.backups.verification import manifest_beside
 
     with suppress(OSError, EtcdpilotError):
@@ -155,17 +170,22 @@ def wrong_size(backup: Path) -> str:
 
 
 def note_losses(evidence: ClusterEvidence, state: StateFolder) -> None:
+    """Record the results of comparing the cluster with its backups, unless this is a dry run."""
     if evidence.past and not IS_DRY_RUN.get():
         note_marks(state, evidence.past.backups.marks)
 
 
 def external_state(evidence: ClusterEvidence, config: ClientConfig) -> StateFolder:
+    """Return the state directory of an external cluster: the given one, or that for its ID."""
     cluster_id = min(each.cluster_id for each in statuses_of(evidence).values())
     return StateFolder(config.state or root_without_file(as_hex(cluster_id)))
 
 
 def own_shells(evidence: ClusterEvidence, context: ClusterContext) -> list[DataShell]:
-    """Reading a volume takes a pod of ours, and `doctor` creates none."""
+    """Return a shell beside the data of each working member of the cluster file.
+
+    Members in pods have none: reading a volume takes a pod of ours, and `doctor` creates none.
+    """
     from etcdpilot.drivers.registry import driver_of
 
     wanted, shells = context.wanted, []
@@ -176,85 +196,102 @@ def own_shells(evidence: ClusterEvidence, context: ClusterContext) -> list[DataS
         if host and isinstance(host.observed, Known):
             others = tuple(each.paths.data for each in wanted.members if each.host == member.host)
             shells.append(DataShell(driver.run_script, driver.start_question(), others))
-    return [each for each in shells if works(each.place, evidence)]
+    return [shell for shell in shells if works(shell.place, evidence)]
 
 
 def installed_shells(evidence: ClusterEvidence) -> list[DataShell]:
-    shells = (
-        DataShell(
-            x.machine.run,
-            question_about(x),
-            tuple(x.data_on_host),
-            tuple(sorted({*x.seen.unused_data, *x.seen.distant_data})),
-            project_of(x),
+    """Return a shell beside the data of each working member of an external cluster."""
+    shells = []
+    for member in members_with_shell(evidence):
+        if not member.data.startswith("/"):
+            continue
+        unused = sorted({*member.seen.unused_data, *member.seen.distant_data})
+        shell = DataShell(
+            member.machine.run,
+            question_about(member),
+            tuple(member.data_on_host),
+            tuple(unused),
+            compose_directory(member),
         )
-        for x in members_with_shell(evidence)
-        if x.data.startswith("/")
-    )
-    return [each for each in shells if works(each.place, evidence)]
+        if works(shell.place, evidence):
+            shells.append(shell)
+    return shells
 
 
-def project_of(member: InstalledMember) -> str:
+def compose_directory(member: InstalledMember) -> str:
+    """Return the directory of the Compose file that starts this member, or an empty string."""
     is_composed = member.engine and member.engine.service and member.files
     return member.files[-1].path.rpartition("/")[0] if is_composed else ""
 
 
-async def start_of(shell: DataShell, *, needs_age: bool = False) -> DataStart:
+async def read_data_start(shell: DataShell, *, needs_age: bool = False) -> DataStart:
+    """Find out on its host how a member's data began, and which older copies lie beside it.
+
+    The WAL and the copies are read only if there are any, or with `needs_age`. A failure of the
+    host is returned as the `problem` of the result.
+    """
     run, place, others, unused, project = shell
     try:
         async with asyncio.timeout(scaled(SEARCH_SECONDS)):
-            said = answers(await run("looking beside its data", DATA_START, place.data, *others))
-            if not (said["searched"] or said["closed"]):
+            report = answers(await run("looking beside its data", DATA_START, place.data, *others))
+            if not (report["searched"] or report["closed"]):
                 return DataStart(place.name, "it ended early")
             start = DataStart(
                 place.name,
-                is_closed=bool(said["closed"]),
-                restored_at=min(map(int, filter(str.isdecimal, said["restored"])), default=None),
-                has_rejoined=bool(said["rejoined"]),
-                is_accepted=bool(said["accepted"]),
+                is_closed=bool(report["closed"]),
+                restored_at=min(map(int, filter(str.isdecimal, report["restored"])), default=None),
+                has_rejoined=bool(report["rejoined"]),
+                is_accepted=bool(report["accepted"]),
             )
-            is_chosen = start.has_rejoined or start.is_accepted
-            has_doubt = bool(said["beside"] or unused) and not is_chosen
+            is_intended = start.has_rejoined or start.is_accepted
+            has_doubt = bool(report["beside"] or unused) and not is_intended
             if start.is_closed or not (needs_age or has_doubt):
                 return start
             from etcdpilot.observing.starts.nearby_copies import with_nearby_copies
 
             start = await with_nearby_copies(start, run, place, others, unused, project)
-            return replace(start, copies=()) if is_chosen else start
+            return replace(start, copies=()) if is_intended else start
     except HostFailed as error:
         return DataStart(place.name, error.what.removesuffix("."))
     except TimeoutError:
         return DataStart(place.name, "its host did not answer in time")
 
 
-def first_change(state: StateFolder) -> float:
+def first_change_time(state: StateFolder) -> float:
+    """Return the time of the first entry in the journal, in seconds since 1970, or 0."""
     with suppress(EtcdpilotError, ValueError):
         for entry in entries(state):
             return datetime.fromisoformat(entry.at).timestamp()
     return 0.0
 
 
-def remembered(past: PastData, evidence: ClusterEvidence, state: StateFolder) -> PastData:
-    """Add what earlier looks have noted, and note what this one has found."""
+def reconcile_with_notes(past: PastData, evidence: ClusterEvidence, state: StateFolder) -> PastData:
+    """Return `past` with the abandoned copies that were noted before, and note the present ones.
+
+    It also accepts the missed backups after which somebody has restored a snapshot on purpose.
+    """
     with suppress(EtcdpilotError, OSError):  # a user who may only read still gets the finding
         past = replace(past, noted=state.read(OLDER_DATA))
-        searched = tuple(f"{x.member}:" for x in past.starts if not (x.problem or x.is_closed))
-        keys = {each for each in past.noted if not each.startswith(searched)}
-        keys |= {x.key_of(y) for x, y in abandoned_copies(replace(evidence, past=past))}
+        searched = tuple(
+            f"{start.member}:" for start in past.starts if not (start.problem or start.is_closed)
+        )
+        keys = {key for key in past.noted if not key.startswith(searched)}
+        for start, copy in abandoned_copies(replace(evidence, past=past)):
+            keys.add(start.key_of(copy))
         if IS_DRY_RUN.get():
             return past
         if keys != set(past.noted):
             state.note(OLDER_DATA, tuple(sorted(keys)))
-        chosen = [each for each in past.backups.missed if is_restored_since(each, past)]
-        accept_marks(state, chosen, present_revision(evidence))
+        superseded = [mark for mark in past.backups.missed if is_restored_since(mark, past)]
+        accept_marks(state, superseded, present_revision(evidence))
     return past
 
 
 def note_detached(evidence: ClusterEvidence, state: StateFolder) -> None:
-    """Tell `status`, which logs in to no host, of members that do not use their data directory."""
+    """Record which members do not use their data directory, for `status`, which reads no host."""
     if IS_DRY_RUN.get() or (evidence.desired and evidence.desired.is_changing):
         return
-    names = {each.asked.name for each in evidence.starts if each.is_detached or each.unmounted}
+    names = {start.asked.name for start in evidence.starts if start.is_detached or start.unmounted}
     with suppress(EtcdpilotError, OSError):
         before = set(state.read(DETACHED))
         names |= before & {x.name for x in evidence.hosts if not isinstance(x.observed, Known)}
@@ -272,6 +309,6 @@ async def accept_losses(
     """
     assert evidence.past is not None
     accept_marks(state, evidence.past.backups.missed, present_revision(evidence))
-    if abandoned_copies(evidence) or any(each.lost_mount for each in evidence.past.starts):
+    if abandoned_copies(evidence) or any(start.lost_mount for start in evidence.past.starts):
         for run, place, *_ in shells:
             await run("noting the accepted loss", ACCEPT_START, place.data)

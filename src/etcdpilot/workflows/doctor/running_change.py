@@ -17,7 +17,10 @@ RENEWED_SECONDS = 6  # a command renews its lease every two
 
 
 def running_change(state: StateFolder, since: datetime) -> RunningChange | None:
-    """The proof is the kernel's lock on the record of a run, or a lease that was just renewed."""
+    """Return the change that runs now, or has succeeded `since` the members were asked, or None.
+
+    The proof is the kernel's lock on the record of a run, or a lease that was just renewed.
+    """
     run = None
     with suppress(OSError):
         if (state.root / "runs").is_dir():
@@ -38,11 +41,15 @@ def running_change(state: StateFolder, since: datetime) -> RunningChange | None:
 
 
 def has_succeeded_since(run: RecordedRun, since: datetime) -> bool:
+    """Tell whether this run has ended successfully between that time and now."""
     return run.succeeded and run.ended is not None and since < run.ended <= datetime.now(UTC)
 
 
 def change_of(run: RecordedRun, since: datetime) -> RunningChange | None:
-    """Count the members of all steps since the look began: it may have met any of them."""
+    """Describe how far a run is, and which members its steps have stopped `since` that time.
+
+    The questions to the members may have met any of those steps. None if the run has no plan yet.
+    """
     if not run.plans:
         return None
     plan = run.plans[-1]

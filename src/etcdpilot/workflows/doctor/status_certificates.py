@@ -1,5 +1,7 @@
-"""Whether certificates give `status` cause for a diagnosis. It compares the dates that it has
-anyway, and those in files of this machine."""
+"""Decides whether certificates give `status` cause for a diagnosis.
+
+It compares the dates that `status` has anyway, and those in files of this machine.
+"""
 
 from __future__ import annotations
 
@@ -32,38 +34,47 @@ CONSUMER_SECONDS = 3.0
 RECENTLY = timedelta(days=1)
 
 
-async def of_cluster(status: Status, context: ClusterContext) -> tuple[Status, bool]:
-    """The status with what could not be seen, and whether a certificate is due."""
+async def check_managed(status: Status, context: ClusterContext) -> tuple[Status, bool]:
+    """Tell whether a certificate of a cluster with a cluster file expires soon, or is rejected.
+
+    The status is returned too, with a note if the certificate of a consumer could not be read.
+    """
     wanted, now = context.wanted, context.clock.now()
     if not wanted.encrypted or not context.identity.formed:
         return status, False
     files = (*given(context.connection.credentials), *of_consumers_here())
     is_own = wanted.issues_certificates and wanted.adopted is None
     soon = min(SOON, wanted.tls.leaf_lifetime / 3) if is_own else SOON
-    if any_runs_out(files, now) or members_give_cause(status, now + soon):
+    if any_expires_soon(files, now) or members_give_cause(status, now + soon):
         return status, True
     if clients_give_cause(context, now):
         return status, True
     if not wanted.consumers or were_checked_recently(context, now):
         return status, False
-    found = await asyncio.gather(*map(of_consumer, wanted.consumers))
-    seen = [each for each in found if not isinstance(each, Unknown)]
-    return replace(status, has_unseen_consumers=len(seen) < len(found)), any_runs_out(seen, now)
+    certificates = await asyncio.gather(*map(read_consumer_certificate, wanted.consumers))
+    readable = [each for each in certificates if not isinstance(each, Unknown)]
+    return replace(
+        status, has_unseen_consumers=len(readable) < len(certificates)
+    ), any_expires_soon(readable, now)
 
 
 def clients_give_cause(context: ClusterContext, now: datetime) -> bool:
     """Tell whether a certificate of `pki client` that may be in use is about to expire."""
-    copies = (
-        copy
-        for client in context.state.read(CLIENTS)
-        for copy in client.copies
-        if not copy.is_estimate
-    )
-    return any(x.not_after - now < min(SOON, (x.not_after - x.not_before) / 3) for x in copies)
+    for client in context.state.read(CLIENTS):
+        for copy in client.copies:
+            if copy.is_estimate:
+                continue
+            lifetime = copy.not_after - copy.not_before
+            if copy.not_after - now < min(SOON, lifetime / 3):
+                return True
+    return False
 
 
 def were_checked_recently(context: ClusterContext, now: datetime) -> bool:
-    """By `upkeep run`, whose task fails if one is about to expire. That saves the logins."""
+    """Tell whether `upkeep run` has found the certificates in order within the last day.
+
+    That saves the logins to the hosts of the consumers.
+    """
     from etcdpilot.model.reports.maintenance import Outcome, Task
     from etcdpilot.state.upkeep import TASKS
 
@@ -71,7 +82,8 @@ def were_checked_recently(context: ClusterContext, now: datetime) -> bool:
     return last is not None and last.result.outcome is Outcome.DONE and now - last.ended < RECENTLY
 
 
-async def of_consumer(consumer: ConsumerSpec) -> UsedCertificate | Unknown:
+async def read_consumer_certificate(consumer: ConsumerSpec) -> UsedCertificate | Unknown:
+    """Read the client certificate that a consumer uses, or say why it could not be read."""
     from etcdpilot.observing.certificates.consumer_certificates import of_listed_consumer
 
     try:
@@ -82,27 +94,34 @@ async def of_consumer(consumer: ConsumerSpec) -> UsedCertificate | Unknown:
 
 
 def are_due(status: Status, config: ClientConfig) -> bool:
-    """In an external cluster."""
+    """Tell whether a certificate of an external cluster expires soon, or is rejected."""
     if not any(Endpoint.parse(url).secure for url in config.urls.values()):
         return False
     now, machines = datetime.now(UTC), certificates_here(config.installed, config.credentials)
-    files = [file for here in machines for file in (*here.files, *here.of_consumers)]
-    return any_runs_out(files, now) or members_give_cause(status, now + SOON)
+    files: list[UsedCertificate] = []
+    for machine in machines:
+        files += (*machine.files, *machine.of_consumers)
+    return any_expires_soon(files, now) or members_give_cause(status, now + SOON)
 
 
-def any_runs_out(files: Iterable[UsedCertificate], now: datetime) -> bool:
-    return any(
-        end - now < (min(SOON, (end - begin) / 3) if file.purpose else SOON_FOR_AUTHORITY)
-        for file in files
-        if isinstance(file.content, Known)
-        for begin, end in pem.periods(file.content.value)
-    )
+def any_expires_soon(files: Iterable[UsedCertificate], now: datetime) -> bool:
+    """Tell whether a certificate or a CA in these files has expired, or expires soon."""
+    for file in files:
+        if not isinstance(file.content, Known):
+            continue
+        for begin, end in pem.periods(file.content.value):
+            margin = min(SOON, (end - begin) / 3) if file.purpose else SOON_FOR_AUTHORITY
+            if end - now < margin:
+                return True
+    return False
 
 
 def members_give_cause(status: Status, limit: datetime) -> bool:
-    """A certificate ends before `limit`, or a port is open and its certificate was not accepted."""
+    """Tell whether a member's certificate expires before `limit`, or its TLS handshake failed."""
     answers = status.observed.statuses if status.observed else ()
-    if any(isinstance(x, Unknown) and x.kind is NoAnswer.TLS_FAILED for _, x in answers):
+    if any(
+        isinstance(answer, Unknown) and answer.kind is NoAnswer.TLS_FAILED for _, answer in answers
+    ):
         return True
     return any(
         row.certificate_expires and row.certificate_expires < limit for row in status.members

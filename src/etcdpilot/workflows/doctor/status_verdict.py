@@ -44,43 +44,62 @@ Meanwhile = Callable[["Status"], None]
 
 
 async def judged_cluster(context: ClusterContext, meanwhile: Meanwhile) -> Status:
-    async def look() -> Status:
+    """Return the status of a cluster with a cluster file, with doctor's findings if it gives cause.
+
+    `meanwhile` gets an unhealthy status at once, before the slower diagnosis begins.
+    """
+
+    async def read_status() -> Status:
+        """Ask the members and hosts for the status, and add a change that runs meanwhile."""
         since = datetime.now(UTC)
         status = await status_of_cluster(context, with_hosts=True)
         return status if context.lock else with_running_change(status, context.state, since)
 
-    status = await look()
+    status = await read_status()
     if seems_misled(status, context):
         from etcdpilot.workflows.change.outdated_copies import HINT_SECONDS, find_outdatedness
 
         outdated = await find_outdatedness(context, HINT_SECONDS)
-        status = as_misled(status) if outdated is not None and outdated.misleads else status
+        if outdated is not None and outdated.misleads:
+            status = as_misled(status)
     work = unfinished_work(context.state.root)
     is_interrupted = not status.is_missing and unfinished_step(context.state)
     if not (work.destruction or work.restore or is_interrupted or gives_cause(status)):
-        status, is_due = await status_certificates.of_cluster(status, context)
-        is_due = is_due or await has_faulty_route(context)
-        is_due = is_due or await may_lack_data(status, context)
-        if not (is_due or runs_on_deleted_data(context) or await may_lose_volumes(status, context)):
+        status, is_certificate_due = await status_certificates.check_managed(status, context)
+        if not (is_certificate_due or await may_have_hidden_fault(status, context)):
             return replace(status, has_unread_hosts=context.wanted.abilities.uses_ssh)
     from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
 
     diagnose = partial(diagnose_cluster, context, effort=Effort.NONE)
-    return await diagnosed(status, look, diagnose, meanwhile)
+    return await diagnosed(status, read_status, diagnose, meanwhile)
+
+
+async def may_have_hidden_fault(status: Status, context: ClusterContext) -> bool:
+    """Tell whether a cluster that answers well may have closed ports, or may lose or lack data."""
+    return (
+        await has_faulty_route(context)
+        or await may_lack_data(status, context)
+        or runs_on_deleted_data(context)
+        or await may_lose_volumes(status, context)
+    )
 
 
 async def has_faulty_route(context: ClusterContext) -> bool:
+    """Tell whether SSH refuses a needed tunnel, or a tunnel hides a port closed to clients."""
     routes = context.hosts.routes
     if not routes.around_closed_ports:
-        return any(each.is_refused for each in routes.needed)
+        return any(tunnel.is_refused for tunnel in routes.needed)
     from etcdpilot.workflows.doctor.firewalls import try_behind_tunnels
 
     ports = await try_behind_tunnels(context.hosts, routes.around_closed_ports)
-    return any(each.reach.is_closed for each in ports)
+    return any(port.reach.is_closed for port in ports)
 
 
 def with_running_change(status: Status, state: StateFolder, since: datetime) -> Status:
-    """`since`: when the members were asked. An idle, healthy cluster costs one look at a file."""
+    """Add the change that has run `since` the members were asked, and fit the findings to it.
+
+    For an idle, healthy cluster this costs only the test of one file's lock.
+    """
     if status.healthy and not has_locked_run(state):
         return status
     from etcdpilot.workflows.doctor.running_change import running_change
@@ -94,6 +113,7 @@ def with_running_change(status: Status, state: StateFolder, since: datetime) -> 
 
 
 def has_locked_run(state: StateFolder) -> bool:
+    """Tell whether a command still runs, by the lock on the newest record of a run."""
     newest = max(state.root.glob("runs/*.jsonl"), default=None)
     if newest is not None:
         with suppress(OSError), open_handle(newest, os.O_RDONLY) as handle:
@@ -102,7 +122,10 @@ def has_locked_run(state: StateFolder) -> bool:
 
 
 async def may_lack_data(status: Status, context: ClusterContext) -> bool:
-    """Use what needs no new login: the notes of earlier looks, the backups, and open sessions."""
+    """Tell whether a cluster with a quorum shows signs that it lacks data which it once had.
+
+    It uses only what needs no new login: earlier notes, the backups, and open SSH sessions.
+    """
     state = context.state
     if not status.quorum.holds:
         return False
@@ -113,19 +136,22 @@ async def may_lack_data(status: Status, context: ClusterContext) -> bool:
 
         if (await compare_with_backups(marks, context.connection)).missed:
             return True
-    names = [each.member for each in context.hosts.routes.needed]
+    names = [tunnel.member for tunnel in context.hosts.routes.needed]
     if not (names and status.healthy):
         return False
     from etcdpilot.drivers.registry import driver_of
     from etcdpilot.workflows.change.failed_starts import shows_signs
 
     drivers = (driver_of(context.wanted, name, context.hosts) for name in names)
-    looks = (shows_signs(each.run_script, each.start_question()) for each in drivers)
-    return any(await asyncio.gather(*looks))
+    checks = (shows_signs(each.run_script, each.start_question()) for each in drivers)
+    return any(await asyncio.gather(*checks))
 
 
 async def has_lost_writes(status: Status, config: ClientConfig, state: StateFolder) -> bool:
-    """Judge an external cluster as `doctor` does, by the answers that are there."""
+    """Tell whether an external cluster lacks writes of its backups, or of older data on its hosts.
+
+    It judges as `doctor` does, by the answers that `status` already has.
+    """
     if not (status.inquiry and status.observed and (config.installed or marks_of(state))):
         return False
     with suppress(EtcdpilotError, OSError):
@@ -143,15 +169,19 @@ async def has_lost_writes(status: Status, config: ClientConfig, state: StateFold
 
 
 def runs_on_deleted_data(context: ClusterContext) -> bool:
-    """Look only at members on this machine: a login to each host would make `status` slow."""
+    """Tell whether a local member still runs although its data directory was deleted.
+
+    Members on other hosts are not checked: a login to each would make `status` slow.
+    """
     if not context.wanted.abilities.lives_in_its_folder:
         return False
     from etcdpilot.hosts.processes import any_has_deleted_data
 
-    return any_has_deleted_data([each.paths.data for each in context.wanted.members])
+    return any_has_deleted_data([member.paths.data for member in context.wanted.members])
 
 
 async def may_lose_volumes(status: Status, context: ClusterContext) -> bool:
+    """Tell whether the PersistentVolumeClaim of a member may be missing, or being deleted."""
     if status.is_missing or not context.wanted.abilities.provisions_volumes:
         return False
     from etcdpilot.workflows.doctor.pod_claims import may_lack_claims
@@ -160,6 +190,10 @@ async def may_lose_volumes(status: Status, context: ClusterContext) -> bool:
 
 
 async def judged_external_cluster(config: ClientConfig, name: str, meanwhile: Meanwhile) -> Status:
+    """Return the status of a cluster without a file, with doctor's findings if it gives cause.
+
+    `meanwhile` gets an unhealthy status at once, before the slower diagnosis begins.
+    """
     since = datetime.now(UTC)
     status, has_signs = await asyncio.gather(
         status_of_external_cluster(config, name), hosts_show_signs(config)
@@ -169,7 +203,7 @@ async def judged_external_cluster(config: ClientConfig, name: str, meanwhile: Me
         status = with_running_change(status, state, since)
         has_signs = has_signs or await has_lost_writes(status, config, state)
     has_logs = has_signs or (bool(config.installed) and not status.healthy)
-    has_peers = any("," in each.options.get("initial-cluster", "") for each in config.installed)
+    has_peers = any("," in member.options.get("initial-cluster", "") for member in config.installed)
     is_alone = len(status.members) == 1 and (has_peers or len(config.urls) > 1)
     if not (
         has_logs or is_alone or gives_cause(status) or status_certificates.are_due(status, config)
@@ -177,24 +211,26 @@ async def judged_external_cluster(config: ClientConfig, name: str, meanwhile: Me
         return status
     from etcdpilot.workflows.doctor.external import diagnose_external_cluster
 
-    look = partial(status_of_external_cluster, config, name)
+    read_status = partial(status_of_external_cluster, config, name)
     diagnose = partial(diagnose_external_cluster, config, name, effort=Effort.NONE)
-    return await diagnosed(status, look, diagnose, meanwhile)
+    return await diagnosed(status, read_status, diagnose, meanwhile)
 
 
 async def hosts_show_signs(config: ClientConfig) -> bool:
+    """Tell whether a quick check of the members' hosts shows a reason for a full diagnosis."""
     if not config.installed:
         return False
     from etcdpilot.workflows.change.failed_starts import question_about, shows_signs
 
-    looks = [shows_signs(each.machine.run, question_about(each)) for each in config.installed]
-    return any(await asyncio.gather(*looks, keeps_clients_away(config)))
+    checks = [shows_signs(each.machine.run, question_about(each)) for each in config.installed]
+    return any(await asyncio.gather(*checks, keeps_clients_away(config)))
 
 
 async def keeps_clients_away(config: ClientConfig) -> bool:
-    if any(each.fails_its_check for each in config.installed):
+    """Tell whether a member fails its health check, or its client port is closed to other hosts."""
+    if any(member.fails_its_check for member in config.installed):
         return True
-    if not any(each.machine.login for each in config.installed):
+    if not any(member.machine.login for member in config.installed):
         return False
     from etcdpilot.workflows.doctor.firewalls import try_configured_ports
 
@@ -202,24 +238,40 @@ async def keeps_clients_away(config: ClientConfig) -> bool:
 
 
 def seems_misled(status: Status, context: ClusterContext) -> bool:
-    """Whether the members are not those of the cluster file, or listen and give this machine no
-    answer. Only then are the hosts asked whether this machine is outdated."""
+    """Tell whether the cluster file or the state of this machine may be outdated.
+
+    The signs are members that differ from the file, or that listen and give this machine no answer.
+    Only then are the hosts asked.
+    """
     if status.healthy or status.inquiry is None or status.observed is None:
         return False
     if not isinstance(status.observed.members, Known):
         return any(each.client_port.accepts for each in status.inquiry.signs.values())
-    listed = {url for each in status.observed.members.value for url in each.peer_urls}
-    wanted = {url for each in context.wanted.members for url in each.advertise_peer_urls}
+    listed: set[str] = set()
+    for entry in status.observed.members.value:
+        listed.update(entry.peer_urls)
+    wanted: set[str] = set()
+    for member in context.wanted.members:
+        wanted.update(member.advertise_peer_urls)
     return listed != wanted or status.id != context.identity.cluster_id
 
 
 def as_misled(status: Status) -> Status:
-    unseen = Standing.UNSEEN.word
-    rows = (x if x.works else replace(x, state=unseen, works=None) for x in status.members)
+    """Mark the status as that of an outdated machine, which cannot tell that a member has failed.
+
+    Members that do not seem to work are shown as unreachable.
+    """
+    rows = []
+    for row in status.members:
+        rows.append(row if row.works else replace(row, state=Standing.UNSEEN.word, works=None))
     return replace(status, members=tuple(rows), is_misled=True)
 
 
 def gives_cause(status: Status) -> bool:
+    """Tell whether the status shows something that only a full diagnosis can explain.
+
+    A minority of members that merely time out does not count.
+    """
     if status.is_missing or status.is_misled:
         return status.is_misled
     if status.backups is not None and status.backups.overdue and status.backups.newest:
@@ -235,13 +287,19 @@ def gives_cause(status: Status) -> bool:
 def answers_disagree(status: Status) -> bool:
     """Tell whether members name different leaders, or different revisions for one log entry."""
     statuses = status.observed.statuses if status.observed else ()
-    answers = [each.value for _, each in statuses if isinstance(each, Known)]
-    positions = {(x.raft_applied_index, x.revision) for x in answers if x.raft_applied_index}
-    return len({each.leader for each in answers}) > 1 or len(dict(positions)) < len(positions)
+    answers = [answer.value for _, answer in statuses if isinstance(answer, Known)]
+    leaders = {answer.leader for answer in answers}
+    positions = {
+        (answer.raft_applied_index, answer.revision)
+        for answer in answers
+        if answer.raft_applied_index
+    }
+    indexes = {index for index, _ in positions}
+    return len(leaders) > 1 or len(indexes) < len(positions)
 
 
 def times_out(row: MemberRow, status: Status) -> bool:
-    """Whether it is a voter that hangs, or whose machine gives no answer."""
+    """Tell whether the member of this row is a voter that hangs, or whose host is silent."""
     if status.inquiry is None or row.name not in status.inquiry.signs or not row.is_voter:
         return False
     signs = status.inquiry.signs[row.name]
@@ -252,7 +310,10 @@ def times_out(row: MemberRow, status: Status) -> bool:
 
 
 def with_explained_silence(status: Status, diagnosis: Diagnosis) -> Status:
-    """A mute client port suggests a missing leader, unless the diagnosis knows another reason."""
+    """Show members as unreachable instead of leaderless, where the diagnosis has found that.
+
+    To `status` alone, a mute client port suggests a missing leader.
+    """
     from etcdpilot.diagnosing.cluster_state import standings_of_voters
 
     voters, rows = standings_of_voters(diagnosis.evidence), []
@@ -268,11 +329,15 @@ def with_explained_silence(status: Status, diagnosis: Diagnosis) -> Status:
 
 async def diagnosed(
     status: Status,
-    look: Callable[[], Awaitable[Status]],
+    read_status: Callable[[], Awaitable[Status]],
     diagnose: Callable[[], Awaitable[Diagnosis]],
     meanwhile: Meanwhile,
 ) -> Status:
-    """Add the findings. A diagnosis waits for an election, and then the members are asked again."""
+    """Run the diagnosis, and return the status with its findings.
+
+    A diagnosis waits for an election. If members have recovered in that time, the status is read
+    again. If the diagnosis fails, the status says why.
+    """
     may_be_electing = status.quorum.may_be_electing
     if not (status.healthy or may_be_electing):
         meanwhile(status)
@@ -280,7 +345,7 @@ async def diagnosed(
         diagnosis = await diagnose()
         has_recovered = diagnosis.quorum.is_complete and not status.quorum.is_complete
         if has_recovered or (may_be_electing and diagnosis.quorum.holds):
-            status = await look()
+            status = await read_status()
         elif may_be_electing:
             status = with_explained_silence(status, diagnosis)
         status = replace(status, change=status.change or diagnosis.change)

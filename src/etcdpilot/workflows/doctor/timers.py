@@ -67,7 +67,7 @@ AFTER_FAILED_TEST = (
 
 @dataclass(frozen=True, slots=True)
 class WatchedTimer:
-    """What is known about the timer of a cluster, which may run on another machine."""
+    """Holds what is known about the timer of a cluster, which may run on another machine."""
 
     wanted: ClusterSpec
     state: StateFolder
@@ -77,10 +77,12 @@ class WatchedTimer:
 
     @property
     def kind(self) -> JobKind:
+        """Tell whether the timer only takes backups, or does all upkeep."""
         return JobKind.BACKUP if self.runs.only_backups else JobKind.UPKEEP
 
     @property
     def backup_interval(self) -> timedelta:
+        """Return the time between two backups that the cluster file asks for, or else a day."""
         return interval_of(self.wanted.backup.schedule) if self.wanted.backup else DAY
 
     @property
@@ -91,6 +93,7 @@ class WatchedTimer:
 
     @property
     def longest_silence(self) -> timedelta:
+        """Return how long the timer may go without a run: two intervals, and an hour of grace."""
         try:
             every = interval_of(self.runs.schedule)
         except ValueError:  # somebody else has scheduled it
@@ -121,6 +124,7 @@ class WatchedTimer:
 
 
 def watched_timer(wanted: ClusterSpec, root: Path) -> WatchedTimer:
+    """Collect what the state directory, systemd and cron know about the timer of this cluster."""
     state = StateFolder(root)
     runs, noted, unit = state.read(TIMER_RUNS), state.read(SCHEDULES), own_timer(state)
     job = unit or (cron_job(noted.cron_line) if noted.cron_runs else None)
@@ -136,7 +140,7 @@ def watched_timer(wanted: ClusterSpec, root: Path) -> WatchedTimer:
 
 
 def last_work(kind: JobKind, state: StateFolder) -> datetime | None:
-    """Estimate the last run of an earlier release, which did not record its runs."""
+    """Estimate when the timer last ran, if it is of a release that did not record its runs."""
     from etcdpilot.state.upkeep import TASKS
 
     if kind is JobKind.UPKEEP:
@@ -148,20 +152,29 @@ def last_work(kind: JobKind, state: StateFolder) -> datetime | None:
 def timer_findings(
     wanted: ClusterSpec, root: Path, now: datetime, *, by_timer: bool = False
 ) -> list[Finding]:
-    """Return them, the worst first. `by_timer`: the timer itself asks, so it does run."""
+    """Return the findings about the cluster's timer, the worst first.
+
+    `by_timer`: the timer itself asks, so it does run.
+    """
     if wanted.is_from_resource:
         return []
     timer = watched_timer(wanted, root)
     if not by_timer and (broken := cannot_start(timer)):
         return [broken]
-    of_runs = [] if by_timer else [overdue(timer, now), of_another_cluster(timer)]
-    return [each for each in (*of_runs, outdated(timer), *unheard(timer)) if each]
+    findings = []
+    if not by_timer:
+        findings += [overdue(timer, now), of_another_cluster(timer)]
+    findings += [outdated(timer), *unheard(timer)]
+    return [finding for finding in findings if finding]
 
 
 def with_timer_findings(
     diagnosis: Diagnosis, wanted: ClusterSpec, root: Path, *, by_timer: bool = False
 ) -> Diagnosis:
-    """Insert them behind the faults of members, and before the missed backups that they explain."""
+    """Add the findings about the timer to a finished diagnosis.
+
+    They go behind the faults of members, and before the missed backups that they explain.
+    """
     try:
         added = timer_findings(wanted, root, diagnosis.evidence.now, by_timer=by_timer)
     except (EtcdpilotError, OSError):  # the diagnosis reports a state that cannot be read
@@ -174,22 +187,28 @@ def with_timer_findings(
 
 
 def goes_before(new: Finding, other: Finding) -> bool:
+    """Tell whether a finding about the timer is shown before this other finding."""
     if new.severity is other.severity:
         return other.rule == NO_RECENT_BACKUP
     return new.severity.rank < other.severity.rank
 
 
 def consequence(kind: JobKind) -> str:
+    """Say what is left undone while a timer of this kind does not run."""
     if kind is JobKind.BACKUP:
         return "No backups are taken."
     return "No backups are taken, no certificates are renewed, and no messages are sent."
 
 
 def is_missing(path: str) -> bool:
+    """Tell whether a path is given, and is known not to exist."""
     return bool(path) and is_gone(path)
 
 
 def cannot_start(timer: WatchedTimer) -> Finding | None:
+    """Report a timer whose program, cluster file or state is gone, or whose cluster file is
+    invalid.
+    """
     if (job := timer.job) is None:
         return None
     missing = next(filter(is_missing, (job.program, job.file, job.state)), None)
@@ -201,7 +220,10 @@ def cannot_start(timer: WatchedTimer) -> Finding | None:
 
 
 def invalid_file(job: InstalledJob) -> Finding | None:
-    """Report a mistake that commands which only look can pass over, and the timer cannot."""
+    """Report a mistake in the job's cluster file, which fails each of its runs.
+
+    Commands that only read can pass over such a mistake.
+    """
     try:
         read_file(Path(job.file))
     except EtcdpilotError as error:
@@ -213,6 +235,7 @@ def invalid_file(job: InstalledJob) -> Finding | None:
 
 
 def overdue(timer: WatchedTimer, now: datetime) -> Finding | None:
+    """Report a timer that has missed two runs, with the steps to start it again."""
     runs, job = timer.runs, timer.job
     if timer.deadline is None or now <= timer.deadline:
         return None
@@ -248,13 +271,13 @@ def waited_for_its_file(timer: WatchedTimer, now: datetime) -> bool:
 
 
 def of_another_cluster(timer: WatchedTimer) -> Finding | None:
-    """Report a timer that only seems to maintain this cluster."""
+    """Report a timer that has the name of this cluster, but works for another state directory."""
     state, job = timer.state, timer.job
     if job is not None and job.names(state.root):
         return None
     if timer.deadline and (state.places.is_shared or not timer.runs.state):
         return None  # another checkout or another scheduler does the work
-    others = (namesake(x, timer.wanted.name, state) for x in (JobKind.UPKEEP, JobKind.BACKUP))
+    others = (namesake(kind, timer.wanted.name, state) for kind in (JobKind.UPKEEP, JobKind.BACKUP))
     other = job or next(filter(None, others), None)
     if other is None or not other.state:
         return None
@@ -278,6 +301,7 @@ def about_namesake(job: InstalledJob) -> Remedy:
 
 
 def outdated(timer: WatchedTimer) -> Finding | None:
+    """Report an installed timer that no longer fits the cluster file or this release."""
     if timer.job is None:
         return None
     reasons = list(differences(timer, timer.job))
@@ -325,6 +349,7 @@ def differences(timer: WatchedTimer, job: InstalledJob) -> Iterator[str]:
 
 
 def recorder_differences(timer: WatchedTimer) -> Iterator[str]:
+    """Say how the installed service that records changes differs from `backup.stream`."""
     from etcdpilot.workflows.context.timer_folders import closed_folders
 
     wanted, recorder = timer.wanted, own_job(JobKind.STREAM, timer.state)
@@ -342,11 +367,13 @@ def recorder_differences(timer: WatchedTimer) -> Iterator[str]:
 
 
 def is_this_program(program: str) -> bool:
+    """Tell whether this path is the etcdpilot, or the Python, that is running now."""
     own = (sys.executable, sys.argv[0], str(Path(sys.executable).with_name("etcdpilot")))
     return os.path.realpath(program) in {os.path.realpath(each) for each in own}
 
 
 def unheard(timer: WatchedTimer) -> Iterator[Finding]:
+    """Warn if the timer has failed to send its test message or its last heartbeat."""
     policy, runs = timer.wanted.upkeep, timer.runs
     if policy and policy.notify and runs.test_failure:
         what = "The timer could not send its test message."

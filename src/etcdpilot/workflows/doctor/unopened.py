@@ -22,11 +22,18 @@ from etcdpilot.state.shared_problems import StateFault, StateProblem
 from etcdpilot.workflows.change.returned_members import HOST_SECONDS
 from etcdpilot.workflows.context.adopted_state import assume_member, copy_certificate
 from etcdpilot.workflows.context.store_survey import survey_stores
-from etcdpilot.workflows.doctor.diagnose import ask_members, diagnosis_of, with_cause, with_log
+from etcdpilot.workflows.doctor.diagnose import (
+    ask_members,
+    diagnosis_of,
+    hosts_as_evidence,
+)
 
 
 async def diagnose_unopened(wanted: ClusterSpec, root: Path, error: EtcdpilotError) -> Diagnosis:
-    """The error comes first, because every repair ends with it too."""
+    """Diagnose a cluster by its members and hosts alone, because `error` keeps us from its state.
+
+    That error is the first finding, because every repair would end with it too.
+    """
     hosts = hosts_of(wanted)
     async with AsyncExitStack() as stack:
         stack.push_async_callback(hosts.close)
@@ -41,17 +48,21 @@ async def diagnose_unopened(wanted: ClusterSpec, root: Path, error: EtcdpilotErr
         connection = open_connection(wanted, state, hosts.routes)
         stack.push_async_callback(connection.close)
         evidence = await ask_members(connection, wanted.roster)
-        seen = await look_at_hosts(wanted, dict.fromkeys(wanted.names, ()), hosts, HOST_SECONDS)
-    on_hosts = tuple(with_log(wanted, with_cause(name, host)) for name, host in seen)
+        observed_hosts = await look_at_hosts(
+            wanted, dict.fromkeys(wanted.names, ()), hosts, HOST_SECONDS
+        )
+    on_hosts = hosts_as_evidence(wanted, observed_hosts)
     diagnosis = diagnosis_of(replace(evidence, managed=True, hosts=on_hosts))
-    has_data = any(host.value.data.has_member for _, host in seen if isinstance(host, Known))
+    has_data = any(
+        host.value.data.has_member for _, host in observed_hosts if isinstance(host, Known)
+    )
     is_importing = isinstance(error, Refused) and error.code == OPERATION_UNFINISHED
     can_revert = isinstance(error, StateProblem) and error.fault is StateFault.ROLLED_BACK
     if not (has_data or is_importing or can_revert):
         survey = await survey_stores(wanted, root)
         error.advice = Remedy(await survey.advice(), error.advice)
     first = Finding.error(CLUSTER_UNOPENED, CLUSTER, error.what, error.why, error.advice)
-    later = (each.instead("First solve TOOL-007.") for each in diagnosis.findings)
+    later = (finding.instead("First solve TOOL-007.") for finding in diagnosis.findings)
     unchecked = ("certificates, backups and the cluster file: see TOOL-007", *diagnosis.unchecked)
     step = ManualTask(first, Remedy(first.remedy), dict(error.facts))
     return replace(diagnosis, findings=(first, *later), unchecked=unchecked, next_step=step)

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from etcdpilot.diagnosing.data import comparing_sides, differences_in
-from etcdpilot.diagnosing.histories import sides_of, title_for, way_to_keep
+from etcdpilot.diagnosing.histories import sides_of, title_for_keeping, way_to_keep
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.codes.names import DIFFERENT_CLUSTERS, DIFFERENT_DATA, SPLIT_BRAIN
 from etcdpilot.model.consent import Consent
@@ -115,7 +115,7 @@ class StepFinder:
             step = answers_in(await self.step_in(picture.keeping(names)))[-1]
             if isinstance(step, ManualTask):
                 answers.append(
-                    replace(step, remedy=Remedy(title_for(kept, histories), step.remedy))
+                    replace(step, remedy=Remedy(title_for_keeping(kept, histories), step.remedy))
                 )
                 continue
             remedy = Remedy(way_to_keep(kept, histories), edits=step.edits)

@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
-from etcdpilot.diagnosing.data import quota_of, raised
+from etcdpilot.diagnosing.data import active_alarms, quota_of
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.answers import AlarmType, MemberStatus
@@ -104,7 +104,7 @@ async def measured(
         evidence = replace(evidence, contents=Known(contents))
         done = {each for each in tried if oldest >= run.full_at - each.value}
         after = sizes_after(status.most_in_use, contents, with_history, done, kept_from)
-    has_alarm = any(each.type is AlarmType.NOSPACE for each in raised(evidence))
+    has_alarm = any(each.type is AlarmType.NOSPACE for each in active_alarms(evidence))
     forecast = SpaceForecast(quota, status.db_size, after, has_alarm, tried, CONSENT in run.options)
     return replace(evidence, space=forecast)
 

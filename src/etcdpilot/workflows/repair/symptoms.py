@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 
 from etcdpilot.applying.ca_signer import SET_SIGNER_BACK, SignerChanged
-from etcdpilot.diagnosing.data import raised
+from etcdpilot.diagnosing.data import active_alarms
 from etcdpilot.diagnosing.histories import sides_of
 from etcdpilot.diagnosing.matched_members import MatchedMember
 from etcdpilot.diagnosing.start_faults import FailedMember, failed_members, is_full
@@ -70,7 +70,7 @@ def is_beside_members(finding: Finding) -> bool:
 
 
 def cluster_symptoms(diagnosis: Diagnosis, members: Iterable[MemberSymptoms]) -> ClusterSymptoms:
-    faults, alarms = faults_in(diagnosis), {each.type for each in raised(diagnosis.evidence)}
+    faults, alarms = faults_in(diagnosis), {each.type for each in active_alarms(diagnosis.evidence)}
     return ClusterSymptoms(
         tuple(members),
         diagnosis.quorum.holds,

@@ -15,7 +15,7 @@ from etcdpilot.model.reports.maintenance import (
 )
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange, ChangeHistory
-from etcdpilot.observing.members.evidence import others_reach
+from etcdpilot.observing.members.member_pages import others_reach
 from etcdpilot.planning.commands.repairs import changes_to_make, find_problems, free_spares
 from etcdpilot.state.stopped_members import recorded_stops
 from etcdpilot.state.upkeep import HISTORY, drop_proposal, read_proposals

@@ -1,0 +1,129 @@
+"""Reads what members serve as HTTP pages, which needs neither a login nor a quorum."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+import time
+from dataclasses import replace
+from datetime import UTC, datetime
+
+from etcdpilot.etcd.cluster_connection import ClusterConnection
+from etcdpilot.etcd.endpoints import Endpoint
+from etcdpilot.etcd.http_session import HttpResponse, HttpSession
+from etcdpilot.etcd.probe_deadlines import scaled
+from etcdpilot.model.knowledge import Known, Unknown
+from etcdpilot.model.reports.client_paths import HttpApis
+from etcdpilot.model.reports.evidence import (
+    MemberEvidence,
+    MemberMetrics,
+)
+from etcdpilot.observing.members.client_paths import http_apis
+from etcdpilot.observing.members.member_status import (
+    ANSWER_SECONDS,
+    LONGEST_SECONDS,
+    time_to_answer,
+)
+from etcdpilot.observing.probes.metrics import ahead_by, read_arguments, read_metrics
+from etcdpilot.observing.probes.pages import context_of, page, page_in, read_page
+from etcdpilot.rendering.process_options import command_line_options
+
+CATCH_UP_SECONDS = 1.0
+
+
+async def with_pages(
+    member: MemberEvidence, endpoint: Endpoint, context: ssl.SSLContext | None, within: float
+) -> MemberEvidence:
+    """Add the member's metrics, command line, clock and HTTP APIs, which need no login."""
+    asked_at = datetime.now(UTC)
+    metrics, (variables, apis) = await asyncio.gather(
+        page(endpoint, "/metrics", context, within),
+        variables_and_apis(endpoint, context, within),
+    )
+    return replace(
+        member,
+        metrics=await once_watchers_had_time(read_page(metrics, read_metrics), endpoint, context),
+        arguments=read_page(variables, read_arguments),
+        clock=read_clock(metrics, asked_at),
+        gateway=apis.gateway,
+        v2=apis.v2,
+    )
+
+
+async def variables_and_apis(
+    endpoint: Endpoint, context: ssl.SSLContext | None, within: float
+) -> tuple[Known[HttpResponse] | Unknown, HttpApis]:
+    """Fetch /debug/vars, and probe the HTTP gateway and the v2 API, over one connection.
+
+    A silent member is waited for only once.
+    """
+    with HttpSession(endpoint, context) as session:
+        began = time.monotonic()
+        variables = await page_in(session, "/debug/vars", within)
+        if isinstance(variables, Unknown) and time.monotonic() - began >= within:
+            return variables, HttpApis(variables, variables)
+        return variables, await http_apis(session, within)
+
+
+async def once_watchers_had_time(
+    metrics: Known[MemberMetrics] | Unknown, endpoint: Endpoint, context: ssl.SSLContext | None
+) -> Known[MemberMetrics] | Unknown:
+    """Return the metrics, read again after a second if they show watchers that lag behind.
+
+    A watcher that starts at an old revision counts as slow until it has caught up.
+    """
+    if not isinstance(metrics, Known) or not metrics.value.has_watch_backlog:
+        return metrics
+    await asyncio.sleep(CATCH_UP_SECONDS)
+    later = read_page(
+        await page(endpoint, "/metrics", context, scaled(LONGEST_SECONDS)), read_metrics
+    )
+    return later if isinstance(later, Known) else metrics
+
+
+def read_clock(
+    response: Known[HttpResponse] | Unknown, asked_at: datetime
+) -> Known[float] | Unknown:
+    """Return how many seconds a member's clock is ahead, from the Date header of its response."""
+    if isinstance(response, Unknown):
+        return response
+    try:
+        ahead = ahead_by(response.value.date, response.value.seen)
+    except ValueError:
+        ahead = None
+    if ahead is None:
+        return Unknown("it does not report its clock")
+    took = (response.value.seen - asked_at).total_seconds()
+    is_only_late = -took - 1 < ahead < -1  # the answer has aged on its way
+    return Unknown("its answer came too late to compare clocks") if is_only_late else Known(ahead)
+
+
+async def quota_in_metrics(connection: ClusterConnection, name: str) -> int:
+    """Read a member's database quota in bytes from its metrics or its command line. 0: unknown."""
+    endpoint, context = connection.endpoints[name], context_of(connection)
+    metrics = await page(endpoint, "/metrics", context, scaled(LONGEST_SECONDS))
+    parsed = read_page(metrics, read_metrics)
+    if isinstance(parsed, Known) and parsed.value.quota:
+        return parsed.value.quota
+    variables = await page(endpoint, "/debug/vars", context, scaled(LONGEST_SECONDS))
+    words = read_page(variables, read_arguments)
+    options = command_line_options(words.value) if isinstance(words, Known) else {}
+    given = options.get("quota-backend-bytes", "")
+    return int(given) if given.isdecimal() else 0
+
+
+async def others_reach(connection: ClusterConnection, name: str, member_id: str) -> bool:
+    """Tell whether another member is connected to this one, or the others were too slow to say.
+
+    Then perhaps only this machine cannot reach it.
+    """
+    context, within = context_of(connection), time_to_answer(connection, ANSWER_SECONDS)
+    others = [endpoint for other, endpoint in connection.endpoints.items() if other != name]
+    began = time.monotonic()
+    pages = await asyncio.gather(*(page(other, "/metrics", context, within) for other in others))
+    too_slow = time.monotonic() - began >= within
+    metrics = [read_page(page, read_metrics) for page in pages]
+    shown = [each.value for each in metrics if isinstance(each, Known)]
+    if not shown:
+        return too_slow
+    return any(dict(each.connected).get(member_id, False) for each in shown)

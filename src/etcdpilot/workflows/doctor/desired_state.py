@@ -1,0 +1,108 @@
+"""Compares an observed cluster with its cluster file and its state directory."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from etcdpilot.model.knowledge import Known
+from etcdpilot.model.reports.evidence import DesiredState
+from etcdpilot.model.spec.users import AuthObservation
+from etcdpilot.model.state.auth_differences import AuthDifferences, auth_differences
+from etcdpilot.model.state.operations import OperationKind
+
+if TYPE_CHECKING:
+    from etcdpilot.model.plans.plans import PlanningInput
+    from etcdpilot.workflows.context.cluster_context import ClusterContext
+
+PLACE_SETTING = re.compile(r"""^(ETCD_\w+_(?:DIR|FILE|URLS))=["']?([^"'\r\n]+)""", re.M)
+
+
+def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredState:
+    """Compare the cluster with its cluster file and its state directory.
+
+    The result has the plan that `apply` would make, unfinished operations, lost data and drift.
+    """
+    from etcdpilot.planning.checks.data import missing_or_old_data
+    from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
+    from etcdpilot.planning.commands.apply import plan as apply_plan
+    from etcdpilot.planning.commands.open_operations import operation_refusals
+    from etcdpilot.planning.converge.new_cluster import hardware_shortcomings
+    from etcdpilot.releases.local_binaries import has_own_directory
+    from etcdpilot.state.journal import unfinished_step
+    from etcdpilot.state.restores import begun
+    from etcdpilot.state.runs import runs
+    from etcdpilot.workflows.change.open_operations import binding_operations
+
+    unfinished = unfinished_step(context.state)
+    run = next(runs(context.state.root, 1), None)
+    is_changing = (run is not None and run.running) or context.state.store.holder() is not None
+    restore, problem = begun(context.state), context.state.store.problem()
+    binding = list(binding_operations(context.state, inputs.observed.membership))
+    destroying = [each for each in binding if each.kind is OperationKind.DESTROY]
+    moving_in = [each for each in binding if each.kind is OperationKind.MOVE_IN]
+    refusals = operation_refusals("apply", context.wanted.name, destroying or moving_in)
+    if refusals:
+        without: OptOuts = {"ownership": "`destroy` has removed some of the markers that show it."}
+        plan = plan_of(inputs, refusals=refusals, without=without)
+    else:
+        plan = apply_plan(inputs)
+    return DesiredState(
+        plan=plan,
+        exists=inputs.has_formed,
+        being_destroyed=bool(destroying),
+        restoring=restore.verb if restore else "",
+        zones=tuple((member.name, member.zone) for member in context.wanted.members),
+        lost=tuple(missing_or_old_data(inputs).items()) if inputs.has_formed else (),
+        hardware=tuple(hardware_shortcomings(context.wanted, inputs.observed)),
+        drift=tuple(drift_of_places(inputs)),
+        needs_directory=has_own_directory(context.wanted),
+        interrupted="" if is_changing else unfinished,
+        is_changing=is_changing,
+        state_problem=(problem.what, problem.why, problem.advice) if problem else None,
+        gateway_users=tuple(x.title for x in context.wanted.consumers if x.program.uses_http),
+    )
+
+
+def drift_of_places(inputs: PlanningInput) -> Iterator[tuple[str, str, str, str]]:
+    """Yield each path or URL that a member's files on its host set unlike the cluster file.
+
+    Each item is the member, the variable, its value on the host, and the wanted value.
+    """
+    from etcdpilot.planning.checks.files import setting_lines
+
+    for member, host in inputs.observed.with_hosts(inputs.wanted.members):
+        for file in inputs.files[member.name]:
+            actual = host.file(file.path)
+            wanted = dict(PLACE_SETTING.findall("\n".join(setting_lines(file))))
+            for name, value in PLACE_SETTING.findall(actual.text if actual else ""):
+                if value != wanted.get(name, value):
+                    yield member.name, name, value, wanted[name]
+
+
+async def compare_auth(context: ClusterContext, inputs: PlanningInput) -> AuthDifferences | None:
+    """Return how etcd's authentication differs from the cluster file. None: equal, or unknown.
+
+    If the users could not be read, it compares only whether authentication is enabled.
+    """
+    from etcdpilot.observing.members.users import ask_whether_enabled, with_other_passwords
+    from etcdpilot.state.restores import last_restore
+
+    wanted, users, connection = context.wanted, inputs.observed.users, context.connection
+    if isinstance(users, Known):
+        others = await with_other_passwords(wanted, users.value, connection, context.state)
+        return auth_differences(wanted.auth, users.value, was_enabled=False, other_passwords=others)
+    if not inputs.observed.membership.quorum.holds:
+        return None
+    enabled = await ask_whether_enabled(connection)
+    if enabled is None or (wanted.auth is not None and wanted.auth.enabled == enabled):
+        return None
+    observed, restore = AuthObservation(enabled), last_restore(context.state)
+    source = restore.source if restore else None
+    if source is not None and source.auth_was_enabled != source.auth_enabled == enabled:
+        # The last restore has switched it.
+        return auth_differences(wanted.auth, observed, was_enabled=not enabled)
+    differences = auth_differences(wanted.auth, observed, was_enabled=False)
+    return differences and replace(differences, by_hand=wanted.auth is None)
