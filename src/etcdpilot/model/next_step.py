@@ -59,7 +59,10 @@ MENDING_MOVE = Move(Cure.MEND)
 
 
 class Topic(Enum):
-    """Names what only a person knows, or may decide. The values are in JSON."""
+    """Names the subject of a question: what only a person knows, or may decide.
+
+    The values are in JSON.
+    """
 
     LOST_HOST = "lost-host"
     HISTORY = "history"
@@ -69,7 +72,7 @@ class Topic(Enum):
 
 
 class Means(Enum):
-    """Says how a repair is carried out."""
+    """Says how a repair is carried out: by a plan, in the members' data, or after a preparation."""
 
     PLAN = auto()  # one that can be tried beforehand
     DATA = auto()  # in the members' data, which must be read before there is a plan
@@ -80,9 +83,10 @@ class Means(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Repair:
-    """Stands for its `edits`, followed by the change `command`. `remedy` only words them.
+    """Describes a change that `repair` can make: its `edits` of files, followed by its `command`.
 
-    Unless it is the answer to a question, it loses no write and needs no decision.
+    `cause` is the finding that it cures, and `remedy` only words it for people. Unless it is the
+    answer to a question, it loses no write and needs no decision.
     """
 
     cause: Finding
@@ -101,49 +105,69 @@ class Repair:
 
     @classmethod
     def by(cls, cause: Finding, command: Command, purpose: str = "", loses: str = "") -> Self:
+        """Make a repair that runs a command. Its label gives the `purpose`, and what it `loses`."""
         label = f"{purpose or PURPOSES[command.verb]}. {loses}".rstrip(". ")
         return cls(cause, Remedy(f"{label}:", command), command, loses)
 
     @classmethod
     def by_edits(cls, cause: Finding, purpose: str, edits: Iterable[AdvisedEdit]) -> Self:
+        """Make a repair that consists of these edits, such as a corrected line or a start."""
         distinct = tuple(dict.fromkeys(edits))
         return cls(cause, Remedy(f"{purpose}:", REPAIR, edits=distinct), edits=distinct)
 
     @classmethod
     def through(cls, means: Means, cause: Finding, purpose: str) -> Self:
+        """Make a repair without a command of its own, such as an adoption or a rebuild in place."""
         return replace(cls.by(cause, REPAIR, purpose), means=means)
 
     @property
     def member_edits(self) -> tuple[MemberEdit, ...]:
-        return tuple(each for each in self.edits if isinstance(each, MemberEdit))
+        """Return the edits of members' files and services, without those of the cluster file."""
+        return tuple(edit for edit in self.edits if isinstance(edit, MemberEdit))
 
     @property
     def label(self) -> Remedy:
-        """Leave out the line with its command, because `repair` runs that."""
-        own = [x for x in self.remedy.commands if x == self.command or x.verb == "repair"]
-        return Remedy(*(x for x in self.remedy.lines() if not any(each in x for each in own)))
+        """Return the text of the remedy without the line of its command, because `repair` runs
+        that.
+        """
+        own = [
+            command
+            for command in self.remedy.commands
+            if command == self.command or command.verb == "repair"
+        ]
+
+        def has_own_command(line: Iterable[object]) -> bool:
+            """Tell whether this line of the remedy holds a command that `repair` runs itself."""
+            return any(command in line for command in own)
+
+        return Remedy(*(line for line in self.remedy.lines() if not has_own_command(line)))
 
     @property
     def needs_settled_members(self) -> bool:
-        """Tell whether a member that is only starting could be mistaken for its fault."""
+        """Tell whether this repair must wait until recently started members are up.
+
+        Otherwise a member that is only starting could be mistaken for a failed one.
+        """
         return self.means is not Means.PLAN and self.move.cure is not Cure.REMOVE
 
     def on_host(self, host: str) -> Self:
-        """Fill in the new host that a person has named."""
-        named = (NEW_HOST[0], host)
-        return replace(self, options=tuple(named if x == NEW_HOST else x for x in self.options))
+        """Return this repair with the host that a person has named for `--new-host HOST`."""
+        options = ((NEW_HOST[0], host) if option == NEW_HOST else option for option in self.options)
+        return replace(self, options=tuple(options))
 
     def is_same(self, other: object) -> bool:
+        """Tell whether the other is a repair that does the same, however it is worded."""
         return isinstance(other, Repair) and self.doing == other.doing
 
     @property
     def doing(self) -> object:
+        """Return the fields that decide what this repair does, for comparing two repairs."""
         return self.move, self.means, self.command, self.edits, self.consent.keeps
 
 
 @dataclass(frozen=True, slots=True)
 class ManualTask:
-    """Stands for something that a person must do."""
+    """Describes something that a person must do, because `repair` cannot: `remedy` says what."""
 
     cause: Finding
     remedy: Remedy
@@ -152,7 +176,10 @@ class ManualTask:
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """Has a step for each answer, the safest first. The remedy of each is its label."""
+    """Describes a question for a person, with a repair or a task for each answer.
+
+    The safest answer comes first. The remedy of each answer is its label.
+    """
 
     cause: Finding
     topic: Topic
@@ -164,33 +191,49 @@ class Question:
     loss: "LossReport | None" = field(default=None, compare=False)  # is shown before it
 
     def answered_by(self, given: Collection[Option]) -> Repair | None:
-        """Return the first answer that has all its options. Any member of a history names it."""
-        for answer in (each for each in self.answers if isinstance(each, Repair)):
-            names = [("--member", name) for name in answer.consent.keeps]
-            aliases = names if any(each in given for each in names) else []
-            if answer.options and set(answer.options) <= {*given, *aliases}:
+        """Return the first answer whose options the user has all passed on the command line.
+
+        `--member` may name any member of the history that an answer keeps. An option is not limited
+        to the writes that a question has shown.
+        """
+        for answer in self.answers:
+            if not isinstance(answer, Repair) or not answer.options:
+                continue
+            accepted = set(given)
+            naming_history = {("--member", name) for name in answer.consent.keeps}
+            if naming_history & accepted:
+                accepted |= naming_history
+            if set(answer.options) <= accepted:
                 return replace(answer, consent=replace(answer.consent, shown=None))
         return None
 
     @property
     def covers_later_writes(self) -> bool:
         """Tell whether a person's answer also gives up the writes that arrive after it."""
-        return all(x.consent.shown is None for x in self.answers if isinstance(x, Repair))
+        return all(
+            answer.consent.shown is None for answer in self.answers if isinstance(answer, Repair)
+        )
 
     def covering_later_writes(self) -> Self:
-        answers = (
-            replace(x, consent=replace(x.consent, shown=None)) if isinstance(x, Repair) else x
-            for x in self.answers
-        )
+        """Return this question with answers that also give up writes that arrive later."""
+        answers = []
+        for answer in self.answers:
+            if isinstance(answer, Repair):
+                answer = replace(answer, consent=replace(answer.consent, shown=None))
+            answers.append(answer)
         return replace(self, answers=tuple(answers))
 
     @property
     def offered(self) -> list[Repair | ManualTask]:
-        return [x for x in self.answers if not isinstance(x, Repair) or x.is_offered]
+        """Return the answers to show to a person, without those that only an option can give."""
+        return [
+            answer for answer in self.answers if not isinstance(answer, Repair) or answer.is_offered
+        ]
 
     @property
     def remedy(self) -> Remedy:
-        answers = Remedy(*(each.remedy for each in self.offered))
+        """Return the question and its offered answers as printable advice."""
+        answers = Remedy(*(answer.remedy for answer in self.offered))
         return Remedy(self.text, self.wording or answers)
 
 
@@ -198,61 +241,64 @@ NextStep = Repair | Question | ManualTask
 
 
 def first_repair(advice: Advice) -> Command | None:
-    """Return the first of our commands in this advice, if it is a repair."""
-    first = next((each for each in Remedy(advice).commands if each.ours), None)
+    """Return the first etcdpilot command in this advice, or None if that one repairs nothing."""
+    first = next((command for command in Remedy(advice).commands if command.ours), None)
     return Command(words=first.words) if first and first.verb in (*PURPOSES, "repair") else None
 
 
 def cautions_in(advice: Advice) -> Remedy:
-    """Return what this advice says beside USE_REPAIR. That holds for every next step."""
+    """Return the other lines of advice that names `repair`, or nothing if it does not.
+
+    They stand beside USE_REPAIR, and hold for every next step.
+    """
     lines = Remedy(advice).lines() if REPAIR in Remedy(advice).commands else []
     return Remedy(*(line for line in lines if REPAIR not in line))
 
 
 def agrees(advice: Advice, step: NextStep) -> bool:
+    """Tell whether this advice has the step's edits, and the same first repairing command."""
     has_edits = set(step.remedy.edits) <= set(Remedy(advice).edits)
     return has_edits and first_repair(advice) == first_repair(step.remedy)
 
 
 def is_repairable(step: NextStep | None) -> bool:
-    """Tell whether `repair` takes this step, if necessary after its question."""
+    """Tell whether `repair` can take this step, if necessary after its question."""
     if isinstance(step, Question):
         return any(map(is_repairable, step.offered))
     return isinstance(step, Repair) and not step.is_rollout
 
 
 def names_repair(advice: Advice) -> bool:
-    return any(each.verb == "repair" for each in Remedy(advice).commands)
+    """Tell whether one of the commands in this advice is `etcdpilot repair`."""
+    return any(command.verb == "repair" for command in Remedy(advice).commands)
 
 
 def is_by_hand(step: NextStep) -> bool:
-    """Tell whether its remedy names other commands for what `repair` would do."""
+    """Tell whether `repair` could take this step, but its remedy names other commands for it."""
     return is_repairable(step) and not names_repair(step.remedy)
 
 
 def ending_with_repair(advice: Advice, step: NextStep | None) -> Advice:
-    """Name `repair` after advice for single commands, if its table has the same step."""
+    """Append a pointer to `repair` to advice for single commands, if it can take the step."""
     if step is None or not is_by_hand(step) or names_repair(advice):
         return advice
     return Remedy(advice, "Next step: Repair the cluster. This shows its plan first: " + REPAIR)
 
 
 def next_action(step: NextStep) -> Remedy:
-    """Advise `repair` in place of the commands that it would run."""
+    """Return the advice to print for a step: `repair`, in place of the commands it would run."""
     repair = Remedy("Repair the cluster. This shows its plan, and asks first:", REPAIR)
     return repair if is_by_hand(step) else step.remedy
 
 
 def covers(step: NextStep | None, finding: Finding) -> bool:
-    """Tell whether this step of `repair` makes the commands of a finding needless."""
+    """Tell whether `repair` cures this finding by this step, so that its commands are needless."""
     if step is None or not is_repairable(step) or names_repair(finding.remedy):
         return False
-    if (
-        isinstance(step, Repair)
-        and step.command == REPAIR
-        and step.move.cure not in (Cure.REMOVE, Cure.DISARM)
-    ):
-        return False  # such as an adoption, which changes more than the finding asks for
+    if isinstance(step, Repair) and step.command == REPAIR:
+        is_only_the_cure = step.move.cure in (Cure.REMOVE, Cure.DISARM)
+        if not is_only_the_cure:
+            return False  # such as an adoption, which changes more than the finding asks for
     if REPAIR_ON_HOSTS in step.remedy.commands:
         return False  # without the hosts, it can neither start nor replace a member
     if first_repair(finding.remedy) and agrees(finding.remedy, step):
@@ -264,8 +310,12 @@ def covers(step: NextStep | None, finding: Finding) -> bool:
 
 
 def notes_in(advice: Advice) -> Remedy:
-    """Keep the sentences that stand alone, such as "Do not start it.", and drop the recipe."""
+    """Return the sentences of this advice that stand alone, such as "Do not start it."
+
+    Commands, the lines that lead to them and the wording of edits are dropped.
+    """
     remedy = Remedy(advice)
     of_edits = Remedy(*remedy.edits).lines()
-    prose = (x for x in remedy.lines() if x not in of_edits and not Remedy(x).commands)
-    return Remedy(*(x for x in prose if x and not str(x[-1]).endswith(":")), edits=remedy.edits)
+    prose = (line for line in remedy.lines() if line not in of_edits and not Remedy(line).commands)
+    notes = (line for line in prose if line and not str(line[-1]).endswith(":"))
+    return Remedy(*notes, edits=remedy.edits)

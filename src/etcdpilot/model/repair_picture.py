@@ -1,17 +1,22 @@
-"""What the rule table of `repair` knows about a cluster, and what it can ask for."""
+"""Defines what the rule table of `repair` reads, and what it answers.
+
+A `Picture` is the state of a cluster, reduced to the few facts that decide its repair. A `Move` is
+the answer: a `Cure`, such as a start or a rejoin, and the members that get it.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
 from dataclasses import replace
 from enum import Enum, auto
+from itertools import chain
 from typing import NamedTuple
 
 from etcdpilot.libs.values import dataclass
 
 
 class HostState(Enum):
-    """Describes the host of a member."""
+    """Says whether the host of a member can be reached."""
 
     UP = auto()
     SILENT = auto()  # its member may still run, and have the newest data
@@ -19,6 +24,8 @@ class HostState(Enum):
 
 
 class ServiceState(Enum):
+    """Says whether a member's etcd works, and if not, whether another start could help."""
+
     WORKS = auto()
     DOWN = auto()  # stopped, or waiting for a quorum
     HUNG = auto()
@@ -27,6 +34,8 @@ class ServiceState(Enum):
 
 
 class Data(Enum):
+    """Says whether a member can go on with the data that it has, and whether that data is safe."""
+
     SOUND = auto()  # a quorum that serves has its writes
     UNKNOWN = auto()  # it could not be read, or not be compared
     UNUSABLE = auto()  # missing or damaged
@@ -35,7 +44,7 @@ class Data(Enum):
 
 
 class Seat(Enum):
-    """Describes the entry in the member list."""
+    """Says how etcd's member list has a member: as a voter, as a learner, or not at all."""
 
     VOTER = auto()
     LEARNER = auto()
@@ -43,6 +52,11 @@ class Seat(Enum):
 
 
 class MemberPicture(NamedTuple):
+    """Sums up one member for the rule table: its host, its etcd, its data and its seat.
+
+    It is the same on all platforms. `planning/repair/classifier.py` derives it from symptoms.
+    """
+
     name: str
     host: HostState
     service: ServiceState
@@ -52,26 +66,36 @@ class MemberPicture(NamedTuple):
 
     @property
     def works(self) -> bool:
+        """Tell whether its etcd runs and takes part in a cluster."""
         return self.service is ServiceState.WORKS
 
     @property
     def is_well(self) -> bool:
+        """Tell whether it works, and no person has given up its data for other data."""
         return self.works and self.data is not Data.GIVEN_UP
 
     @property
     def may_have_data(self) -> bool:
+        """Tell whether its host is up, and its data is sound or at least not known to be bad."""
         return self.host is HostState.UP and self.data in (Data.SOUND, Data.UNKNOWN)
 
     @property
     def is_idle(self) -> bool:
+        """Tell whether its etcd is down or hangs, so that a start or a restart may help."""
         return self.service in (ServiceState.DOWN, ServiceState.HUNG)
 
     @property
     def can_start(self) -> bool:
+        """Tell whether it is a voter that is down or hangs, and may have data to start with."""
         return self.is_idle and self.may_have_data and self.seat is Seat.VOTER
 
     @property
     def must_rejoin(self) -> bool:
+        """Tell whether it can only come back empty, as a new entry in the member list.
+
+        That is so if it is no voter, fails despite a start, or has no usable data. It is never so
+        if it is well, needs a person, or its host is not up.
+        """
         if self.host is not HostState.UP or self.service is ServiceState.STUCK or self.is_well:
             return False
         return (
@@ -82,7 +106,11 @@ class MemberPicture(NamedTuple):
 
     @property
     def is_spent(self) -> bool:
-        """Tell whether only a rejoin helps it, and a quorum can do without its data."""
+        """Tell whether it must rejoin, and its data may be set aside without a question.
+
+        Only data that could not be compared may have writes that the quorum lacks, and a learner
+        has acknowledged none.
+        """
         return self.must_rejoin and (self.data is not Data.UNKNOWN or self.seat is Seat.LEARNER)
 
 
@@ -91,6 +119,12 @@ MemberTest = Callable[[MemberPicture], bool]
 
 @dataclass(frozen=True, slots=True)
 class Picture:
+    """Sums up a whole cluster at one moment, as the only input of the rule table.
+
+    It holds verdicts, such as "this member's data is unusable", and nothing of a platform. There
+    are few enough pictures that a test can check the table's answer to each.
+    """
+
     members: tuple[MemberPicture, ...]
     has_quorum: bool  # a linearizable read has proved it
     histories: tuple[tuple[str, ...], ...] = ()  # groups of members whose data differs
@@ -106,38 +140,65 @@ class Picture:
     has_other_faults: bool = False
 
     def names(self, test: MemberTest) -> tuple[str, ...]:
-        return tuple(each.name for each in self.members if test(each))
+        """Return the names of the members that pass the test."""
+        return tuple(member.name for member in self.members if test(member))
 
     def member(self, name: str) -> MemberPicture:
-        return next(each for each in self.members if each.name == name)
+        """Return the member with this name."""
+        return next(member for member in self.members if member.name == name)
 
     def has_majority(self, test: MemberTest) -> bool:
-        voters = [each for each in self.members if each.seat is Seat.VOTER]
+        """Tell whether more than half of the voters pass the test."""
+        voters = [member for member in self.members if member.seat is Seat.VOTER]
         return 2 * sum(map(test, voters)) > len(voters)
 
     @property
     def can_have_quorum(self) -> bool:
-        """Tell whether enough members can start. One whose data was given up could be elected."""
-        has_rival = self.names(lambda x: x.data is Data.GIVEN_UP and x.seat is Seat.VOTER)
-        return self.has_quorum or (not has_rival and self.has_majority(lambda x: x.may_have_data))
+        """Tell whether there is a quorum, or enough voters have data to form one if they start.
+
+        No start is safe while a voter has given-up data, because that voter could be elected.
+        """
+        if self.has_quorum:
+            return True
+        rivals = self.names(
+            lambda member: member.data is Data.GIVEN_UP and member.seat is Seat.VOTER
+        )
+        return not rivals and self.has_majority(lambda member: member.may_have_data)
 
     def with_lost(self, names: Collection[str]) -> Picture:
-        members = (x._replace(host=HostState.LOST) if x.name in names else x for x in self.members)
+        """Return the picture in which the hosts of these members are gone for good."""
+        members = (
+            member._replace(host=HostState.LOST) if member.name in names else member
+            for member in self.members
+        )
         return replace(self, members=tuple(members))
 
     def giving_up(self, names: Collection[str]) -> Picture:
-        names = self.names(lambda x: x.name in names and x.data is not Data.SUPERSEDED)
-        members = (x._replace(data=Data.GIVEN_UP) if x.name in names else x for x in self.members)
+        """Return the picture in which a person has given up the data of these members.
+
+        The quorum is gone too if it needed them. Data from before a restore keeps its verdict.
+        """
+        given_up = self.names(
+            lambda member: member.name in names and member.data is not Data.SUPERSEDED
+        )
+        members = []
+        for member in self.members:
+            members.append(
+                member._replace(data=Data.GIVEN_UP) if member.name in given_up else member
+            )
         after = replace(self, members=tuple(members))
-        holds = self.has_quorum and after.has_majority(lambda x: x.is_well)
-        return replace(after, has_quorum=holds)
+        keeps_quorum = self.has_quorum and after.has_majority(lambda member: member.is_well)
+        return replace(after, has_quorum=keeps_quorum)
 
     def keeping(self, history: tuple[str, ...]) -> Picture:
-        others = {name for each in self.histories for name in each} - set(history)
+        """Return the picture in which a person keeps this history, and gives up all others."""
+        others = set(chain.from_iterable(self.histories)) - set(history)
         return replace(self.giving_up(others), histories=(), kept=history[0])
 
 
 class Cure(Enum):
+    """Names a kind of thing that `repair` can do: change the cluster, ask, or call a person."""
+
     # Each platform carries these out in its own way, or leaves them to a person.
     CORRECT = auto()  # edit their own files, and restart them; a rollback needs both
     START = auto()  # or restart, if it hangs
@@ -160,5 +221,11 @@ class Cure(Enum):
 
 
 class Move(NamedTuple):
+    """Is one answer of the rule table: a cure, and the members that get it.
+
+    For example, `Move(Cure.REJOIN, ("etcd-2",))`. A cure for the whole cluster has no members.
+    Those of a rebuild are the lost members, which it leaves out.
+    """
+
     cure: Cure
     members: tuple[str, ...] = ()

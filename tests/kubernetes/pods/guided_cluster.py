@@ -112,7 +112,7 @@ class GuidedCluster(Operated):
         yield
         self.type("kubectl annotate etcdcluster demo etcdpilot.invalid/paused-")
 
-    def see_through(self, approve: Callable[[], None]) -> None:
+    def wait_until_voter(self, approve: Callable[[], None]) -> None:
         """Approve the waiting plan, and wait for its end. If a failed pod changes its state before
         the plan begins, there is a new digest to approve."""
         approved: set[str] = set()

@@ -70,7 +70,7 @@ def follow_the_warnings(demo: GuidedCluster) -> None:
     demo.follow(warnings["spec.start"])
     demo.follow(warnings["BAK-020"])
     demo.wait_for_plan()
-    demo.see_through(lambda: demo.follow(demo.condition("ApprovalNeeded")["message"]))
+    demo.wait_until_voter(lambda: demo.follow(demo.condition("ApprovalNeeded")["message"]))
     demo.type("kubectl wait etcdcluster demo --for=condition=Recording")
     demo.wait("no warning about backups", lambda: "BAK-" not in demo.warnings())
     assert "spec.start" not in demo.warnings()

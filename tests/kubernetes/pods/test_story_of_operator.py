@@ -148,7 +148,7 @@ def lose_the_majority(demo: GuidedCluster) -> str:
     assert "etcdpilot repair" not in str(demo.status["problems"])
 
     # Without a terminal to ask on, it prints the command with the digest.
-    demo.see_through(lambda: demo.follow(demo.type("etcdpilot operator approve", code=3)))
+    demo.wait_until_voter(lambda: demo.follow(demo.type("etcdpilot operator approve", code=3)))
 
     demo.require_every_write()
     assert demo.claim_of("etcd-2") != surviving_claim
@@ -171,7 +171,7 @@ def lose_all_data_and_restore(demo: GuidedCluster) -> None:
 
     demo.type("kubectl annotate --overwrite etcdcluster demo etcdpilot.invalid/request")
     assert demo.wait_for_plan(besides=proposal["digest"])["request"] == proposal["request"]
-    demo.see_through(lambda: approve_with_kubectl(demo))
+    demo.wait_until_voter(lambda: approve_with_kubectl(demo))
 
     demo.require_every_write()
 
@@ -183,7 +183,7 @@ def regret(demo: GuidedCluster, kept_claim: str) -> None:
         last = demo.status["approval"]["digest"]
         demo.shell(request)
         demo.wait_for_plan(besides=last)
-        demo.see_through(lambda: approve_with_kubectl(demo))
+        demo.wait_until_voter(lambda: approve_with_kubectl(demo))
 
     assert "wayBack" not in demo.status
     annotate = "kubectl annotate --overwrite etcdcluster demo etcdpilot.invalid/request"

@@ -343,7 +343,7 @@ async def test_a_rejoin_ends_when_its_container_keeps_exiting(monkeypatch):
     rejoin.entry = at_once
     monkeypatch.setattr("asyncio.sleep", at_once)
     with pytest.raises(HostFailed, match="keeps exiting"):
-        await rejoin.see_through(added)
+        await rejoin.wait_until_voter(added)
 
 
 def test_an_advertised_url_is_not_the_cause_of_another_crash():

@@ -85,7 +85,7 @@ async def test_a_rejoin_stops_waiting_for_an_image_that_cannot_be_pulled(monkeyp
     monkeypatch.setattr(ChartRejoin, "entry", AsyncMock(return_value=added))
     chart = Mock(pods=AsyncMock(return_value=[pod(2, waiting("ImagePullBackOff"))]))
     with pytest.raises(HostFailed, match="cannot be pulled"):
-        await ChartRejoin(Mock(**{"place.host": "m2"}), Mock(), chart).see_through(added)
+        await ChartRejoin(Mock(**{"place.host": "m2"}), Mock(), chart).wait_until_voter(added)
 
 
 async def test_no_pod_stops_if_its_claim_was_deleted_after_the_diagnosis(monkeypatch):

@@ -17,7 +17,9 @@ LEARNER = MemberPicture("etcd-3", HostState.UP, ServiceState.WORKS, Data.SOUND, 
 
 def way_to_remove(**known):
     seen = inputs(states="vvvl", answers=[status(0)], **known)
-    (way,) = OwnMoves(Mock(), seen, (), (), {}).rejoining(INTERRUPTED, Cure.REMOVE, LEARNER)
+    (way,) = OwnMoves(Mock(), seen, (), (), {}).membership_changes(
+        INTERRUPTED, Cure.REMOVE, LEARNER
+    )
     return way
 
 

@@ -29,7 +29,10 @@ WAS_READ: OptOuts = {"hosts": "A member has edits only if its host was read."}
 def correction_plan(
     inputs: PlanningInput, members: Sequence[CorrectionFacts], running: Quorum
 ) -> Plan:
-    """`running` counts the members that may vote, also if they do not answer this machine."""
+    """Plan the next group of corrections: members that are down, one rejoin, or a rolling restart.
+
+    `running` counts the members that may vote, also if they do not answer this machine.
+    """
     refusals = []
     idle, rejoining, working = [], [], []
     for member in members:
@@ -37,7 +40,7 @@ def correction_plan(
             refusals.append(refusal)
         elif member.correction.rejoins:
             rejoining.append(member)
-        elif is_dispensable(member, inputs):
+        elif can_restart_without_quorum_loss(member, inputs):
             idle.append(member)
         else:
             working.append(member)
@@ -56,19 +59,23 @@ def correction_plan(
 
 
 def api_server_warnings(members: Sequence[CorrectionFacts]) -> Iterator[str]:
-    for name in (each.correction.name for each in members if each.is_static_pod):
+    """Yield a warning for each static pod that its node's kube-apiserver may restart too."""
+    for name in (member.correction.name for member in members if member.is_static_pod):
         yield f"kube-apiserver on the node of {name} is restarted too, if that member is down and is its only etcd."
 
 
-def is_dispensable(member: CorrectionFacts, inputs: PlanningInput) -> bool:
-    """Tell whether the member takes no part, or is outside of a quorum that answers."""
+def can_restart_without_quorum_loss(member: CorrectionFacts, inputs: PlanningInput) -> bool:
+    """Tell whether the member cannot vote, or is down while a quorum answers without it."""
     membership = inputs.observed.membership.directly_reached
     is_outside = membership.state_of(member.correction.name) is MemberState.DOWN
     return not member.may_vote or (is_outside and membership.quorum.holds)
 
 
 def start_refusal(member: CorrectionFacts) -> Refusal | None:
-    """Refuse if a second mistake would do harm as soon as the first one is corrected."""
+    """Return why a corrected member must not start, or None if it may.
+
+    A second mistake, such as a missing disk, would do harm as soon as the first is corrected.
+    """
     correction = member.correction
     if member.options.get("force-new-cluster", "").lower() in TRUE:
         why = "It has the option `force-new-cluster`, and would form a cluster of its own."
@@ -91,33 +98,47 @@ def start_refusal(member: CorrectionFacts) -> Refusal | None:
 
 
 def record_step(members: Sequence[CorrectionFacts]) -> RecordCorrections:
-    corrections = tuple(each.correction for each in members)
+    """Return the step that records these corrections on their hosts, so that a later run can finish
+    them.
+    """
+    corrections = tuple(member.correction for member in members)
     return RecordCorrections(tuple(each.name for each in corrections), corrections)
 
 
 class UnitJoiner(Joiner):
-    """Joins a member under its own unit. Its start also ends the record on its host."""
+    """Supplies the steps by which a member rejoins under its own unit, which somebody else wrote.
+
+    Its start also ends the record of the correction on its host.
+    """
 
     def __init__(self, member: CorrectionFacts, *, is_listed: bool) -> None:
+        """Prepare the rejoin of a member. `is_listed`: the member list has its name."""
         self.name = member.correction.name
         self.member, self.is_listed = member, is_listed
 
     def resumes_from(self, listed: MemberState) -> MemberState:
+        """Return the stage at which a rejoin goes on: the first, if the member is not listed."""
         return listed if self.is_listed else MemberState.ABSENT
 
     def vacate(self, state: MemberState) -> Iterator[Step]:
+        """Yield the step that stops the member and sets its data aside, unless it has a new ID."""
         if state is MemberState.ABSENT:  # otherwise the data is that of its new ID
             yield EmptyMembers((self.name,), (self.member.correction,))
 
     def admit(self, *, as_voter: bool) -> Iterator[Step]:
+        """Yield the step that adds the member, always as a learner."""
         yield AddLearner(self.name, self.member.peer_urls)
 
     def start(self, state: MemberState) -> Iterator[Step]:
+        """Yield the step that makes the member's corrections, and starts it."""
         yield CorrectMembers((self.name,), (self.member.correction,))
 
 
 def rejoin_of(member: CorrectionFacts, inputs: PlanningInput) -> Iterator[Step]:
-    """Record the old ID first, so that a plan after an interruption can tell it from the new."""
+    """Yield the steps that remove a member, empty it, and let it join again.
+
+    The old ID is recorded first, so that a plan after an interruption can tell it from the new.
+    """
     name = member.correction.name
     entry = inputs.entries.get(name)
     departures = []
@@ -131,8 +152,12 @@ def rejoin_of(member: CorrectionFacts, inputs: PlanningInput) -> Iterator[Step]:
 def rolling_plan(
     inputs: PlanningInput, members: Sequence[CorrectionFacts], running: Quorum
 ) -> Plan:
-    """The proof of `plan_of` covers the members that answer, and `running` the others."""
-    silent = [each for each in members if not each.correction.was_working]
+    """Plan to correct and restart working members one at a time, the leader last.
+
+    Refuse if that could cost the quorum, or mix two histories. The proof of `plan_of` covers the
+    members that answer, and `running` the others.
+    """
+    silent = [member for member in members if not member.correction.was_working]
     refusals = []
     may_have_quorum = running.answering + running.unseen >= running.needed
     if silent and may_have_quorum and running.tolerance <= 0 and running.voters > 2:
@@ -147,7 +172,7 @@ def rolling_plan(
                 "I2",
             )
         )
-    if running.voters > 1 and sum(each.switches_data for each in members) >= running.needed:
+    if running.voters > 1 and sum(member.switches_data for member in members) >= running.needed:
         refusals.append(
             Refusal(
                 "Cannot switch the members to other data in a rolling restart.",

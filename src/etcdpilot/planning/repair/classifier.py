@@ -5,6 +5,7 @@ a comparison, UNUSABLE needs damage or absence, and only a person's word makes d
 """
 
 from dataclasses import replace
+from itertools import chain
 
 from etcdpilot.model.repair_picture import (
     Data,
@@ -19,12 +20,13 @@ from etcdpilot.planning.repair.symptoms import ClusterSymptoms, MemberSymptoms
 
 
 def classify(cluster: ClusterSymptoms) -> Picture:
-    own = [each for each in cluster.members if each.name not in cluster.strangers]
+    """Turn the symptoms that a platform has observed into the picture for the rule table."""
+    own = [member for member in cluster.members if member.name not in cluster.strangers]
     members = tuple(classify_member(each, cluster) for each in own)
     # Members that have their new data do not start before their files are corrected.
     awaits_corrections = cluster.is_swapped and bool(cluster.mistaken)
     # A rescue stops all members, so beside a quorum a rejoin comes first.
-    awaits_rejoin = cluster.has_quorum and any(each.data is Data.UNUSABLE for each in members)
+    awaits_rejoin = cluster.has_quorum and any(member.data is Data.UNUSABLE for member in members)
     picture = Picture(
         members,
         cluster.has_quorum,
@@ -44,44 +46,52 @@ def classify(cluster: ClusterSymptoms) -> Picture:
 
 
 def classify_member(member: MemberSymptoms, cluster: ClusterSymptoms) -> MemberPicture:
-    """Take the first case that applies."""
+    """Judge the host, the etcd and the data of one member. The first case that applies counts."""
 
-    def seen_as(service: ServiceState, data: Data, host: HostState = HostState.UP) -> MemberPicture:
+    def verdict(service: ServiceState, data: Data, host: HostState = HostState.UP) -> MemberPicture:
+        """Return the picture of this member with this state of its etcd, its data and its host."""
         return MemberPicture(member.name, host, service, data, member.seat, member.stays)
 
     if member.is_superseded:
         runs = cluster.returned is not None and cluster.returned.runs
-        return seen_as(ServiceState.HUNG if runs else ServiceState.DOWN, Data.SUPERSEDED)
+        return verdict(ServiceState.HUNG if runs else ServiceState.DOWN, Data.SUPERSEDED)
     if keeps_working(member, cluster):
-        return seen_as(ServiceState.WORKS, Data.UNKNOWN if member.seat is Seat.OUT else Data.SOUND)
+        return verdict(ServiceState.WORKS, Data.UNKNOWN if member.seat is Seat.OUT else Data.SOUND)
     if member.is_retired and cluster.has_quorum:
-        return seen_as(ServiceState.FAILS, Data.SOUND)
+        return verdict(ServiceState.FAILS, Data.SOUND)
     if member.standing is Standing.NEVER_STARTED and not (member.stays or cluster.has_quorum):
-        return seen_as(ServiceState.DOWN, Data.UNUSABLE)
+        return verdict(ServiceState.DOWN, Data.UNUSABLE)
     if is_silent(member, cluster):
-        return seen_as(ServiceState.DOWN, Data.UNKNOWN, HostState.SILENT)
+        return verdict(ServiceState.DOWN, Data.UNKNOWN, HostState.SILENT)
     if member.is_unmounted:  # that disk may have sound data
-        return seen_as(ServiceState.STUCK, Data.UNKNOWN)
+        return verdict(ServiceState.STUCK, Data.UNKNOWN)
     service = idle_service(member, cluster)
     if not lacks_data(member, cluster):
         service = ServiceState.STUCK if cluster.traits.starts_itself else service
-        return seen_as(service, undamaged_data(member, cluster))
+        return verdict(service, undamaged_data(member, cluster))
     if service is ServiceState.STUCK or member.blocks_rejoin:
-        return seen_as(ServiceState.STUCK, Data.UNUSABLE)
+        return verdict(ServiceState.STUCK, Data.UNUSABLE)
     if member.may_have_own_writes and cluster.has_quorum and not member.is_blocked:
-        return seen_as(ServiceState.FAILS, Data.UNKNOWN)  # so the table asks
-    return seen_as(service, Data.UNUSABLE)
+        return verdict(ServiceState.FAILS, Data.UNKNOWN)  # so the table asks
+    return verdict(service, Data.UNUSABLE)
 
 
 def keeps_working(member: MemberSymptoms, cluster: ClusterSymptoms) -> bool:
-    """A member that works between its crashes rejoins only if the others can do without it."""
+    """Tell whether a member counts as working, and is therefore left alone.
+
+    A member that works between its crashes rejoins only if the others can do without it.
+    """
     if member.is_ruled_out and cluster.has_quorum:
         return False
     return member.works and not (member.crashes_on_data and cluster.can_spare_member)
 
 
 def is_silent(member: MemberSymptoms, cluster: ClusterSymptoms) -> bool:
-    """Beside a quorum, a host may be off for maintenance, and the others miss an unread one."""
+    """Tell whether the member's host does not answer, so that `repair` must ask if it is lost.
+
+    Beside a quorum, the host of a member in maintenance may be off. A host that was not read counts
+    if the quorum misses its member.
+    """
     if member.is_unreachable:
         return not (member.is_held and cluster.has_quorum)
     is_missed = cluster.has_quorum and member.standing.is_gone
@@ -89,7 +99,11 @@ def is_silent(member: MemberSymptoms, cluster: ClusterSymptoms) -> bool:
 
 
 def idle_service(member: MemberSymptoms, cluster: ClusterSymptoms) -> ServiceState:
-    """Judge a member that does not work. If it runs without a leader, the network is suspect."""
+    """Judge the etcd of a member that does not work: down, hung, failing, or stuck.
+
+    It fails if a start beside a quorum has not helped, and no cause is known. If it runs without a
+    leader, the network is suspect instead.
+    """
     if member.is_unexamined:
         return ServiceState.DOWN
     if member.is_held or member.has_rejoined:
@@ -103,7 +117,7 @@ def idle_service(member: MemberSymptoms, cluster: ClusterSymptoms) -> ServiceSta
 
 
 def lacks_data(member: MemberSymptoms, cluster: ClusterSymptoms) -> bool:
-    """Tell whether it has no data with which it could take part."""
+    """Tell whether a member is known to have no data with which it could take part."""
     if member.is_unreachable:
         return False
     if member.is_spoiled or member.is_blocked or cluster.has_moved:
@@ -119,42 +133,56 @@ def lacks_data(member: MemberSymptoms, cluster: ClusterSymptoms) -> bool:
 
 
 def undamaged_data(member: MemberSymptoms, cluster: ClusterSymptoms) -> Data:
-    """With records, the gate compares what a learner or a former member has left."""
-    is_left_to_gate = cluster.traits.has_records and not (
-        member.stays and member.seat is Seat.VOTER
-    )
+    """Judge data without known damage: SOUND if the quorum has its writes, else UNKNOWN.
+
+    With records, the data of a learner or a former member counts as sound here, because the gate
+    compares it before a plan sets it aside.
+    """
+    is_wanted_voter = member.stays and member.seat is Seat.VOTER
+    is_left_to_gate = cluster.traits.has_records and not is_wanted_voter
     return Data.SOUND if member.is_contained or is_left_to_gate else Data.UNKNOWN
 
 
 def is_resumable(member: MemberSymptoms, cluster: ClusterSymptoms) -> bool:
-    """Tell whether it has no vote, and may only need a start. With records, its join resumes."""
+    """Tell whether a member has no vote and is down, so that a start may be all it needs.
+
+    That never holds with records: there, its interrupted join is resumed.
+    """
     if member.seat is Seat.VOTER or member.was_removed or cluster.traits.has_records:
         return False
     return classify_member(member, cluster).is_idle
 
 
 def histories_to_choose_from(cluster: ClusterSymptoms) -> tuple[tuple[str, ...], ...]:
-    """Return none until an old cluster is stopped, because two must not take writes.
+    """Return the groups of members with diverged data between which a person must choose.
 
-    But if the new one has none, clients may need the old. The data of strangers is no choice.
+    There is no choice until a returned old cluster is stopped, because two must not take writes.
+    But if the new one has none, clients may need the old. The data of unrelated clusters is no
+    choice either.
     """
     old = cluster.returned
     if old and old.runs and cluster.has_quorum and (old.is_new_one_used or not old.serves):
         return ()
-    own = tuple(each for each in cluster.histories if not set(each) <= set(cluster.strangers))
+    own = tuple(
+        history for history in cluster.histories if not set(history) <= set(cluster.strangers)
+    )
     return own if len(own) > 1 else ()
 
 
 def with_unread_hosts(picture: Picture, cluster: ClusterSymptoms) -> Picture:
-    """Without a quorum, count unread hosts as silent once nothing else is left to try."""
+    """Mark the hosts that were not read as silent, if there is no quorum and nothing to try.
+
+    The table then asks whether they are lost before it rebuilds the cluster.
+    """
     if picture.has_quorum or not cluster.traits.asks_about_hosts:
         return picture
     can_start = cluster.has_start_to_try and picture.can_have_quorum
     if (can_start or may_recover(picture, cluster)) and not picture.is_rebuilding:
         return picture
-    silent = {each.name for each in cluster.members if gives_no_sign(each)}
+    silent = {member.name for member in cluster.members if gives_no_sign(member)}
     members = (
-        x._replace(host=HostState.SILENT) if x.name in silent else x for x in picture.members
+        member._replace(host=HostState.SILENT) if member.name in silent else member
+        for member in picture.members
     )
     return replace(picture, members=tuple(members))
 
@@ -165,20 +193,22 @@ def may_recover(picture: Picture, cluster: ClusterSymptoms) -> bool:
 
 
 def gives_no_sign(member: MemberSymptoms) -> bool:
+    """Tell whether the member's host was not read, and nothing shows that its etcd runs."""
     return member.is_unread and not (member.works or member.standing.runs_in_vain)
 
 
 def with_wishes(picture: Picture, cluster: ClusterSymptoms) -> Picture:
-    """Give up the data that the user has decided against, so that the table rebuilds and asks.
+    """Mark the data that the user's options have decided against as given up.
 
-    People undo a restore by renaming the old data back. That is no choice between histories: the
-    restore has had the consent to give this data up, and the other side may be gone.
+    The table then rebuilds, and asks. People undo a restore by renaming the old data back. That is
+    no choice between histories: the restore has had the consent to give this data up, and the other
+    side may be gone.
     """
-    everyone = {each.name for each in picture.members}
+    everyone = {member.name for member in picture.members}
     if cluster.is_given_up:
         return replace(picture.giving_up(everyone), histories=())
-    contested = {name for history in picture.histories for name in history}
-    rejoining = picture.names(lambda each: each.must_rejoin)
+    contested = set(chain.from_iterable(picture.histories))
+    rejoining = picture.names(lambda member: member.must_rejoin)
     for name in cluster.named:
         if name in cluster.put_back and name not in contested and not picture.is_rebuilding:
             return replace(picture.giving_up(everyone), histories=(), kept=name)

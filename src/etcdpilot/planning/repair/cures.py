@@ -1,8 +1,12 @@
-"""Plans the moves of the table for members that etcdpilot runs. Each touches only its members, so
-no other fault and no unfinished change can refuse it."""
+"""Plans the moves of the rule table for members that etcdpilot runs.
+
+Each plan touches only the members of its move, so no other fault and no unfinished change can
+refuse it.
+"""
 
 from collections.abc import Collection, Iterator
 from dataclasses import replace
+from itertools import chain
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.plans.plans import Plan, PlanningInput, Refusal
@@ -46,32 +50,36 @@ from etcdpilot.planning.converge.services import enable_steps
 
 
 def start_plan(inputs: PlanningInput, names: tuple[str, ...]) -> Plan:
-    """Start these members with the files that they should have, and the release that they had."""
+    """Plan to start these members, with the files they should have and the release they had."""
     if inputs.observed.membership.quorum.is_complete:
         return plan_of(inputs)
     if preliminary := preliminary_plan(inputs):
         return preliminary
     down = inputs.observed.membership.unusable
     hosts = tuple(host_name(name, inputs.observed) for name in names if name in down)
-    before = (
-        x for x in change_steps(inputs, only_starting=True) if not isinstance(x, StartMembers)
-    )
-    steps = (*before, *enable_steps(inputs), StartMembers(hosts))
-    refusals = (
+    changes = change_steps(inputs, only_starting=True)
+    preparations = [step for step in changes if not isinstance(step, StartMembers)]
+    steps = (*preparations, *enable_steps(inputs), StartMembers(hosts))
+    refusals = [
         *data_refusals(inputs, formed=True, only_starting=True),
         *missing_release_refusals(inputs),
-        *(certificate_refusals(inputs) if any(map(writes_certificates, steps)) else ()),
-    )
+    ]
+    if any(map(writes_certificates, steps)):
+        refusals += certificate_refusals(inputs)
     plan = plan_of(inputs, steps if hosts else (), refusals, without=opt_outs_of_a_move(inputs))
     return with_differences(plan, inputs, steps)
 
 
 def writes_certificates(step: Step) -> bool:
-    files = (x for _, on in step.files for x in on) if isinstance(step, WriteFiles) else ()
-    return any(not isinstance(each.content, Text) for each in files)
+    """Tell whether a step writes a certificate or a key, which is any file but plain text."""
+    if not isinstance(step, WriteFiles):
+        return False
+    files = chain.from_iterable(files_of_host for _, files_of_host in step.files)
+    return any(not isinstance(file.content, Text) for file in files)
 
 
 def certificate_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    """Yield the reasons not to install the wanted certificates, such as an untrusted CA."""
     yield from given_refusals(inputs)
     yield from installed_refusals(inputs)
     yield from untrusted_refusals(inputs)
@@ -79,29 +87,41 @@ def certificate_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 
 
 def set_aside_plan(inputs: PlanningInput) -> Plan:
+    """Plan to stop the members that are back from before a restore, and to rename their data."""
     steps = set_aside_steps(inputs)
     return plan_of(inputs, steps, returned_refusals(inputs), returned_warnings(inputs))
 
 
 class RepairedJoiner(OwnJoiner):
-    """Also brings the certificates up to date, which `apply` does before any member joins."""
+    """Supplies the steps by which a member of a cluster file rejoins during a repair.
+
+    It also brings the certificates up to date, which `apply` does before any member joins.
+    """
 
     def vacate(self, state: MemberState) -> Iterator[Step]:
+        """Yield the steps that update the certificates, and then set the member's data aside."""
         yield from self.renewals()
         yield from super().vacate(state)
 
     def start(self, state: MemberState) -> Iterator[Step]:
+        """Yield the steps that start the member. A listed learner first gets its certificates."""
         if state is MemberState.LEARNING:
             yield from self.renewals()
         yield from super().start(state)
 
     def renewals(self) -> Iterator[Step]:
+        """Yield the steps that create missing CAs, and write the certificates that peers still
+        lack.
+        """
         yield from authority_steps(self.inputs)
         yield from overdue_certificates(self.inputs)
 
 
 def rejoin_plan(inputs: PlanningInput, old_id: str, name: str = "") -> Plan:
-    """Remove the member `old_id` if it is still listed. Then let `name` join, if there is one."""
+    """Plan to remove the member `old_id` if it is still listed, and then to let `name` join.
+
+    Without a `name`, or if etcd would not accept it yet, the plan ends after the removal.
+    """
     after, departures = inputs, []
     for old, entry in inputs.entries.items():
         if as_hex(entry.id) == old_id or (old == name and old in learners_to_add_again(inputs)):
@@ -122,13 +142,14 @@ def rejoin_plan(inputs: PlanningInput, old_id: str, name: str = "") -> Plan:
 
 
 def can_join_now(name: str, inputs: PlanningInput) -> bool:
-    """Tell whether etcd would accept it. Otherwise the plan ends after the removal."""
+    """Tell whether this member can be added now: all voters up, no other learner, no alarm."""
     members = inputs.observed.membership
     is_clear = members.quorum.is_complete and members.learners <= {name}
     return name not in members.voters and is_clear and not inputs.observed.etcd.alarms
 
 
 def removal_reason(name: str, inputs: PlanningInput) -> str:
+    """Return the reason that a plan shows for removing this member."""
     members = inputs.observed.membership
     may_work = not members.standing_of(name).has_failed
     if name in members.learners and may_work and name not in inputs.wanted.names:
@@ -137,9 +158,14 @@ def removal_reason(name: str, inputs: PlanningInput) -> str:
 
 
 def overdue_certificates(inputs: PlanningInput) -> Iterator[WriteFiles]:
-    """A new member would reject what an interrupted rotation has left on its peers."""
+    """Yield a step that writes the certificates an unfinished CA rotation still owes the voters.
+
+    A new member would reject what that rotation has left on its peers.
+    """
     peers = sorted(inputs.wanted.names.intersection(voting(inputs.observed)))
-    files = {name: files_of_kind(inputs, name, *LEAF) for name in peers if inputs.recorded.rotation}
+    files = {}
+    if inputs.recorded.rotation:
+        files = {name: files_of_kind(inputs, name, *LEAF) for name in peers}
     if due := all_changes(inputs, files):
         yield WriteFiles(tuple(due.items()), because="the rotation of the CAs is not finished")
 
@@ -153,7 +179,7 @@ def is_mild(plan: Plan) -> bool:
 
 
 def marker_plan(inputs: PlanningInput, names: Collection[str]) -> Plan:
-    """Write the IDs of members that have joined, so that they cannot start without their data."""
+    """Plan to write the IDs of joined members to their hosts, so that none can start empty."""
     joined = inputs.wanted.names.intersection(names, voting(inputs.observed))
     markers = all_changes(inputs, {name: inputs.files[name][-1:] for name in sorted(joined)})
     step = WriteFiles(tuple(markers.items()), because="its ID is known now")
@@ -161,12 +187,16 @@ def marker_plan(inputs: PlanningInput, names: Collection[str]) -> Plan:
 
 
 def tls_migration_plan(inputs: PlanningInput, name: str) -> Plan:
-    """Finish a change between http and https without this member, which could not join before."""
+    """Plan to finish a change between http and https without this member.
+
+    It cannot join before that. If it is still listed, the plan only removes it.
+    """
     if entry := inputs.entries.get(name):
         return rejoin_plan(inputs, as_hex(entry.id))
     listed = inputs.observed.membership.names
     wanted = replace(
-        inputs.wanted, members=tuple(x for x in inputs.wanted.members if x.name in listed)
+        inputs.wanted,
+        members=tuple(member for member in inputs.wanted.members if member.name in listed),
     )
     wanted = replace(wanted, before=tuple(each for each in wanted.before if each.name in listed))
     absent = inputs.wanted.names - listed

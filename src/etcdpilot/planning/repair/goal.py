@@ -5,7 +5,7 @@ counts only if it cures the fault.
 """
 
 import re
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.etcd import space
@@ -40,13 +40,17 @@ BESIDE_MEMBERS = ("auth", "backup", "consumers")
 
 
 def distrusted(settings: Settings, file: Settings) -> dict[str, str | None]:
-    """Return the values of the `file` for the settings that only it may give."""
-    edits = (
-        each
-        for each in differences(file, settings)
-        if each.after is not None or each.key == "hosts.kind"
-    )
-    return {each.key: each.before for each in edits if not FROM_RECORD.fullmatch(each.key)}
+    """Return the values of the cluster `file` for the settings that a record must not change.
+
+    Recorded `settings` may come from a host, which must not name a command, a download or a secret
+    file.
+    """
+    from_file = {}
+    for edit in differences(file, settings):
+        is_set_by_record = edit.after is not None or edit.key == "hosts.kind"
+        if is_set_by_record and not FROM_RECORD.fullmatch(edit.key):
+            from_file[edit.key] = edit.before
+    return from_file
 
 
 def goal_settings(
@@ -57,16 +61,20 @@ def goal_settings(
     *,
     has_failed: bool,
 ) -> Settings:
-    """`inputs` are those of the `file`. The `displaced` members fail at their old addresses.
-    `has_failed`: the last change makes a member fail."""
+    """Return the settings to repair with: those that last ran, and the edits that cure the fault.
+
+    `inputs` are those of the cluster `file`. The `displaced` members fail at their old addresses.
+    `has_failed` says that the last change makes a member fail.
+    """
     ran = last_run_settings(applied, inputs)
-    last_change = {each.key for x in applied.changes[-1:] for each in x}
+    last_change = {edit.key for edit in last_edits(applied)}
     is_in_force = not has_other_settings(inputs)  # earlier releases did not record a restore
-    is_adopted_again = any(each.key.startswith("adopted.") for each in differences(ran, file))
+    is_adopted_again = any(edit.key.startswith("adopted.") for edit in differences(ran, file))
     ids = {as_hex(each.id) for each in inputs.entries.values()}
     listed = {name for name, each in inputs.recorded.member_ids if each in ids or not ids}
 
     def counts(edit: SettingChange) -> bool:
+        """Tell whether the repair applies this edit of the cluster file, which has not run yet."""
         key = edit.key
         if is_in_force and IN_MEMBER_FILES.match(key):
             return True
@@ -74,7 +82,8 @@ def goal_settings(
             return True
         if RELEASE.match(key) and ran.get(VERSION) != file.get(VERSION):
             return inputs.wanted.version in releases(inputs).values()
-        if (entry := ENTRY.match(key)) and (entry[0] in file) != (entry[0] in ran):
+        entry = ENTRY.match(key)
+        if entry and (entry[0] in file) != (entry[0] in ran):  # it adds or removes a member
             return (entry[0] in file) == (entry[1] in listed)
         if address := ADDRESS.fullmatch(key):
             return address[1] in displaced and retired(address[1]) not in needed_leavers(inputs)
@@ -83,42 +92,70 @@ def goal_settings(
         is_correction = key in last_change and edit.after != applied.settings.get(key)
         return (has_failed and is_correction) or raises_quota(edit, inputs)
 
-    return with_values(ran, {x.key: x.after for x in differences(ran, file) if counts(x)})
+    return with_values(
+        ran, {edit.key: edit.after for edit in differences(ran, file) if counts(edit)}
+    )
+
+
+def last_edits(applied: AppliedFile) -> Sequence[SettingChange]:
+    """Return the edits of the last change that was applied, or none."""
+    return applied.changes[-1] if applied.changes else ()
 
 
 def without_pending_edits(file: Settings, applied: Settings) -> Settings:
-    """Return the applied settings, with the means of the `file` to get at hosts and stores."""
+    """Return the applied settings, plus the `file`'s edits of how to reach hosts and stores."""
 
     def is_means(edit: SettingChange) -> bool:
+        """Tell whether an edit only changes how etcdpilot reaches a host, a store or a file."""
         key = edit.key
         if entry := ENTRY.match(key):
             place = (entry[0], f"{entry[0]}.host")
-            return bool(MEANS.match(key)) and all(file.get(x) == applied.get(x) for x in place)
+            return bool(MEANS.match(key)) and all(
+                file.get(each) == applied.get(each) for each in place
+            )
         if RELEASE.match(key):
             return file.get(VERSION) == applied.get(VERSION)
         is_moved_file = key.endswith("password-file") and None not in (edit.before, edit.after)
         return bool(MEANS.match(key)) or is_moved_file
 
-    return with_values(applied, {x.key: x.after for x in differences(applied, file) if is_means(x)})
+    return with_values(
+        applied, {edit.key: edit.after for edit in differences(applied, file) if is_means(edit)}
+    )
 
 
 def last_run_settings(applied: AppliedFile, inputs: PlanningInput) -> Settings:
-    """Take back a release or an option that has reached no member, or was rolled back."""
+    """Return the settings with which the members last ran.
+
+    These are the applied ones, without a release or an option that has reached no member or was
+    rolled back, and with the voters that the quorum needs although they were to leave.
+    """
     unreached = {each.key: each.after for each in unreached_settings(inputs)}
-    last = (each for changes in applied.changes[-1:] for each in changes)
-    values = {x.key: x.before for x in last if x.key in unreached and x.after == unreached[x.key]}
+    values = {}
+    for edit in last_edits(applied):
+        if edit.key in unreached and edit.after == unreached[edit.key]:
+            values[edit.key] = edit.before
     running = set(map(str, releases(inputs).values()))
-    former = next((x for x in applied_settings(applied) if x.get(VERSION) in running), None)
+    former = next(
+        (settings for settings in applied_settings(applied) if settings.get(VERSION) in running),
+        None,
+    )
     edits = differences(applied.settings, former) if former else ()
-    values |= {each.key: each.after for each in edits if RELEASE.match(each.key)}
+    values |= {edit.key: edit.after for edit in edits if RELEASE.match(edit.key)}
     settings = with_values(applied.settings, values)
     for name in needed_leavers(inputs):
         entry, host = f"members[{plain_name(name)}]", inputs.wanted.machine(name).host
         before = next(
-            (x for x in applied_settings(applied) if x.get(f"{entry}.host") == host), settings
+            (
+                settings
+                for settings in applied_settings(applied)
+                if settings.get(f"{entry}.host") == host
+            ),
+            settings,
         )
         edits = differences(settings, before)
-        settings = with_values(settings, {x.key: x.after for x in edits if x.key.startswith(entry)})
+        settings = with_values(
+            settings, {edit.key: edit.after for edit in edits if edit.key.startswith(entry)}
+        )
     return settings
 
 
@@ -127,20 +164,21 @@ def needed_leavers(inputs: PlanningInput) -> list[str]:
     members, hosts = inputs.observed.membership, inputs.observed.reachable
     leaving = () if members.quorum.holds else sorted(members.voters & inputs.wanted.former_names)
     with_data = (name for name in leaving if name in hosts and hosts[name].data.has_member)
-    return [x for x in with_data if plain_name(x) not in members.names - {x}]
+    return [member for member in with_data if plain_name(member) not in members.names - {member}]
 
 
 def with_values(settings: Settings, values: Mapping[str, str | None]) -> Settings:
+    """Return the settings with these values. A value of None deletes its key."""
     return {key: value for key, value in {**settings, **values}.items() if value is not None}
 
 
 def unreached_settings(inputs: PlanningInput) -> Iterator[SettingChange]:
-    """Yield the release and the options of the cluster file that no member has."""
+    """Yield the release and the options that the cluster file asks for, and no member has."""
     wanted, present = inputs.wanted, set(releases(inputs).values())
     if present and wanted.version and wanted.version not in present:
         yield SettingChange(VERSION, str(min(present)), str(wanted.version))
     running = [x for x, host in inputs.observed.with_hosts(wanted.members) if host.runs]
-    differing = [set(differing_options(inputs, each.name)) for each in running]
+    differing = [set(differing_options(inputs, member.name)) for member in running]
     for option in sorted(set.intersection(*differing) if differing else ()):
         yield SettingChange(
             f"etcd.options.{option}", None, dict(running[0].options).get(option, "")
@@ -148,21 +186,26 @@ def unreached_settings(inputs: PlanningInput) -> Iterator[SettingChange]:
 
 
 def raises_quota(edit: SettingChange, inputs: PlanningInput) -> bool:
-    is_full = any(each.type is AlarmType.NOSPACE for each in inputs.observed.etcd.alarms)
+    """Tell whether this edit raises the quota of a database that has the alarm NOSPACE."""
+    is_full = any(alarm.type is AlarmType.NOSPACE for alarm in inputs.observed.etcd.alarms)
     statuses = inputs.observed.etcd.answers.values()
-    present = max((max(x.db_size / space.FULL, x.db_size_quota or 0) for x in statuses), default=0)
-    quota = min(each.quota or space.DEFAULT_QUOTA for each in inputs.wanted.members)
+    quotas = (max(status.db_size / space.FULL, status.db_size_quota or 0) for status in statuses)
+    present = max(quotas, default=0)
+    quota = min(member.quota or space.DEFAULT_QUOTA for member in inputs.wanted.members)
     return is_full and "quota" in edit.key and quota > present
 
 
 def has_other_settings(inputs: PlanningInput) -> bool:
-    """Tell whether the hosts differ from the cluster file."""
-    configured = [
-        (file, there.text)
-        for member, host in inputs.observed.with_hosts(inputs.wanted.members)
-        for file in inputs.files[member.name]
-        if setting_lines(file) and (there := host.file(file.path))
-    ]
+    """Tell whether the hosts have other options or another release than the cluster file.
+
+    That is also assumed if no file of any host was read.
+    """
+    configured = []
+    for member, host in inputs.observed.with_hosts(inputs.wanted.members):
+        for file in inputs.files[member.name]:
+            on_host = host.file(file.path)
+            if on_host and setting_lines(file):
+                configured.append((file, on_host.text))
     has_other_release = set(releases(inputs).values()) - {inputs.wanted.version}
     has_other_files = any(setting_lines(file) != lasting_lines(text) for file, text in configured)
     return has_other_files or bool(has_other_release) or not configured

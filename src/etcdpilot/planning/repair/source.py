@@ -19,7 +19,10 @@ from etcdpilot.model.units import plural
 
 @dataclass(frozen=True, slots=True)
 class SourceCandidates:
-    """Holds what was read. The mappings are by member."""
+    """Holds the copies of the data from which a cluster could be rebuilt, and where their logs end.
+
+    The mappings are by member.
+    """
 
     members: Sequence[Survivor]
     logs: Mapping[str, LogEnd]  # of those with writes, also if their data cannot be used
@@ -33,7 +36,7 @@ class SourceCandidates:
 
 @dataclass(frozen=True, slots=True)
 class SourceWish:
-    """Holds what the user has said, and what that means for their command."""
+    """Holds what the user wants as the source of a rebuild: a member, a snapshot, or nothing."""
 
     member: str | None = None
     side: tuple[str, ...] = ()  # others with its history, which may have got further
@@ -48,6 +51,8 @@ class SourceWish:
 
 @dataclass(frozen=True, slots=True)
 class SourceDecision:
+    """Says from which copy of the data a cluster is rebuilt, and which writes that gives up."""
+
     member: Survivor | None = None  # with the best data of the history that is kept
     chosen: Survivor | None = None  # that member, or a stored copy that continues it
     source: RestoreSource | None = None  # None if there is no data, or until `with_file`
@@ -61,15 +66,21 @@ class SourceDecision:
 
     @property
     def loss(self) -> PlannedLoss:
+        """Return what this decision gives up, for the gate to compare with the consent."""
         others = tuple(each.copy for each in self.given_up if not each.copy.has_no_write)
         return PlannedLoss(not self.rivals, others, (*self.lost, *self.v2_lost))
 
     @property
     def gives_up(self) -> bool:
+        """Tell whether this decision loses writes, or abandons another history that has some."""
         return bool(self.loss.others or self.loss.writes)
 
     def with_file(self, file: RestoreSource) -> "SourceDecision":
-        """Add the file, which is verified only if it is taken."""
+        """Return this decision with the user's snapshot file as its source, and the loss that
+        follows.
+
+        This is a second stage, because the file is verified only if it is taken.
+        """
         best, lost = self.chosen, [f"Writes after {file.name} are lost."]
         if best is not None and best.source.revision > file.revision:
             lost.append(f"Without --backup, {best.name} gives revision {best.source.revision}.")
@@ -77,7 +88,7 @@ class SourceDecision:
 
 
 def decide(read: SourceCandidates, wish: SourceWish) -> SourceDecision:
-    """Choose the history, then its best copy, and say what that lacks.
+    """Choose the data for a rebuild: first the history, then its best copy. Say what that lacks.
 
     The longer of two histories need not be the right one, so only a name chooses between them.
     """
@@ -101,22 +112,23 @@ def decide(read: SourceCandidates, wish: SourceWish) -> SourceDecision:
 
 
 def chosen_copy(read: SourceCandidates, wish: SourceWish) -> SourceDecision:
+    """Choose the member or backup with the best data, or return rivals for a person to judge."""
     rivals = tuple(read.members) if wish.is_split else rivals_among(read.members, read.logs)
     if wish.member is None and (wish.insists or not rivals):
         member = best_source(read.members, ())
         return SourceDecision(member, best_source(read.members, read.backups))
-    if all(each.name != wish.member for each in read.members):
+    if all(member.name != wish.member for member in read.members):
         if not read.members:
             return SourceDecision(None, best_source((), read.backups))
         return SourceDecision(rivals=rivals or tuple(read.members))
     assert wish.member is not None
     history = tuple(dict.fromkeys((wish.member, *wish.side)))
-    kept = [each for each in read.members if each.name in history]
+    kept = [member for member in read.members if member.name in history]
     member = best_source(kept, ())
     assert member is not None
     if not rivals:
         return SourceDecision(member, member)
-    others = tuple(each for each in read.members if each.name not in history)
+    others = tuple(member for member in read.members if member.name not in history)
     chosen = best_source(kept, backups_of_history(member, others, read.backups))
     return SourceDecision(member, chosen, history=history, given_up=others)
 
@@ -131,39 +143,58 @@ def rivals_among(members: Sequence[Survivor], logs: Mapping[str, LogEnd]) -> tup
 def backups_of_history(
     member: Survivor, others: Sequence[Survivor], backups: Sequence[Survivor]
 ) -> list[Survivor]:
-    """Return those that have the writes of this member, and none of another history."""
-    apart = [x.copy for x in others if compare(member.copy, x.copy) is Relation.DIFFERS]
-    own = (x for x in backups if compare(x.copy, member.copy) is Relation.CONTAINS)
-    return [x for x in own if all(compare(x.copy, y) is Relation.DIFFERS for y in apart)]
+    """Return the backups that have the writes of this member, and none of another history."""
+    diverged = [
+        other.copy for other in others if compare(member.copy, other.copy) is Relation.DIFFERS
+    ]
+
+    def continues_only_member(backup: Survivor) -> bool:
+        """Tell whether a backup has the member's writes, and differs from each diverged copy."""
+        if compare(backup.copy, member.copy) is not Relation.CONTAINS:
+            return False
+        return all(compare(backup.copy, copy) is Relation.DIFFERS for copy in diverged)
+
+    return [backup for backup in backups if continues_only_member(backup)]
 
 
 def losses_in_logs(
     chosen: Survivor, decision: SourceDecision, read: SourceCandidates, wish: SourceWish
 ) -> Iterator[str]:
-    """Compare with the WALs. Of a member that is left out, only entries that were found count."""
+    """Return a sentence for each member whose WAL has, or may have, writes that `chosen` lacks.
+
+    Of a member that is left out, only entries that were found count.
+    """
     history = decision.history or read.logs
     logs = {name: log for name, log in read.logs.items() if name in history}
     logs |= {name: log for name, log in read.logs_left_out.items() if log.goes_beyond(chosen)}
     if wish.member and wish.covers_logs:
         counting = (chosen.name, *wish.newer)
         return losses(chosen, {name: log for name, log in logs.items() if name in counting})
-    return losses(
-        chosen, logs, read.voters.get(decision.member.name if decision.member else "", ())
-    )
+    owner = decision.member.name if decision.member else ""
+    return losses(chosen, logs, read.voters.get(owner, ()))
 
 
 def losses_in_stores(chosen: Survivor, read: SourceCandidates, wish: SourceWish) -> tuple[str, ...]:
-    """Say which writes of stored copies it lacks. Naming a member covers those of others."""
-    covered = max((x.source.revision for x in read.members), default=0) if wish.member else 0
-    samples = {each.name: each.copy.samples for each in read.backups}
-    related = (x for x in read.stored if x.revision and x.may_share_lineage(chosen.copy))
-    stored = (replace(x, samples=samples.get(x.name, {})) for x in related)
+    """Return a sentence for each backup or other stored copy with writes that `chosen` lacks.
+
+    Who names a member accepts the loss of what the other members have, so those writes do not
+    count.
+    """
+    covered = (
+        max((member.source.revision for member in read.members), default=0) if wish.member else 0
+    )
+    samples = {backup.name: backup.copy.samples for backup in read.backups}
+    related = (
+        each for each in read.stored if each.revision and each.may_share_lineage(chosen.copy)
+    )
+    stored = (replace(each, samples=samples.get(each.name, {})) for each in related)
     own = chosen.source.revision  # a backup of this revision may have later users
-    uncovered = [x for x in stored if (x.revision or 0) > covered or x.revision == own]
+    uncovered = [each for each in stored if (each.revision or 0) > covered or each.revision == own]
     return tuple(stored_losses(chosen, read.members, uncovered))
 
 
 def losses_of_clients(source: RestoreSource, served: Mapping[str, int]) -> tuple[str, ...]:
+    """Return a sentence if a member has served clients a higher revision than the source has."""
     for name, revision in served.items():
         if revision > source.revision:
             ends = f"{source.name} ends at {source.revision}"
@@ -172,7 +203,10 @@ def losses_of_clients(source: RestoreSource, served: Mapping[str, int]) -> tuple
 
 
 def v2_losses(counts: Mapping[str, int], member: Survivor | None) -> tuple[str, ...]:
-    """Count the v2 keys, which no snapshot has: of this member, or else of the one with most."""
+    """Return a sentence about the v2 keys that a rebuild loses, because no snapshot has them.
+
+    It counts those of this member, or else of the member with the most.
+    """
     name = max(counts, key=counts.__getitem__, default="")
     if member is not None and member.name in counts:
         name = member.name

@@ -7,7 +7,7 @@ from etcdpilot.model.state.member_state import Standing
 
 @dataclass(frozen=True, slots=True)
 class MemberSymptoms:
-    """Holds what is known of one member. False means that it was not observed."""
+    """Holds what was observed of one member, before any verdict. False means "not observed"."""
 
     name: str
     seat: Seat
@@ -64,6 +64,8 @@ class PlatformTraits:
 
 @dataclass(frozen=True, slots=True)
 class ClusterSymptoms:
+    """Holds what was observed of a cluster and what the user asks for, for the classifier."""
+
     members: tuple[MemberSymptoms, ...]
     has_quorum: bool
     traits: PlatformTraits = PlatformTraits()

@@ -16,10 +16,10 @@ def moves(cluster: Picture) -> Iterator[Move]:
     between histories comes before any start that could make it for us, by an election.
     Data from before a restore is set aside next, because it could form a second cluster.
     """
-    superseded = cluster.names(lambda x: x.data is Data.SUPERSEDED)
     if cluster.is_rebuilding:
         yield from rebuilding(cluster)
     else:
+        superseded = cluster.names(lambda member: member.data is Data.SUPERSEDED)
         if not superseded:
             yield from correcting(cluster)
         if cluster.histories:
@@ -30,15 +30,16 @@ def moves(cluster: Picture) -> Iterator[Move]:
             yield Move(Cure.SET_ASIDE, superseded)
         else:
             yield from reviving(cluster)
-            yield from with_quorum(cluster) if cluster.has_quorum else ()
+            if cluster.has_quorum:
+                yield from with_quorum(cluster)
         if cluster.kept and cluster.can_have_quorum:
             yield from rebuilding(cluster)
     if not is_healthy(cluster):
-        yield Move(Cure.CALL_PERSON, cluster.names(lambda x: not x.works))
+        yield Move(Cure.CALL_PERSON, cluster.names(lambda member: not member.works))
 
 
 def correcting(cluster: Picture) -> Iterator[Move]:
-    """Correct and restart members, and start those that they may need for a quorum.
+    """Yield the move that corrects members' files, and starts the members needed for a quorum.
 
     This precedes the choice of a history, because a mistake can feign one: a member with a wrong
     `data-dir` founds an empty cluster. So it leaves out each member whose start would be a choice.
@@ -47,31 +48,37 @@ def correcting(cluster: Picture) -> Iterator[Move]:
     if not names:
         return
     if cluster.can_have_quorum and not cluster.histories:
-        names += cluster.names(lambda each: each.can_start and each.name not in cluster.mistaken)
+        names += cluster.names(
+            lambda member: member.can_start and member.name not in cluster.mistaken
+        )
     yield Move(Cure.CORRECT, tuple(names))
 
 
 def reviving(cluster: Picture) -> Iterator[Move]:
-    """Bring members back with their own data. That needs no quorum, and loses nothing."""
+    """Yield the moves that bring members back with their own data: renewals and starts.
+
+    They need no quorum, and lose nothing.
+    """
     if cluster.is_expired:
         yield Move(Cure.RENEW)
-    if idle := cluster.names(lambda x: x.can_start):
+    if idle := cluster.names(lambda member: member.can_start):
         yield Move(Cure.START, idle)
         if cluster.has_bad_certificates:
             yield Move(Cure.RENEW, idle)
 
 
 def with_quorum(cluster: Picture) -> Iterator[Move]:
-    """Replace the members that cannot start, one at a time.
+    """Yield the moves that replace the members that cannot start, one at a time, beside a quorum.
 
-    etcd adds no member while a voter is down or a learner is left, and we add none during an
-    alarm. So the spent members leave first, the idle ones before those that still vote.
+    etcd adds no member while a voter is down or a learner is left, and we add none during an alarm.
+    So the spent members leave first, the idle ones before those that still vote.
     """
-    ailing = cluster.names(lambda x: x.seat is not Seat.OUT and not x.is_well)
-    learners = cluster.names(lambda x: x.seat is Seat.LEARNER and x.is_well)
-    spent = cluster.names(lambda x: x.is_spent)
+    ailing = cluster.names(lambda member: member.seat is not Seat.OUT and not member.is_well)
+    learners = cluster.names(lambda member: member.seat is Seat.LEARNER and member.is_well)
+    spent = cluster.names(lambda member: member.is_spent)
     has_alarm = cluster.is_full or cluster.is_corrupt
-    for member in sorted(cluster.members, key=lambda x: (x.host is HostState.SILENT, x.works)):
+    in_order = sorted(cluster.members, key=lambda each: (each.host is HostState.SILENT, each.works))
+    for member in in_order:
         name = (member.name,)
         if member.host is HostState.LOST:
             yield Move(Cure.REPLACE_HOST, name)
@@ -91,23 +98,30 @@ def with_quorum(cluster: Picture) -> Iterator[Move]:
 
 
 def with_all_working(cluster: Picture, learners: tuple[str, ...]) -> Iterator[Move]:
-    """Clear an alarm, or settle a learner. Both may pause a member, so all must work."""
+    """Yield the moves that clear an alarm, promote or remove a learner, or mend other faults.
+
+    They may pause a member, so all must work.
+    """
     if cluster.is_corrupt:
         yield Move(Cure.DISARM)
     elif cluster.is_full:
         yield Move(Cure.FREE_SPACE)
     elif learners:
-        yield Move(Cure.PROMOTE if cluster.member(learners[0]).stays else Cure.REMOVE, learners[:1])
+        is_wanted = cluster.member(learners[0]).stays
+        yield Move(Cure.PROMOTE if is_wanted else Cure.REMOVE, learners[:1])
     if cluster.has_other_faults:
         yield Move(Cure.MEND)
 
 
 def rebuilding(cluster: Picture) -> Iterator[Move]:
-    """Found a new cluster, but ask about silent hosts first: they may have the newest data."""
-    if silent := cluster.names(lambda x: x.host is HostState.SILENT):
+    """Yield the moves that found a new cluster, or first the question about silent hosts.
+
+    Those hosts may have the newest data.
+    """
+    if silent := cluster.names(lambda member: member.host is HostState.SILENT):
         yield Move(Cure.ASK_HOST, silent)
         return
-    lost = cluster.names(lambda x: x.host is HostState.LOST)
+    lost = cluster.names(lambda member: member.host is HostState.LOST)
     if cluster.is_rebuilding:
         yield Move(Cure.FINISH_REBUILD, lost)
     yield Move(Cure.REBUILD, lost)
@@ -116,7 +130,8 @@ def rebuilding(cluster: Picture) -> Iterator[Move]:
 
 
 def is_healthy(cluster: Picture) -> bool:
+    """Tell whether all members work and vote, and no alarm, mistake or other fault is left."""
     faults = (cluster.histories, cluster.is_rebuilding, cluster.mistaken, cluster.is_expired)
     alarms = (cluster.is_full, cluster.is_corrupt, cluster.has_other_faults)
-    do_all_vote = all(x.is_well and x.seat is Seat.VOTER for x in cluster.members)
+    do_all_vote = all(member.is_well and member.seat is Seat.VOTER for member in cluster.members)
     return cluster.has_quorum and do_all_vote and not any((*faults, *alarms))

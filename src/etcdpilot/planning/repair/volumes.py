@@ -17,7 +17,10 @@ from etcdpilot.planning.converge.rejoin import Joiner, rejoin_steps
 
 @dataclass(frozen=True)
 class VolumeJoiner(Joiner):
-    """Without a claim, the data ends with its pod, and one step covers all stages."""
+    """Supplies the steps by which a container or a pod rejoins, through changes of its volume.
+
+    Without a claim, the data ends with its pod, and one step covers all stages.
+    """
 
     name: str
     peer_urls: tuple[str, ...]
@@ -25,23 +28,35 @@ class VolumeJoiner(Joiner):
     keeps_volume: bool = True
 
     def resumes_from(self, listed: MemberState) -> MemberState:
-        """Begin again: a start script may have made the entry. The first step removes that."""
+        """Treat the member as absent, so that an interrupted rejoin begins again.
+
+        A start script may have made its entry in the member list. The first step removes that.
+        """
         return MemberState.ABSENT
 
     def vacate(self, state: MemberState) -> Iterator[Step]:
+        """Return the step that renames the member's old data on its volume."""
         return self.on_volume(VolumeAction.SET_ASIDE)
 
     def admit(self, *, as_voter: bool) -> Iterator[Step]:
+        """Yield the step that adds the member to the member list, or recreates a pod without a
+        claim.
+        """
         action = VolumeAction.ADD if self.keeps_volume else VolumeAction.RECREATE
         yield ChangeVolumes(action, (self.name,), as_voter)
 
     def start(self, state: MemberState) -> Iterator[Step]:
+        """Return the step that starts the member with empty data."""
         return self.on_volume(VolumeAction.START_EMPTY)
 
     def promote(self) -> Iterator[Step]:
+        """Return the step that waits for the new member, and makes it a voter."""
         return self.on_volume(VolumeAction.PROMOTE)
 
     def on_volume(self, action: VolumeAction) -> Iterator[Step]:
+        """Yield a step with this action, or nothing if the member has no volume that outlasts its
+        pod.
+        """
         if self.keeps_volume:
             yield ChangeVolumes(action, (self.name,))
 
@@ -49,7 +64,10 @@ class VolumeJoiner(Joiner):
 def volume_plan(
     inputs: PlanningInput, joiner: VolumeJoiner, *, has_old_id: bool, joins: bool
 ) -> Plan:
-    """Plan a rejoin, or only its removal. Both are refused unless etcd could add the member."""
+    """Plan the rejoin of a container or a pod, or only its removal unless it `joins`.
+
+    Both are refused unless etcd could add the member.
+    """
     departures = []
     if has_old_id and joiner.name in inputs.entries:
         departures.append(departure_of(joiner.name, inputs, "it must rejoin"))

@@ -55,26 +55,37 @@ MORE_ACCESS = Remedy(
 
 
 def by_adoption(cause: Finding) -> Repair:
+    """Return the repair that first adopts the cluster, and so writes a cluster file for it."""
     return Repair.through(Means.ADOPTION, cause, "Adopt the cluster, and repair it")
 
 
 def needs_cluster_file(fault: Finding) -> bool:
-    """Tell whether its cure is another release, or new certificates."""
+    """Tell whether curing this fault takes an adoption: another release, or new certificates."""
     return fault.rule == RELEASE_MISMATCH or fault.facts.ailment in (LOCKED_OUT, EXPIRED_CA)
 
 
 def starts_after_adoption(idle: Sequence[MatchedMember], diagnosis: Diagnosis) -> bool:
-    """An adoption also puts manifests back."""
-    managers = (each.installed.manager for each in idle if each.installed)
+    """Tell whether these stopped members can start only after an adoption.
+
+    That is so if they need another release or new certificates, or if a manifest of kubeadm must be
+    put back.
+    """
+    managers = (member.installed.manager for member in idle if member.installed)
     is_parked = any(isinstance(each, Kubeadm) and each.parked for each in managers)
     return is_parked or any(map(needs_cluster_file, faults_in(diagnosis)))
 
 
 def hosts_to_adopt(evidence: ClusterEvidence) -> tuple[str, ...]:
-    """Return the hosts that were read, and then those of the other members that answer."""
-    read = [each.urls("initial-advertise-peer-urls") for each in evidence.installed]
-    names = {each.name for each in evidence.installed}
-    others = (x.entry for x in evidence.members if x.entry and x.answers and x.name not in names)
+    """Return the hosts for an adoption: those that were read, then those of other members that
+    answer.
+    """
+    read = [member.urls("initial-advertise-peer-urls") for member in evidence.installed]
+    names = {member.name for member in evidence.installed}
+    others = (
+        member.entry
+        for member in evidence.members
+        if member.entry and member.answers and member.name not in names
+    )
     return tuple(hosts_of(evidence.installed, [*read, *(each.peer_urls for each in others)]))
 
 
@@ -84,7 +95,10 @@ async def adopt(
     run: RepairRun,
     newcomers: Iterable[tuple[str, str]] = (),
 ) -> None:
-    """Write the cluster file with which the run goes on. Nothing is changed on the hosts."""
+    """Adopt the cluster: write the cluster file with which the run goes on. No host is changed.
+
+    `newcomers` are further members for that file, as pairs of a name and a host.
+    """
     from etcdpilot.clusterfile.edit import add_member
     from etcdpilot.workflows.members.adopt import describe
 
@@ -92,7 +106,7 @@ async def adopt(
         adoption = await describe(replace(run.adoption, hosts=hosts_to_adopt(evidence)))
     except EtcdpilotError as error:
         by_hand = only_prose(cause.remedy)
-        has_logins = any(each.host for each in evidence.installed)
+        has_logins = any(member.host for member in evidence.installed)
         error.advice = Remedy(error.advice, by_hand, None if has_logins else MORE_ACCESS)
         raise
     text = adoption.text
@@ -101,14 +115,17 @@ async def adopt(
     file = write_file(replace(adoption, text=text), run)
     note_old_cluster(evidence.installed, adoption, file)
     file.with_name(ONLY_DESCRIBED).unlink(missing_ok=True)
-    hosts = (f"{each.host} ({each.name})" for each in read_file(file)[0].members)
+    hosts = (f"{member.host} ({member.name})" for member in read_file(file)[0].members)
     run.user.tell(ADOPTION.format(", ".join(hosts)))
     for notice in adoption.notices:
         run.user.tell(notice)
 
 
 async def describe_rebuilt(installed: Sequence[InstalledMember], run: RepairRun) -> None:
-    """Write a cluster file for other commands, if one can describe these members."""
+    """Write a cluster file for a rebuilt cluster, so that other commands can be used on it.
+
+    Do nothing if no file can describe these members.
+    """
     from etcdpilot.workflows.members.adopt import describe
 
     with suppress(EtcdpilotError):
@@ -119,29 +136,37 @@ async def describe_rebuilt(installed: Sequence[InstalledMember], run: RepairRun)
 
 
 def note_old_cluster(installed: Sequence[InstalledMember], adoption: Adoption, file: Path) -> None:
-    """Let the commands that are given this file recognize the members from before a rebuild."""
+    """Record the former cluster IDs and left-out members of a rebuild in this file's state.
+
+    Commands that are given the file then recognize old members that return.
+    """
     records = filter(None, map(rebuild_record_of, installed))
-    record = next((x for x in records if x.cluster_id == adoption.cluster.cluster_id), None)
+    record = next(
+        (record for record in records if record.cluster_id == adoption.cluster.cluster_id), None
+    )
     if record is None:
         return
     now, left = datetime.now(UTC), []
-    present = {each.name for each in adoption.cluster.members}
+    present = {member.name for member in adoption.cluster.members}
     for name, url in record.left_out.items():
-        if name not in present and (host := address_of([url])) and not is_own_machine(host):
+        host = None if name in present else address_of([url])
+        if host and not is_own_machine(host):
             from etcdpilot.clusterfile.edit import add_member
             from etcdpilot.clusterfile.load import load
 
             text = add_member(adoption.text, {"name": name, "host": host})
             left.append(document_of(load(text).spec.member(name)))
     former = tuple(Former(each, "", now.isoformat(), may_run=False) for each in record.former_ids)
-    with locked(
-        StateFolder(state_root(file.parent, adoption.cluster.name)), "repair", now
-    ) as state:
+    folder = StateFolder(state_root(file.parent, adoption.cluster.name))
+    with locked(folder, "repair", now) as state:
         state.write(FORMER, former)
         state.write(LEFT, tuple(left))
 
 
 def write_file(adoption: Adoption, run: RepairRun) -> Path:
+    """Write the cluster file of an adoption below the state home, make the run use it, and return
+    it.
+    """
     name = f"{adoption.cluster.members[0].login.host}-{adoption.cluster.cluster_id}"
     file = (run.scratch or state_home()) / "adopted" / name / "cluster.yaml"
     make_directory(file.parent)
@@ -151,20 +176,25 @@ def write_file(adoption: Adoption, run: RepairRun) -> Path:
 
 
 def discard_if_unused(file: Path) -> bool:
-    """Delete the cluster file unless a change has begun with it, and tell whether it is gone."""
+    """Delete an adoption's cluster file unless a change has used it. Tell whether it is gone."""
     if not any(clusters_of(StateFolder(state_root(file.parent, read_file(file)[0].name)))):
         file.unlink()
     return not file.exists()
 
 
 def earlier_adoption(evidence: ClusterEvidence, *, are_ours: bool = False) -> Path | None:
-    """Return the file with which a repair has changed these hosts, unless they were rebuilt.
+    """Return the cluster file that an earlier repair has written for this cluster, or None.
 
-    A file that only describes them counts once the user has applied it, so that they `are_ours`.
+    It must have the same cluster ID, and one of these hosts. A file that only describes them counts
+    once the user has applied it, so that they `are_ours`.
     """
-    seen = {x.data.value.cluster_id for x in evidence.starts if isinstance(x.data, Known)} - {""}
-    statuses = (each.status.value for each in evidence.members if isinstance(each.status, Known))
-    seen |= {as_hex(each.cluster_id) for each in statuses}
+    cluster_ids = {
+        start.data.value.cluster_id for start in evidence.starts if isinstance(start.data, Known)
+    } - {""}
+    statuses = (
+        member.status.value for member in evidence.members if isinstance(member.status, Known)
+    )
+    cluster_ids |= {as_hex(status.cluster_id) for status in statuses}
     for file in sorted(state_home().glob("adopted/*/cluster.yaml")):
         if file.with_name(ONLY_DESCRIBED).exists() and not are_ours:
             continue
@@ -173,7 +203,7 @@ def earlier_adoption(evidence: ClusterEvidence, *, are_ours: bool = False) -> Pa
         wanted, _ = read_file(file)
         hosts = {each.host for each in logins_of(hosts_to_adopt(evidence))}
         known = set(clusters_of(StateFolder(state_root(file.parent, wanted.name))))
-        is_same_cluster = bool(known & seen if seen else known)
-        if is_same_cluster and any(each.host in hosts for each in wanted.members):
+        is_same_cluster = bool(known & cluster_ids if cluster_ids else known)
+        if is_same_cluster and any(member.host in hosts for member in wanted.members):
             return file
     return None

@@ -38,17 +38,23 @@ GLANCE_SECONDS = 0.5  # in which a healthy cluster gives its status
 async def with_next_step(
     cluster: SelectedCluster, context: ClusterContext, diagnosis: Diagnosis
 ) -> Diagnosis:
+    """Add to a bad diagnosis what `repair` would do next, and align each finding's advice with
+    that.
+    """
     if not diagnosis.is_bad:
         return diagnosis  # without the imports of all planners
     if waiting := during_change(diagnosis):
         return waiting
     step = await advised_step(cluster, context, diagnosis)
     assert step is not None
-    findings = (in_line_with(step, x, diagnosis.findings[0]) for x in diagnosis.findings)
+    findings = (
+        in_line_with(step, finding, diagnosis.findings[0]) for finding in diagnosis.findings
+    )
     return replace(diagnosis, findings=tuple(findings), next_step=step)
 
 
 async def with_external_step(config: ClientConfig, diagnosis: Diagnosis) -> Diagnosis:
+    """Add to a bad diagnosis of a cluster without a cluster file what `repair` would do next."""
     if not diagnosis.is_bad:
         return diagnosis
     if waiting := during_change(diagnosis):
@@ -66,13 +72,20 @@ async def with_external_step(config: ClientConfig, diagnosis: Diagnosis) -> Diag
 
 
 def during_change(diagnosis: Diagnosis) -> Diagnosis | None:
-    """Offer no repair while our own change has members out of service. It holds the lock."""
+    """Return the diagnosis with "wait" as its next step, if our own change has members stopped.
+
+    That change holds the lock, so no repair is offered. Return None if there is no such change.
+    """
     from etcdpilot.diagnosing.cluster_state import members_of, standing
     from etcdpilot.diagnosing.running_change import WAIT, during, other_faults
 
     change, evidence = diagnosis.change, diagnosis.evidence
     members = members_of(evidence) or evidence.members
-    failed = {x.name for x in members if not (x.is_voter and standing(x, evidence).answers)}
+    failed = {
+        member.name
+        for member in members
+        if not (member.is_voter and standing(member, evidence).answers)
+    }
     if change is None or not change.stopped:
         return None
     findings = during(change, diagnosis.findings, failed)
@@ -109,6 +122,7 @@ async def advised_step(
 
 
 def has_mistake(cluster: SelectedCluster) -> bool:
+    """Tell whether the cluster file fails validation."""
     from etcdpilot.workflows.context.cluster_file import read_file
 
     try:
@@ -119,13 +133,13 @@ def has_mistake(cluster: SelectedCluster) -> bool:
 
 
 def in_words_of_cause(step: NextStep) -> NextStep:
-    """Prefer the remedy of the finding if it says the same, because it has more details."""
+    """Return the step in the words of its finding if those say the same: they have more details."""
     remedy = Remedy(step.cause.remedy)
     if isinstance(step, ManualTask) or not first_repair(step.remedy):
         return step
     if cautions := cautions_in(remedy):
-        ways = step.offered if isinstance(step, Question) else (step,)
-        remedy = Remedy(*(each.remedy for each in ways), cautions)
+        answers = step.offered if isinstance(step, Question) else (step,)
+        remedy = Remedy(*(answer.remedy for answer in answers), cautions)
     elif not agrees(remedy, step) or remedy.edits:
         return step
     if isinstance(step, Question):
@@ -134,6 +148,11 @@ def in_words_of_cause(step: NextStep) -> NextStep:
 
 
 def in_line_with(step: NextStep, finding: Finding, first: Finding) -> Finding:
+    """Return the finding with advice that does not contradict the next step.
+
+    Its own command is replaced by the step's, or put off until after it. `first` is the worst
+    finding.
+    """
     own = first_repair(finding.remedy)
     if own is None or not finding.severity.is_bad or agrees(finding.remedy, step):
         return finding
@@ -150,6 +169,7 @@ def in_line_with(step: NextStep, finding: Finding, first: Finding) -> Finding:
 async def advised_status(
     cluster: SelectedCluster, context: ClusterContext, meanwhile: Meanwhile = lambda status: None
 ) -> Status:
+    """Return the status of a cluster, with the next step if it is unhealthy."""
     from etcdpilot.workflows.doctor.status_verdict import judged_cluster
 
     status = await judged_cluster(context, meanwhile)
@@ -162,7 +182,10 @@ async def advised_status(
 
 
 async def advise(error: EtcdpilotError, cluster: SelectedCluster, failed: Command) -> None:
-    """Give the next step to an error of the command `failed`. Raises what a diagnosis raises."""
+    """Add the cluster's next step to the error of the command `failed`, changing it in place.
+
+    Raises what a diagnosis raises.
+    """
     if "topic" in error.facts:
         return  # it is a question, and names its answers
     step = await step_after(error, cluster)
@@ -179,15 +202,22 @@ async def advise(error: EtcdpilotError, cluster: SelectedCluster, failed: Comman
     error.next_step = step
 
 
-def repeats(chosen: Command | None, failed: Command) -> bool:
-    if chosen is None:
+def repeats(suggested: Command | None, failed: Command) -> bool:
+    """Tell whether the suggested command would only repeat the command that has just failed."""
+    if suggested is None:
         return False
-    is_recovery_again = chosen.verb != "restore" and {chosen.verb, failed.verb} <= set(RESTORES)
-    is_recovery_again |= chosen.verb == failed.verb == "recover nospace"
-    return is_recovery_again or chosen.words[:3] == failed.words[:3]
+    is_recovery_again = suggested.verb != "restore" and {suggested.verb, failed.verb} <= set(
+        RESTORES
+    )
+    is_recovery_again |= suggested.verb == failed.verb == "recover nospace"
+    return is_recovery_again or suggested.words[:3] == failed.words[:3]
 
 
 async def step_after(error: EtcdpilotError, cluster: SelectedCluster) -> NextStep | None:
+    """Diagnose the cluster after a command has failed, and return the next step, if it needs one.
+
+    A short status comes first, so that a healthy cluster costs no diagnosis.
+    """
     from etcdpilot.model.etcd.comparison import Effort
     from etcdpilot.workflows.change.status import status_of_cluster
     from etcdpilot.workflows.context.cluster_context import open_cluster

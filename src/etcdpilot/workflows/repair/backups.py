@@ -23,9 +23,10 @@ LATEST = ("restore", "latest")
 async def with_best_backup(
     question: NextStep, context: ClusterContext, inputs: PlanningInput, *, names_kept: bool
 ) -> NextStep:
-    """Offer no backup that does not exist, and not `latest` if another copy goes further.
+    """Make an answer that restores `latest` name the best stored copy, or say that there is none.
 
-    `names_kept`: for advice. `repair` shows the kept copies with its question.
+    Any other step is returned as it is. `names_kept` also mentions newer kept copies, for advice:
+    `repair` shows those with its question.
     """
     if not isinstance(question, Question):
         return question
@@ -36,21 +37,21 @@ async def with_best_backup(
 
     stored = await stored_copies(context, inputs.observed.reachable)
     best = next(iter(stored.ranked(inputs.recorded.cluster_id)), None)
-    repair = Command("repair --accept-data-loss").option(
-        "--lost", *answer.command.values_of("--lost")
-    )
+    lost = answer.command.values_of("--lost")
+    repair = Command("repair --accept-data-loss").option("--lost", *lost)
     unread = Remedy(*(f"Not examined: {name}. {why}" for name, why in stored.unexamined.items()))
     kept = await newer_kept_copies(context, inputs, stored) if names_kept else Remedy()
     if not (stored.copies or stored.unexamined):
         what = f"A backup is needed, but there is no backup in {listed(tuple(stored.places))}."
-        way = Remedy(what, kept, "If you have a snapshot elsewhere:", repair.plus("--backup FILE"))
-        task = ManualTask(answer.cause, way)
+        remedy = Remedy(
+            what, kept, "If you have a snapshot elsewhere:", repair.plus("--backup FILE")
+        )
+        task = ManualTask(answer.cause, remedy)
         return replace(question, answers=(*others, task), wording="") if others else task
     if best is not None and best.name not in stored.in_stores:
-        what = f"Restore {best.name}, at revision {best.revision}. Later writes are lost:"
-        answer = replace(
-            answer, remedy=Remedy("Yes: " * (question.topic is Topic.LOST_HOST) + what, repair)
-        )
+        yes = "Yes: " if question.topic is Topic.LOST_HOST else ""
+        what = f"{yes}Restore {best.name}, at revision {best.revision}. Later writes are lost:"
+        answer = replace(answer, remedy=Remedy(what, repair))
     elif not (unread or kept):
         return question
     answer = replace(answer, remedy=Remedy(unread, kept, answer.remedy))
@@ -60,6 +61,7 @@ async def with_best_backup(
 async def newer_kept_copies(
     context: ClusterContext, inputs: PlanningInput, stored: StoredCopies
 ) -> Remedy:
+    """Return a line for each set-aside copy of the data that may be newer than every backup."""
     from etcdpilot.workflows.backup.losses import survey_of
 
     survey = await survey_of(context, inputs)
@@ -68,31 +70,34 @@ async def newer_kept_copies(
     lines = []
     for name in survey.worth_offering(""):
         revision = survey.copies[name].revision
-        state = (
-            f"goes further than any backup, to revision {revision}" if revision else "was not read"
-        )
+        state = "was not read"
+        if revision:
+            state = f"goes further than any backup, to revision {revision}"
         lines.append(f"The kept copy {name} {state}. {mention('repair')} offers it.")
     return Remedy(*lines)
 
 
 async def recovery_on_old_host(context: ClusterContext, inputs: PlanningInput) -> Remedy | None:
-    """Go back to a host that an unfinished move has left, with the best copy of the data."""
+    """Return the steps that recover the cluster on the host that a moved member has left.
+
+    They use the best copy of the data. Return None unless such a host answers, and has data.
+    """
     from etcdpilot.workflows.context.stored_copies import stored_copies
 
     for member in inputs.wanted.members:
         old = retired(member.name)
-        if not ((host := inputs.observed.reachable.get(old)) and host.data.has_member):
+        host = inputs.observed.reachable.get(old)
+        if not (host and host.data.has_member):
             continue
         stored = await stored_copies(context, inputs.observed.reachable)
         what = f"The old host of {member.name} has the data up to its move."
         command = Command("recover quorum")
         if host.data.cluster_id in inputs.recorded.former_ids:
             what = f"The old host of {member.name} has only data from before a restore."
-            command = (
-                Command(words=LATEST)
-                if stored.in_stores
-                else command.option("--member", member.name)
-            )
+            if stored.in_stores:
+                command = Command(words=LATEST)
+            else:
+                command = command.option("--member", member.name)
         elif best := next(iter(stored.ranked(inputs.recorded.cluster_id)), None):
             what += f" If {best.name} is newer, at revision {best.revision}, that is used."
         new_id = dict(listed_member_ids(inputs)).get(member.name)

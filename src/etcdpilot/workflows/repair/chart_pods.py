@@ -1,6 +1,7 @@
-"""Is the platform of a repair for somebody else's StatefulSet.
+"""Repairs the pods of somebody else's StatefulSet, such as that of a Helm chart.
 
-Its picture is complete only with the volumes. Reading them takes pods, so only `repair` does that.
+Their picture is complete only with the volumes. Reading them takes pods, so only `repair` does
+that.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -45,7 +46,10 @@ ROLLOUT = Finding.warning("POD-004", "cluster", "The rollout of its pods has not
 async def chart_of(
     cluster: ForeignCluster, diagnosis: Diagnosis, attempts: Attempts, run: RepairRun | None
 ) -> "ChartMembers | None":
-    """Only a `run` may read the volumes."""
+    """Return the `RepairPlatform` for a StatefulSet, or None if the members are not pods.
+
+    Their volumes are read if that is needed, but only for a `run` that is not dry.
+    """
     if not diagnosis.evidence.pods:
         return None
     chart = ChartMembers(cluster, diagnosis, attempts)
@@ -59,11 +63,14 @@ async def chart_of(
 
 
 def is_unusable(pod: PodAdviser, data: DataReport) -> bool:
+    """Tell whether a pod must rejoin: a finding says so, or it fails and its data explains that."""
     is_bad = pod.blames_data or bool(data.damage) or data.has_no_write
     return pod.should_rejoin or (pod.is_suspect and is_bad)
 
 
 class ChartMembers(VolumeMembers):
+    """Is the `RepairPlatform` for the pods of somebody else's StatefulSet."""
+
     machine = "node"
     volumes: ChartRepair | None = None  # once they were read
     reports: Mapping[str, DataReport] = {}  # of the volumes that were read
@@ -73,15 +80,18 @@ class ChartMembers(VolumeMembers):
 
     @property
     def needs_reading(self) -> bool:
+        """Tell whether the pods' volumes must still be read before a repair can be chosen."""
         return self.volumes is None and (
             is_under_repair(self.diagnosis.evidence) or self.can_read() or self.goes_back
         )
 
     def note_rollout(self, found: FoundPods) -> None:
-        """Keep a repair from ending while Kubernetes replaces pods. The next one may fail too,
-        and one that is away may come back with a separate history."""
+        """Count a rollout of the StatefulSet as a fault, so that the repair waits for its end.
+
+        The next pod may fail too, and one that is away may come back with a separate history.
+        """
         evidence = self.diagnosis.evidence
-        failing = (each.pod for each in advisers_of(evidence) if not each.works)
+        failing = (adviser.pod for adviser in advisers_of(evidence) if not adviser.works)
         if is_rolling(found.group) and not any(each.is_stuck(evidence.now) for each in failing):
             watch = found.kubectl.command.plus("rollout status {}", workload_of(found.pods[0].pod))
             self.rollout = replace(ROLLOUT, remedy=Remedy("Watch it:", watch))
@@ -89,41 +99,51 @@ class ChartMembers(VolumeMembers):
             self.symptoms = replace(self.symptoms, has_errors=True)
 
     def can_read(self) -> bool:
+        """Tell whether the findings call for reading the volumes, and no missing login hides the
+        truth.
+        """
         has_login = all(each.rule != NO_LOGIN for each in self.faults)
         return has_login and needs_volumes(
             self.diagnosis.evidence, is_split=bool(self.picture.histories)
         )
 
     def can_rebuild(self) -> bool:
-        """A rebuild stops all pods, which only data on claims survives."""
+        """Tell whether a rebuild is called for and possible. It stops all pods, so they need
+        claims.
+        """
         has_claims = self.volumes is not None and self.volumes.has_claims
         return has_claims and bool(self.unusable or self.picture.histories or self.goes_back)
 
     async def complete_symptoms(
         self, found: FoundPods, run: RepairRun, requested: str = ""
     ) -> None:
-        """`requested`: a member that the user wants to rejoin, whatever ails it."""
+        """Read the volumes of the pods that do not work, and judge the members by them.
+
+        `requested` is a member that the user wants to rejoin, whatever ails it.
+        """
         volumes = self.volumes = ChartRepair(found, run.tools_image)
         volumes.keep_helpers_for(run)
         self.namespace = found.kubectl.namespace
         self.rebuild, note = volumes.rebuild, found.group.repair_note
-        self.faults += [INTERRUPTED] if note else []
+        if note:
+            self.faults.append(INTERRUPTED)
         # A rebuild reads all volumes by itself.
         if note.isdecimal() or self.picture.histories or self.goes_back:
             self.symptoms = replace(self.symptoms, is_rebuilding=note.isdecimal())
             return
         advisers = advisers_of(self.diagnosis.evidence)
         waiting = awaiting_update(found.group)
-        self.about_to_stop = tuple(x.name for x in advisers if x.works and x.pod.name in waiting)[
-            -1:
-        ]
+        outdated = tuple(
+            adviser.name for adviser in advisers if adviser.works and adviser.pod.name in waiting
+        )
+        self.about_to_stop = outdated[-1:]
         run.user.tell("reading the volumes of the members that do not work", "… ")
         with self.lock():
             async with volumes.helping():
                 suspects = {
-                    x.pod.member: x
-                    for x in advisers
-                    if x.needs_reading or x.pod.member == requested
+                    adviser.pod.member: adviser
+                    for adviser in advisers
+                    if adviser.needs_reading or adviser.pod.member == requested
                 }
                 may_rebuild = bool(suspects) and not self.picture.has_quorum
                 self.reports = await volumes.read([*suspects], may_rebuild=may_rebuild)
@@ -135,7 +155,7 @@ class ChartMembers(VolumeMembers):
                 }
                 if self.unusable and self.picture.has_quorum:
                     await self.compare(volumes, self.unusable)
-        members = [self.symptoms_of(each) for each in advisers]
+        members = [self.symptoms_of(adviser) for adviser in advisers]
         for number in range(len(members), self.diagnosis.quorum.voters):  # they have no pod
             name = f"member {number + 1}"
             members.append(MemberSymptoms(name, Seat.VOTER, is_spoiled=True, blocks_rejoin=True))
@@ -147,35 +167,44 @@ class ChartMembers(VolumeMembers):
         )
 
     async def compare(self, volumes: ChartRepair, unusable: dict[str, DataReport]) -> None:
-        """A quorum is no proof that the others have the data."""
+        """Compare the unusable volumes with a working member, and add the result to the diagnosis.
+
+        A quorum is no proof that the others have their writes.
+        """
         async with self.open_quorum() as (_, client):
             serving, *copies = await volumes.judged_copies(client, self.serving, unusable)
         evidence, self.volume_copies = self.diagnosis.evidence, tuple(copies)
-        others = (x for x in answering_copies(evidence) if x.name not in (serving.name, *unusable))
+        others = (
+            copy
+            for copy in answering_copies(evidence)
+            if copy.name not in (serving.name, *unusable)
+        )
         # Only one of them was read. Those with its leader have its log.
         others = (
-            replace(x, has_no_write=serving.has_no_write and x.leader == serving.leader)
-            for x in others
+            replace(each, has_no_write=serving.has_no_write and each.leader == serving.leader)
+            for each in others
         )
         evidence = replace(evidence, copies=contested((serving, *others, *copies)))
         self.diagnosis = replace(self.diagnosis, evidence=evidence)
 
     def symptoms_of(self, pod: PodAdviser) -> MemberSymptoms:
+        """Return the symptoms of one pod's member, with what its volume has shown."""
         name, evidence = pod.pod.member, self.diagnosis.evidence
         seat = Seat.OUT if self.picture.has_quorum else Seat.VOTER
-        for entry in (each.entry for each in evidence.members if each.entry):
+        for entry in (member.entry for member in evidence.members if member.entry):
             if entry.name == name or entry.is_at(self.rebuild.members[name].place.peer_urls):
                 seat = Seat.LEARNER if entry.is_learner else Seat.VOTER
-        copies = (each for each in self.volume_copies if each.name == name)
+        copies = (copy for copy in self.volume_copies if copy.name == name)
         return MemberSymptoms(
             name,
             seat,
             works=pod.works and name not in self.unusable,
             is_spoiled=name in self.unusable,
-            may_have_own_writes=not all(may_set_aside(x, evidence.copies) for x in copies),
+            may_have_own_writes=not all(may_set_aside(copy, evidence.copies) for copy in copies),
         )
 
     def candidates_for(self, move: Move, picture: Picture) -> Iterator[NextStep]:
+        """Yield the repairs that could make this move. Unfinished work comes first."""
         if move.cure is Cure.PROMOTE and INTERRUPTED in self.faults:
             yield Repair.by(INTERRUPTED, Command("member promote"), "Finish it")
         elif move.cure is Cure.MEND and INTERRUPTED in self.faults:
@@ -185,15 +214,18 @@ class ChartMembers(VolumeMembers):
         yield from super().candidates_for(move, picture)
 
     def task(self, fault: Finding) -> ManualTask:
-        """Say what the volumes have shown, so that no finding sends the user back to `repair`."""
+        """Return the task for a fault, with what the volumes have shown.
+
+        So no finding sends the user back to `repair`.
+        """
         evidence, reports = self.diagnosis.evidence, self.reports
         assert evidence.pods is not None
         versions = [each.version for each in reports.values()]  # no later look reads more
         back = going_back(evidence.pods, failing_pods(evidence), versions)
         sound = tuple(
-            x
-            for x, data in reports.items()
-            if x not in self.unusable and data.has_wal and not data.damage
+            name
+            for name, data in reports.items()
+            if name not in self.unusable and data.has_wal and not data.damage
         )
         if fault.where in reports and leads_back(fault.remedy):
             pod = self.rebuild.members[fault.where].place.host
@@ -210,34 +242,50 @@ class ChartMembers(VolumeMembers):
         return ManualTask(fault, remedy)
 
     def hindrances(self) -> Iterator[str]:
+        """Yield why no pod could rejoin: a volume was not checked, or others are down."""
         for name, data in self.reports.items():
             if data.unchecked:
                 yield f"The volume of {name} was not checked: {data.unchecked}."
-        others = self.picture.names(lambda x: not x.works and x.name not in self.unusable)
+        others = self.picture.names(
+            lambda member: not member.works and member.name not in self.unusable
+        )
         if self.unusable and others:
             yield f"Bring back {listed(others)} before {listed(tuple(self.unusable))} can rejoin."
 
     def ways_to_rejoin(self, repair: Repair, member: MemberPicture) -> Iterator[NextStep]:
+        """Yield the repair only if the member's volume was read, and found unusable."""
         if member.name in self.unusable:
             yield repair
 
     def rejoin_of(self, name: str, client: CoreClient) -> ChartRejoin:
+        """Return the object that carries out this pod's rejoin, on its claim or its emptyDir."""
         assert self.volumes is not None
         chart, is_since_11 = self.volumes.chart, self.volumes.is_since_11
         kind = ChartRejoin if self.volumes.has_claims else EmptyDirRejoin
         return kind(self.rebuild.members[name], client, chart, is_since_11=is_since_11)
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
+        """Make a repair, or wait for the rollout. A dry run only says that it would read the
+        volumes.
+        """
         if self.needs_reading:  # in a dry run
             return run.user.tell("Temporary pods will read the volumes. The plan depends on them.")
         if repair.cause == self.rollout and self.cluster.pods:
-            working = [x.pod.name for x in advisers_of(self.diagnosis.evidence) if x.works]
+            working = [
+                adviser.pod.name
+                for adviser in advisers_of(self.diagnosis.evidence)
+                if adviser.works
+            ]
             volumes = ChartRepair(self.cluster.pods, "")
             volumes.keep_helpers_for(run)
             return await volumes.follow_rollout(run.user.tell, working)
         await super().carry_out(repair, run)
 
     async def change_volumes(self, repair: Repair, run: RepairRun, state: LockedState) -> None:
+        """Let a pod rejoin, or rebuild the cluster, through temporary pods on the volumes.
+
+        Then clear the note of the repair on the StatefulSet, and follow its rollout.
+        """
         volumes, cure = self.volumes, repair.move.cure
         assert volumes is not None
         await volumes.chart.require_lasting_claims()
@@ -247,14 +295,13 @@ class ChartMembers(VolumeMembers):
             if cure in (Cure.REJOIN, Cure.REMOVE):
                 await self.rejoin(repair, run)
             elif cure is not Cure.MEND:
-                volumes.chart.unusable = tuple(volumes.members[x].place.host for x in self.unusable)
+                volumes.chart.unusable = tuple(
+                    volumes.members[each].place.host for each in self.unusable
+                )
                 volumes.chart.kills = self.may_be_killed
                 async with volumes.stopping(run.user.tell):
-                    if (
-                        cure is Cure.REBUILD
-                        or volumes.chart.is_stopped
-                        or await self.rebuild.unfinished()
-                    ):
+                    must_rebuild = cure is Cure.REBUILD or volumes.chart.is_stopped
+                    if must_rebuild or await self.rebuild.unfinished():
                         await super().change_volumes(repair, run, state)
         await volumes.chart.mark(None)
         if cure is not Cure.REMOVE:

@@ -13,7 +13,7 @@ from etcdpilot.workflows.change.failed_starts import question_about
 
 
 async def require_same_mount(member: InstalledMember) -> None:
-    """Refuse if its next container would get other data than its last one had."""
+    """Raise Refused if the member's next container would mount other data than its last one had."""
     engine = member.engine
     if engine is None or not engine.unit_file:
         return
@@ -31,12 +31,17 @@ async def require_same_mount(member: InstalledMember) -> None:
 
 
 async def newest_data(member: InstalledMember) -> str:
-    """Return the directory with the longest log of this member. No engine knows a removed mount."""
+    """Return the directory on the host in which this member's log was written last.
+
+    It searches the disks, because no engine knows the mount of a removed container.
+    """
     others = sorted(search_disks(member.machine).data.keys() - {member.data})
     if not others:
         return member.data
     newest, own = member.data, await data_in(member.data, member)
-    for path in others if own.member_id and not own.damage else ():
+    if not own.member_id or own.damage:
+        return newest
+    for path in others:
         other = await data_in(path, member)
         is_its_data = (other.cluster_id, other.member_id) == (own.cluster_id, own.member_id)
         if is_its_data and other.log.written > own.log.written:
@@ -45,6 +50,7 @@ async def newest_data(member: InstalledMember) -> str:
 
 
 async def data_in(path: str, member: InstalledMember) -> DataReport:
+    """Read the etcd data in this directory of the member's host, or return an empty report."""
     place = replace(question_about(member), data=path, log=LogSource())
     data = (await examine(member.machine.run, place)).data
     return data.value if isinstance(data, Known) else DataReport()

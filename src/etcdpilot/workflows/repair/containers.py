@@ -1,4 +1,4 @@
-"""Is the platform of a repair for containers, which their engine stops and starts."""
+"""Repairs members in containers, which their engine, Docker or Podman, stops and starts."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -28,48 +28,65 @@ MOST_MISSES = 10
 
 @dataclass(frozen=True)
 class EngineSupervisor:
+    """Stops and starts members in containers, through Docker or Podman."""
+
     members: Mapping[str, InstalledMember]
     kills: bool = False  # a stop gives no container its grace period
 
     async def stop(self, name: str) -> bool:
+        """Stop the member's container, and return whether it was up at the diagnosis."""
         member = self.members[name]
         await ForeignMember(member).stop(kills=self.kills)
         return bool(member.engine and member.engine.is_up)
 
     async def start(self, name: str) -> None:
+        """Start the member's container."""
         await ForeignMember(self.members[name]).tell_engine("start")
 
 
 @dataclass
 class ContainerRejoin(VolumeRejoin):
+    """Lets a member in a container rejoin with empty data, and notices if it crash-loops."""
+
     supervisor: EngineSupervisor
     process: str = ""
     misses: int = 0  # looks that have found no process, or a new one
 
     async def obstacle(self) -> str:
+        """Say that the member keeps exiting, once its process was missing or new too often."""
         member = ForeignMember(self.supervisor.members[self.member.place.name])
         before, self.process = self.process, await member.process()
-        self.misses += not self.process or self.process != before
+        if not self.process or self.process != before:
+            self.misses += 1
         return "it keeps exiting, also without its old data" if self.misses > MOST_MISSES else ""
 
 
 def rebuild_of(installed: Sequence[InstalledMember]) -> Rebuild | None:
-    """Take the containers with volumes. Return None unless all are containers with own names."""
-    members = {each.name: each for each in installed if each.is_on_volume}
-    if not members or len({each.name for each in installed if each.engine}) < len(installed):
+    """Return a `Rebuild` of the containers that have volumes.
+
+    Return None if none has one, or unless all members are containers with distinct names.
+    """
+    members = {member.name: member for member in installed if member.is_on_volume}
+    if not members or len({member.name for member in installed if member.engine}) < len(installed):
         return None
     data = {
-        name: MemberData(x.machine.run, question_about(x), x.safe_place)
-        for name, x in members.items()
+        name: MemberData(member.machine.run, question_about(member), member.safe_place)
+        for name, member in members.items()
     }
     return Rebuild(data, EngineSupervisor(members))
 
 
 class ContainerMembers(VolumeMembers):
+    """Is the `RepairPlatform` for members in containers, which are repaired on their volumes."""
+
     async def complete_symptoms(self, rebuild: Rebuild) -> None:
-        self.rebuild, self.seen = rebuild, {each.name: each for each in self.members}
+        """Add the symptoms that only the volumes show: an interrupted rebuild or rejoin."""
+        self.rebuild, self.by_name = rebuild, {member.name: member for member in self.members}
         rebuild.trusts_options = self.symptoms.has_moved
-        members = (replace(x, is_blocked=self.is_blocked(x.name)) for x in self.symptoms.members)
+        members = (
+            replace(member, is_blocked=self.is_blocked(member.name))
+            for member in self.symptoms.members
+        )
         self.symptoms = replace(
             self.symptoms,
             members=tuple(members),
@@ -78,44 +95,59 @@ class ContainerMembers(VolumeMembers):
         )
 
     def can_rebuild(self) -> bool:
+        """Tell whether every container has its data on a volume, as a rebuild needs."""
         return len(self.rebuild.members) == len(self.cluster.config.installed)
 
     def has_rival(self, picture: Picture) -> bool:
-        """One that has the leader of the others acknowledges no write without them."""
-        leaders = {(x.cluster_id, x.leader) for x in answering_copies(self.diagnosis.evidence)}
+        """Tell whether a member with given-up data serves clients apart from the others.
+
+        One that has the leader of the others acknowledges no write without them.
+        """
+        leaders = {
+            (copy.cluster_id, copy.leader) for copy in answering_copies(self.diagnosis.evidence)
+        }
         return super().has_rival(picture) and len(leaders) > 1
 
     def is_blocked(self, name: str) -> bool:
-        """Tell whether its rejoin was interrupted."""
-        member = self.seen[name].installed if name in self.seen else None
+        """Tell whether an interrupted rejoin has left the file that keeps this member from
+        starting.
+        """
+        member = self.by_name[name].installed if name in self.by_name else None
         return member is not None and BLOCKER in member.machine.names(question_about(member).wal)
 
     def ways_to_rejoin(self, repair: Repair, member: MemberPicture) -> Iterator[NextStep]:
+        """Yield the repair that lets a container rejoin, or a question if it was removed before.
+
+        Yield nothing if it cannot rejoin on its volume, or would fail again.
+        """
         name = member.name
-        seen = self.seen.get(name)
-        if not (seen and seen.installed and seen.installed.can_rejoin_on_volume):
+        matched = self.by_name.get(name)
+        if not (matched and matched.installed and matched.installed.can_rejoin_on_volume):
             return
-        edits = (edit for each in self.curable for edit in each.facts.about(seen.installed).edits)
-        if any(isinstance(each, FileEdit) for each in edits):
-            return  # it would fail again until the user has made them
+        for finding in self.curable:
+            if any(
+                isinstance(edit, FileEdit) for edit in finding.facts.about(matched.installed).edits
+            ):
+                return  # it would fail again until the user has made these edits
         has_begun = self.is_blocked(name) or name in self.attempts.treated(Cure.REMOVE)
         if has_begun or member.data is Data.GIVEN_UP or member.seat is not Seat.OUT:
             yield repair
-        elif seen.failed and is_dispensable(seen.failed, self.diagnosis.evidence):
+        elif matched.failed and is_dispensable(matched.failed, self.diagnosis.evidence):
             text = f"{name} may have been removed on purpose. Shall it rejoin?"
-            yield Question(
-                repair.cause, Topic.CONSENT, text, (replace(repair, options=(ACCEPT_GUESS,)),)
-            )
+            answer = replace(repair, options=(ACCEPT_GUESS,))
+            yield Question(repair.cause, Topic.CONSENT, text, (answer,))
         else:
             text = f"{name} may have writes that the others lack. Do you accept their loss?"
-            yield Question(
-                repair.cause, Topic.DATA_LOSS, text, (replace(repair, options=(ACCEPT_LOSS,)),)
-            )
+            answer = replace(repair, options=(ACCEPT_LOSS,))
+            yield Question(repair.cause, Topic.DATA_LOSS, text, (answer,))
 
     async def change_volumes(self, repair: Repair, run: RepairRun, state: LockedState) -> None:
+        """Let one container rejoin, or rebuild the cluster on the volumes of all."""
         if repair.move.cure in (Cure.REJOIN, Cure.REMOVE):
             return await self.rejoin(repair, run)
-        members = {each.name: each for each in self.cluster.config.installed if each.is_on_volume}
+        members = {
+            member.name: member for member in self.cluster.config.installed if member.is_on_volume
+        }
         self.rebuild.supervisor = EngineSupervisor(members, kills=self.may_be_killed)
         change = HostRebuild(
             run,
@@ -129,7 +161,8 @@ class ContainerMembers(VolumeMembers):
         await change.carry_out(state)
 
     def rejoin_of(self, name: str, client: CoreClient) -> VolumeRejoin:
-        member = self.seen[name].installed
+        """Return the object that carries out this container's rejoin."""
+        member = self.by_name[name].installed
         assert member is not None
         supervisor = EngineSupervisor({member.name: member})
         return ContainerRejoin(self.rebuild.members[member.name], client, supervisor)

@@ -12,14 +12,19 @@ from etcdpilot.model.reports.survivors import Survivor
 
 @dataclass
 class EarlierReading:
+    """Caches what a repair has read from one member's data, while its files are unchanged."""
+
     evidence: StartEvidence | None = None  # of the diagnosis
     salvage: tuple[Salvage, Survivor] | None = None
     salvaged_files: tuple[ListedFile, ...] = ()
 
     def forget_changed(self, files: tuple[ListedFile, ...]) -> None:
-        """Drop whatever was not read from exactly these files, and expect a salvage of them."""
-        seen = self.evidence
-        if seen and not (isinstance(seen.data, Known) and are_same(seen.files, files)):
+        """Drop the cached results unless they were read from exactly these files.
+
+        The next salvage is then taken to be of these files.
+        """
+        evidence = self.evidence
+        if evidence and not (isinstance(evidence.data, Known) and are_same(evidence.files, files)):
             self.evidence = None
         has_snapshot = self.salvage and Path(self.salvage[1].source.path).exists()
         if not (has_snapshot and are_same(self.salvaged_files, files)):
@@ -27,6 +32,9 @@ class EarlierReading:
         self.salvaged_files = files
 
     def forget_process(self) -> None:
-        """Drop the look at a member that ran. Once it has stopped, more counts as damage."""
+        """Drop the evidence if it was gathered while the member may have run.
+
+        Once it has stopped, more counts as damage.
+        """
         if self.evidence and self.evidence.runs is not False:
             self.evidence = None

@@ -1,4 +1,4 @@
-"""Is the platform of a repair for k3s, RKE2 and k0s.
+"""Repairs the etcd inside k3s, RKE2 and k0s, as far as that can be done from outside.
 
 A rebuild ends with the best snapshot on one host, and with the steps that restore it. The user
 takes those: they edit another program's configuration, and no test can run that program.
@@ -46,7 +46,10 @@ PUBLISH = 'mv -T -- "$new/$1" "$data/$1" && rm -rf -- "$new" && sync -f -- "$dat
 
 
 class EmbeddedMembers(ForeignMembers):
-    """Is its own `MemberSupervisor`, which refuses where another would stop a member."""
+    """Is the `RepairPlatform` for k3s, RKE2 and k0s, whose members only the user stops and starts.
+
+    It is its own `MemberSupervisor`, which refuses where another would stop a member.
+    """
 
     def __init__(
         self,
@@ -55,10 +58,13 @@ class EmbeddedMembers(ForeignMembers):
         attempts: Attempts,
         run: RepairRun | None,
     ) -> None:
-        """Only the user starts these members, so only the user can say that no start helps.
-        The rebuild itself asks about separate histories."""
+        """Collect the symptoms, and give up the present data only if the user passes --rebuild.
+
+        Only the user starts these members, so only the user can say that no start helps. The
+        rebuild itself asks about separate histories.
+        """
         super().__init__(cluster, diagnosis, attempts)
-        self.hosts = {each.name: each for each in cluster.config.installed}
+        self.hosts = {member.name: member for member in cluster.config.installed}
         self.is_given_up = bool(run and REBUILD in run.options and not self.picture.has_quorum)
         self.way_back = run.backup if run and must_go_back(run) else None
         if self.way_back:
@@ -68,6 +74,7 @@ class EmbeddedMembers(ForeignMembers):
             self.symptoms = replace(self.symptoms, is_given_up=True)
 
     def candidates_for(self, move: Move, picture: Picture) -> Iterator[NextStep]:
+        """Yield the repairs that could make this move. A rebuild only builds a snapshot."""
         if move.cure is Cure.REBUILD and self.is_given_up:
             yield Repair.through(
                 Means.DATA, cause_of(self.diagnosis, move), "Build the best snapshot"
@@ -75,6 +82,7 @@ class EmbeddedMembers(ForeignMembers):
         yield from super().candidates_for(move, picture)
 
     async def stop(self, name: str, *, runs: bool = False) -> bool:
+        """Stop nothing, but raise Refused unless the user has stopped this member."""
         member = self.hosts[name]
         if runs or await has_active_unit(member):
             what = f"{name} is not stopped, so a snapshot could lack its last writes."
@@ -83,13 +91,19 @@ class EmbeddedMembers(ForeignMembers):
         return False
 
     def with_kept_copy(self, command: Command) -> Command:
+        """Add the user's --backup to a suggested `repair` command, if this run returns to a kept
+        copy.
+        """
         return command.option("--backup", self.way_back) if command.verb == "repair" else command
 
     async def start(self, name: str) -> None:
-        """The user does that."""
+        """Do nothing: the user starts these members."""
 
     async def is_still_stopped(self, survivors: ForeignSurvivors) -> bool:
-        """Refuse while an etcd runs: it can outlast the unit of RKE2 or k0s."""
+        """Return True if all members are stopped, and raise Refused otherwise.
+
+        An etcd can outlast the unit of RKE2 or k0s.
+        """
         salvaged = {survivor.name: survivor for survivor in survivors.found}
         for name in self.hosts:
             runs = salvaged[name].running if name in salvaged else await survivors.is_running(name)
@@ -97,30 +111,36 @@ class EmbeddedMembers(ForeignMembers):
         return True
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
+        """Make a repair. For a rebuild, build the best snapshot, and raise the steps left to the
+        user.
+        """
         if repair.move.cure is not Cure.REBUILD:
             return await super().carry_out(repair, run)
         for name in self.hosts:
             await self.stop(name)
         data = {
-            name: MemberData(x.machine.run, question_about(x)) for name, x in self.hosts.items()
+            name: MemberData(each.machine.run, question_about(each))
+            for name, each in self.hosts.items()
         }
         change = RebuildChange(run, repair, Rebuild(data, self), self.is_still_stopped)
         async with AsyncExitStack() as change.stack:
             change.work = change.stack.enter_context(scratch_folder())
-            if (new := await change.choose()) and not run.dry_run:
-                affected = AffectedMembers(
-                    abandoned=frozenset(data)
-                )  # by the steps that the user takes
+            new = await change.choose()
+            if new and not run.dry_run:
+                # The steps that the user takes abandon the data of all members.
+                affected = AffectedMembers(abandoned=frozenset(data))
                 if refusal := clearance_refusal(affected, change.clearance):
                     raise refusal.error
-                raise await self.handed_over(new, change)
+                raise await self.send_snapshot(new, change)
 
     def keep_given_up(self, change: RebuildChange) -> None:
-        """Save the best copy of each side on this machine.
+        """Save on this machine the best copy of each history that the rebuild gives up.
 
         The user's steps rename or delete the data and the members, so no name on a host would last.
         """
-        snapshots = {each.name: Path(each.source.path) for each in change.survivors.found}
+        snapshots = {
+            survivor.name: Path(survivor.source.path) for survivor in change.survivors.found
+        }
         report, stamp = change.run.report, new_stamp()
         with volumes_locked(change.rebuild, None) as state:
             folder = state.root.absolute() / SET_ASIDE_FOLDER
@@ -136,15 +156,18 @@ class EmbeddedMembers(ForeignMembers):
         stop = Remedy("On each host, after the restore:", manager.stop, "Then from here:")
         report.way_to = lambda copy: replace(by_repair(copy), before=stop)
 
-    async def handed_over(self, new: NewCluster, change: RebuildChange) -> LeftUnhealthy:
-        """Send the snapshot to the host with the best data, and return what is left to do."""
+    async def send_snapshot(self, new: NewCluster, change: RebuildChange) -> LeftUnhealthy:
+        """Send the snapshot to the host with the best data. Return an error with the steps that
+        restore it.
+        """
         run, left_out = change.run, change.left_out
         member = self.hosts[next(iter(new.peer_urls))]
         manager, host, file = member.manager, member.machine.name, new.snapshot
         assert isinstance(manager, Embedded)
         is_too_large = False
         if isinstance(manager, K3s):  # its restore keeps the alarms and the revision
-            with writing(file := new.database):
+            file = new.database
+            with writing(file):
                 write_raised_snapshot(new.snapshot, file, (), new.revision)
             is_too_large = file.stat().st_size > quota_in(member.options)
         # A restore renames the data directory first, so the file lies beside it.
@@ -159,12 +182,15 @@ class EmbeddedMembers(ForeignMembers):
             await beside.send(name, content)
         await beside.run("writing to", PUBLISH, name)
         run.report.changes.append(f"write {folder}/{name} on {host}")
-        steps = Remedy(
-            f"First raise `quota-backend-bytes`. {manager.options_place}" if is_too_large else "",
-            manager.restore_of(f"{folder}/{name}", host, has_others=len(self.hosts) > 1),
-            f"{listed(left_out)} must stay off: the old data could form a second cluster."
-            if left_out
-            else "",
+        quota = (
+            f"First raise `quota-backend-bytes`. {manager.options_place}" if is_too_large else ""
         )
+        restore = manager.restore_of(f"{folder}/{name}", host, has_others=len(self.hosts) > 1)
+        stay_off = ""
+        if left_out:
+            stay_off = (
+                f"{listed(left_out)} must stay off: the old data could form a second cluster."
+            )
+        steps = Remedy(quota, restore, stay_off)
         what = "The snapshot is ready, but not restored. If a member starts before that, build it again."
         return LeftUnhealthy(what, remedy=manager.with_caveat(steps))

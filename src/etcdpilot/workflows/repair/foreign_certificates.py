@@ -25,33 +25,47 @@ URLS = {Purpose.SERVER: "advertise-client-urls", Purpose.PEER: "initial-advertis
 
 
 class MemberLeaf(NamedTuple):
+    """Stands for the server or the peer certificate of a member that somebody else runs."""
+
     member: InstalledMember
     purpose: Purpose
 
     def path(self, option: str) -> str:
+        """Return the file that a TLS option, such as `cert-file`, names for this certificate's
+        port.
+        """
         return self.member.path(PREFIXES[self.purpose] + option)
 
     def read(self, option: str) -> bytes:
+        """Return the content of the file that a TLS option names, or no bytes if unreadable."""
         with suppress(OSError):
             return self.member.machine.read(self.path(option)) if self.path(option) else b""
         return b""
 
     def hosts(self, purpose: Purpose) -> tuple[str, ...]:
+        """Return the names and addresses that the member advertises for clients, or for peers."""
         return tuple(url.host for url in urls_in(*self.member.urls(URLS[purpose])))
 
     @property
     def can_be_replaced(self) -> bool:
-        """A file that also has a key is left alone."""
+        """Tell whether it can be issued again: its key and its CA's certificate can be read.
+
+        A certificate file that also holds a key is left alone.
+        """
         has_key = b"PRIVATE" in self.read("key-file") and b"PRIVATE" not in self.read("cert-file")
         return bool(has_key and self.path("cert-file") and self.read("trusted-ca-file"))
 
     @property
     def has_other_issuer(self) -> bool:
+        """Tell whether the certificate is not signed by the CA that the member trusts."""
         with suppress(SpecError):
             return not chain(self.read("cert-file"), self.read("trusted-ca-file"))
         return False
 
     def is_usable(self, now: datetime) -> bool:
+        """Tell whether the certificate has a trusted signature, fits its key, and is valid for its
+        use.
+        """
         certificate = self.read("cert-file")
         use = CertificateContext("", IssuedBy.OTHER, self.purpose, self.hosts(self.purpose))
         with suppress(SpecError):
@@ -61,7 +75,12 @@ class MemberLeaf(NamedTuple):
         return False
 
     def reissued(self, ca_key: str, now: datetime) -> FileEdit:
-        """Keep the old names only if this CA has signed them. One file may serve both ports."""
+        """Return the edit that replaces the certificate by a new one, signed with the key file
+        `ca_key`.
+
+        The member keeps its key. It keeps its old names only if this CA has signed them. It gets
+        the names of both ports, because one file may serve both.
+        """
         before, trusted = self.read("cert-file"), self.read("trusted-ca-file")
         authority = load_authority(trusted, read_signer_file(ca_key, is_key=True).encode())
         name = self.member.name
@@ -78,10 +97,13 @@ class MemberLeaf(NamedTuple):
 
 
 def unusable_leaves(members: Sequence[InstalledMember], now: datetime) -> list[MemberLeaf]:
-    """Return each file once. The server certificates of all may rightly be of a public CA."""
-    leaves = [MemberLeaf(each, Purpose.PEER) for each in members]
-    servers = [MemberLeaf(each, Purpose.SERVER) for each in members]
-    if 2 * sum(each.has_other_issuer for each in servers) < len(servers):
+    """Return the members' certificates that are unusable and can be issued again, each file once.
+
+    Server certificates are left out if half or more have another issuer: that may be a public CA.
+    """
+    leaves = [MemberLeaf(member, Purpose.PEER) for member in members]
+    servers = [MemberLeaf(member, Purpose.SERVER) for member in members]
+    if 2 * sum(leaf.has_other_issuer for leaf in servers) < len(servers):
         leaves += servers
-    unusable = (each for each in leaves if each.can_be_replaced and not each.is_usable(now))
+    unusable = (leaf for leaf in leaves if leaf.can_be_replaced and not leaf.is_usable(now))
     return list({(each.member.host, each.path("cert-file")): each for each in unusable}.values())

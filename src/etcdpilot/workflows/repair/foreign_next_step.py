@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import replace
+from itertools import chain
 
 from etcdpilot.diagnosing.histories import sides_of
 from etcdpilot.diagnosing.pod_faults import chart_advice
@@ -45,7 +46,11 @@ async def foreign_next_step(
     *,
     is_settled: bool = True,
 ) -> tuple[RepairPlatform, NextStep | None]:
-    """`is_settled`: no member is still starting after a repair."""
+    """Choose the `RepairPlatform` for a cluster without a cluster file, and find its next step.
+
+    The step is None if nothing needs a repair. `is_settled` says that no member is still starting
+    after a repair.
+    """
     platform: VolumeMembers
     goes_back = must_go_back(run)
     if chart := await chart_of(cluster, diagnosis, attempts, run if is_settled else None):
@@ -64,7 +69,8 @@ async def foreign_next_step(
         await services.complete_symptoms(run)
         if goes_back:
             services.go_back()
-        return services, services.with_new_hosts(services.with_other_hosts(await step_on(services)))
+        step = services.with_other_hosts(await step_on(services))
+        return services, services.with_new_hosts(step)
     if goes_back:
         platform.go_back()
     elif run is not None:
@@ -78,14 +84,15 @@ async def foreign_next_step(
 def keeping_only_writes(
     question: Question, histories: Sequence[History], options: Sequence[Option]
 ) -> NextStep:
-    """Choose the only history that has writes, unless the user names a member.
+    """Answer the question about histories without asking, if only one of them has writes.
 
-    The others may accept a write at any moment, and only their files show users and leases. So
-    only a rebuild may presume this choice: it reads all files, also after the members have
-    stopped. Its consent covers no write, so it asks as soon as it finds one.
+    The question stays if the user names a member. The others may accept a write at any moment, and
+    only their files show users and leases. So only a rebuild may presume this choice: it reads all
+    files, also after the members have stopped. Its consent covers no write, so it asks as soon as
+    it finds one.
     """
-    written = [each for each in histories if not all(copy.has_no_write for copy in each)]
-    if len(written) != 1 or any(each[0] == "--member" for each in options):
+    written = [history for history in histories if has_writes(history)]
+    if len(written) != 1 or any(option[0] == "--member" for option in options):
         return question
     name = written[0][0].name
     answer = question.answered_by([("--member", name)])
@@ -94,8 +101,16 @@ def keeping_only_writes(
     return replace(answer, loses="", consent=replace(answer.consent, shown=(), is_presumed=True))
 
 
+def has_writes(history: History) -> bool:
+    """Tell whether any member of this history may have stored a write."""
+    return not all(copy.has_no_write for copy in history)
+
+
 def worded_for_volumes(step: NextStep | None, platform: VolumeMembers) -> NextStep | None:
-    """Give questions their own error codes, and tasks the settings that only the user changes."""
+    """Adapt a step to containers and charts.
+
+    Questions get their own error codes, and tasks the settings that only the user changes.
+    """
     if isinstance(step, Question) and step.topic in VOLUME_CODES:
         is_difference = step.cause.rule == DIFFERENT_DATA
         return replace(step, code=step.cause.rule if is_difference else VOLUME_CODES[step.topic])
@@ -104,7 +119,9 @@ def worded_for_volumes(step: NextStep | None, platform: VolumeMembers) -> NextSt
         is_measured = evidence.space is not None and evidence.space.choice is None
         quota = way_to_larger_quota(evidence) if is_full and not is_measured else None
         advice = chart_advice(evidence, is_full=is_full)
-        works = platform.picture.has_quorum and all(x.works for x in platform.picture.members)
+        works = platform.picture.has_quorum and all(
+            member.works for member in platform.picture.members
+        )
         is_only_risk = works and all(each.rule in UNKEPT_DATA for each in platform.faults)
         state = "All members work, but their data is still at risk." if is_only_risk else ""
         return replace(step, remedy=Remedy(state, step.remedy, quota, advice))
@@ -112,6 +129,11 @@ def worded_for_volumes(step: NextStep | None, platform: VolumeMembers) -> NextSt
 
 
 async def step_on(platform: ForeignMembers) -> NextStep | None:
+    """Return the platform's next repair, question or task, or None if it has no fault.
+
+    A missing login becomes a task, unless the repair needs none. Before the question about a lost
+    host, that host is probed.
+    """
     if unmounted := unmounted_under_member(platform.diagnosis):
         return ManualTask(unmounted, Remedy(f"Follow the finding {unmounted.rule}."))
     if not (platform.faults or platform.unfinished or platform.picture.is_rebuilding):
@@ -120,25 +142,34 @@ async def step_on(platform: ForeignMembers) -> NextStep | None:
     repairs = [each for each in answers_in(step) if isinstance(each, Repair)]
     no_login = next((each for each in platform.faults if each.rule == NO_LOGIN), None)
     if no_login and not (repairs and all(map(needs_no_login, repairs))):
-        causes = (x for x in platform.diagnosis.findings if (x.rule, x.where) == no_login.cause)
+        causes = (
+            finding
+            for finding in platform.diagnosis.findings
+            if (finding.rule, finding.where) == no_login.cause
+        )
         return platform.task(next(causes, no_login))  # the members may only hide their quorum
     if not isinstance(step, Question):
         return step
     if not repairs:
         return platform.task(step.cause)
-    if all(each.means is Means.ADOPTION for each in repairs):  # it is asked afterwards
+    if all(repair.means is Means.ADOPTION for repair in repairs):  # it is asked afterwards
         return replace(by_adoption(step.cause), move=repairs[-1].move)
     if step.topic is Topic.LOST_HOST:
         wait, *others = step.answers
         wait = replace(wait, remedy=Remedy(wait.remedy, MORE_ACCESS))
         step = replace(step, answers=(wait, *others))
-        lost = {name for each in repairs for name in each.move.members}
-        silent = [each for each in platform.members if each.name in lost]
-        silent = [x for x in silent if platform.peer_urls_of_strangers.isdisjoint(x.peer_urls)]
+        lost = set(chain.from_iterable(repair.move.members for repair in repairs))
+        silent = [member for member in platform.members if member.name in lost]
+        silent = [
+            member
+            for member in silent
+            if platform.peer_urls_of_strangers.isdisjoint(member.peer_urls)
+        ]
         return await probed_external(step, silent, platform.diagnosis.evidence)
     return step
 
 
 def needs_no_login(repair: Repair) -> bool:
+    """Tell whether a repair works without etcd's password, because it only touches the hosts."""
     is_start = repair.move.cure in (Cure.CORRECT, Cure.START) and bool(repair.edits)
     return is_start or repair.move.cure is Cure.FINISH_REBUILD or repair.cause == GOING_BACK

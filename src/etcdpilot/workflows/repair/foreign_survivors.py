@@ -22,7 +22,10 @@ from etcdpilot.workflows.repair.earlier_reading import EarlierReading
 
 
 class ForeignSurvivors(SurvivorCollector):
-    """Reads files, without a cluster file. Members that are `serving` can also give a snapshot."""
+    """Collects what can be salvaged from the data of members without a cluster file.
+
+    It reads their files. Members that are `serving` can also give a snapshot.
+    """
 
     def __init__(
         self,
@@ -31,6 +34,7 @@ class ForeignSurvivors(SurvivorCollector):
         serving: Sequence[str] = (),
         take_snapshot: Callable[[str], Awaitable[Path]] | None = None,
     ) -> None:
+        """Prepare to read these members into the folder `work`. Nothing is read yet."""
         others = tuple(name for name in members if name not in serving)
         super().__init__(
             tuple(serving), others, members.__getitem__, StateFolder(work), RevisionFloor()
@@ -41,7 +45,10 @@ class ForeignSurvivors(SurvivorCollector):
         self.earlier = {name: EarlierReading() for name in members}
 
     async def examine(self, name: str) -> AsyncIterator[str]:
-        """A member with neither a WAL nor keys counts as a lost disk, and not as a damaged one."""
+        """Read one member's data, and yield lines of progress.
+
+        A member with neither a WAL nor keys counts as a lost disk, and not as a damaged one.
+        """
         async for doing in super().examine(name):
             yield doing
         copy = self.incomplete.get(name)
@@ -52,6 +59,9 @@ class ForeignSurvivors(SurvivorCollector):
                 self.failed[name] = f"{self.members[name].place.data} has no data."
 
     async def damage_in_place(self, name: str) -> tuple[str, ...]:
+        """Return the damage found in a member's files on its host, reusing the diagnosis if they
+        are unchanged.
+        """
         earlier = self.earlier[name]
         earlier.forget_changed((await self.members[name].look()).listed)
         if earlier.evidence:
@@ -59,30 +69,41 @@ class ForeignSurvivors(SurvivorCollector):
         return await super().damage_in_place(name)
 
     async def fetch(self, name: str, folders: AsyncExitStack) -> Path:
-        """Examine the member first, because that decides whether an earlier reading holds."""
+        """Copy a member's data to this machine, and return its folder.
+
+        The member is examined first, because that decides whether an earlier reading holds.
+        """
         await self.finish_examination(name)
         return await super().fetch(name, folders)
 
     async def snapshot_of(self, name: str) -> Path:
+        """Take a snapshot from a member that still serves, and return its file."""
         assert self.take_snapshot is not None
         return await self.take_snapshot(name)
 
     def member_list(self, name: str) -> tuple[StoredMember, ...]:
-        """Return the one in the data of this member, or nothing if no member is named."""
+        """Return the member list stored in this member's data, or none if it was not read."""
         if name in self.results:
             return self.results[name].members
-        for survivor in (each for each in self.found if each.name == name):
-            with BoltFile.open(Path(survivor.source.path)) as database:
-                return read_tables(database).members
-        return ()
+        survivor = next((survivor for survivor in self.found if survivor.name == name), None)
+        if survivor is None:
+            return ()
+        with BoltFile.open(Path(survivor.source.path)) as database:
+            return read_tables(database).members
 
     def voters_by(self, name: str) -> frozenset[str]:
+        """Name the voters of the member list that is stored in this member's data."""
         voters = (each for each in self.member_list(name) if not each.is_learner)
-        return frozenset(each.name or f"{each.id:x}" for each in voters)
+        return frozenset(member.name or f"{member.id:x}" for member in voters)
 
     async def salvaged(
         self, name: str, out: Path, base: BackupInput | None
     ) -> tuple[Salvage, Survivor]:
+        """Salvage a member's data into the snapshot `out`, on top of the backup `base` if there is
+        one.
+
+        An earlier salvage of the same files is reused.
+        """
         earlier = self.earlier[name]
         if base is None:
             salvage = earlier.salvage = earlier.salvage or await super().salvaged(name, out, None)
@@ -94,12 +115,13 @@ class ForeignSurvivors(SurvivorCollector):
         return self.results[name], replace(survivor, running=runs)
 
     async def is_running(self, name: str) -> bool:
+        """Ask the member's host whether its etcd runs."""
         member = self.members[name]
-        seen = await examine(member.run_script, member.place, with_data=False)
-        return bool(seen.runs)
+        evidence = await examine(member.run_script, member.place, with_data=False)
+        return bool(evidence.runs)
 
     async def own_snapshots(self) -> StoredCopies:
-        """List those that k3s and RKE2 have saved beside the data."""
+        """List the snapshots that k3s and RKE2 have saved beside the members' data."""
         ids = {report.cluster_id for _, report in self.reports.values()} - {""}
         stored = StoredCopies(tuple(sorted(ids)))
         for member in self.members.values():
@@ -113,13 +135,21 @@ class ForeignSurvivors(SurvivorCollector):
     def entry_of(
         self, member: MemberData, stored: tuple[StoredMember, ...], *, is_alone: bool
     ) -> StoredMember | None:
-        """Find a member in a member list. Its WAL counts last, because it may be a copy."""
+        """Find a member's entry in a stored member list: by peer URL, by name, or by the ID in its
+        WAL.
+
+        The WAL counts last, and only if the member `is_alone`, because it may be a copy.
+        """
         place = member.place
         result = self.results.get(place.name)
-        matches = [x for x in stored if place.where and set(x.peer_urls) & set(place.peer_urls)]
-        matches += [x for x in stored if x.name == place.name]
+        matches = [
+            each for each in stored if place.where and set(each.peer_urls) & set(place.peer_urls)
+        ]
+        matches += [each for each in stored if each.name == place.name]
         if is_alone:
             matches += [
-                x for x in stored if len(stored) == 1 or (result and x.id == result.member_id)
+                each
+                for each in stored
+                if len(stored) == 1 or (result and each.id == result.member_id)
             ]
         return next(iter(matches), None)

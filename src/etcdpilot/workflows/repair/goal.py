@@ -45,12 +45,15 @@ from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 @dataclass(frozen=True)
 class RepairGoal:
+    """Holds the cluster that a repair aims at: as it last ran, without unapplied edits."""
+
     cluster: SelectedCluster
     left: tuple[SettingChange, ...] = ()  # the edits of the cluster file that it leaves out
     inseparable: tuple[SettingChange, ...] = ()  # those whose former values are not recorded
 
     @property
     def basis(self) -> str | None:
+        """Return the text of the cluster file that plans of this repair start from."""
         return self.cluster.wanted.file.text if self.cluster.wanted.file else None
 
 
@@ -61,75 +64,111 @@ def goal_of(
     displaced: Collection[str],
     diagnosis: Diagnosis,
 ) -> RepairGoal:
+    """Return the cluster to aim at: the settings that last ran, plus the edits that cure the fault.
+
+    `displaced` names the members that can only work at their new addresses in the file.
+    """
     file, generation = cluster.wanted.file, state.read(GENERATION)
     if file is None or not is_tracked(cluster.wanted):
         return RepairGoal(cluster)
     if generation is None or generation.file is None:
         edits = unreached_settings(inputs)
-        return RepairGoal(cluster, (), tuple(x for x in edits if not raises_quota(x, inputs)))
+        return RepairGoal(
+            cluster, (), tuple(edit for edit in edits if not raises_quota(edit, inputs))
+        )
     present = settings_of(file.text)
     has_failed = is_change_at_fault(diagnosis, inputs)
     settings = goal_settings(present, generation.file, inputs, displaced, has_failed=has_failed)
     if settings == present:
         return RepairGoal(cluster)
     is_from_hosts = cluster.wanted.abilities.needs_host
-    trusted = with_values(settings, distrusted(settings, present) if is_from_hosts else {})
+    from_file = distrusted(settings, present) if is_from_hosts else {}
+    trusted = with_values(settings, from_file)
     text, reached = with_settings(file.text, trusted), present
     with suppress(SpecError):  # a file or a release that it names may be gone
         if not (is_from_hosts and distrusted(settings_of(text), present)):
             cluster = replace(cluster, wanted=interpret(text, cluster.file)[0])
             reached = settings_of(text)
     kept = differences(settings, reached)
-    kept = tuple(x for x in kept if x.after is not None or not x.key.startswith(BESIDE_MEMBERS))
+    kept = tuple(
+        each for each in kept if each.after is not None or not each.key.startswith(BESIDE_MEMBERS)
+    )
     return RepairGoal(cluster, differences(reached, present), kept)
 
 
 def is_change_at_fault(diagnosis: Diagnosis, inputs: PlanningInput) -> bool:
-    """Tell whether etcd rejects an option, or a member with sound data fails during a rollout."""
+    """Tell whether the last change of settings may be why members fail.
+
+    That is so if etcd rejects an option, or a member with sound data fails during a rollout.
+    """
     failed = failed_members(diagnosis.evidence)
-    if any(each.fault is StartFault.OPTION for member in failed for each in member.faults):
-        return True
-    failing = crashing_members(inputs) | {each.name for each in failed if each.faults}
-    failing -= {*lost_data(inputs), *(each.name for each in failed if each.is_spoiled)}
+    for member in failed:
+        if any(each.fault is StartFault.OPTION for each in member.faults):
+            return True
+    failing = crashing_members(inputs) | {member.name for member in failed if member.faults}
+    failing -= {*lost_data(inputs), *(member.name for member in failed if member.is_spoiled)}
     return inputs.recorded.rollout is not None and bool(failing)
 
 
-def displaced_members(goal: RepairGoal, diagnosis: Diagnosis, of_file: PlanningInput) -> set[str]:
+def displaced_members(
+    goal: RepairGoal, diagnosis: Diagnosis, inputs_of_file: PlanningInput
+) -> set[str]:
     """Name the members whose data is at their new address in the file, and that cannot work at
     their old one. An empty host is never the cure: the old one may have the only copy.
 
     Once one has moved, a silent new host may have the data that its old address lacks.
     """
     assert diagnosis.inputs is not None
-    ids = dict(of_file.recorded.member_ids)
+    ids = dict(inputs_of_file.recorded.member_ids)
 
     def with_own_data(observed: Observation) -> set[str]:
-        return {x for x, host in observed.reachable.items() if host.data.member_id == ids.get(x)}
+        """Name the members whose hosts have data with the member's recorded ID."""
+        return {
+            name
+            for name, host in observed.reachable.items()
+            if host.data.member_id == ids.get(name)
+        }
 
-    moved = {found[1] for each in goal.left if (found := ADDRESS.fullmatch(each.key))}
-    faults = ((x.name, each) for x in failed_members(diagnosis.evidence) for each in x.faults)
-    unbound = {name for name, x in faults if x.fault in (StartFault.PORT, StartFault.OPTION)}
+    addresses = (ADDRESS.fullmatch(edit.key) for edit in goal.left)
+    moved = {address[1] for address in addresses if address}
+    unbound = set()  # they cannot listen at their old addresses
+    for member in failed_members(diagnosis.evidence):
+        if any(each.fault in (StartFault.PORT, StartFault.OPTION) for each in member.faults):
+            unbound.add(member.name)
     staying = with_own_data(diagnosis.inputs.observed) - unbound
     staying |= set(map(plain_name, voting(diagnosis.inputs.observed)))
     # If the file also changes the data directory, the data was not read.
-    unread = data_elsewhere(of_file.wanted, of_file.observed).keys() - of_other_clusters(of_file)
-    displaced = (moved & (with_own_data(of_file.observed) | unread)) - staying
-    silent = of_file.observed.unreachable.keys() & diagnosis.inputs.observed.reachable.keys()
-    return displaced | ((moved & silent) - staying) if displaced else displaced
+    unread = data_elsewhere(
+        inputs_of_file.wanted, inputs_of_file.observed
+    ).keys() - of_other_clusters(inputs_of_file)
+    displaced = (moved & (with_own_data(inputs_of_file.observed) | unread)) - staying
+    if not displaced:
+        return displaced
+    silent = inputs_of_file.observed.unreachable.keys() & diagnosis.inputs.observed.reachable.keys()
+    return displaced | ((moved & silent) - staying)
 
 
 @dataclass(frozen=True)
 class OnlyCure:
-    """Is the `limit` of a change. `by_hand` says how to make it without this limit."""
+    """Checks each plan of a repair, so that it does nothing beyond its move.
+
+    It is the `limit` of a change. `by_hand` says how to make that change without this limit.
+    """
 
     edits: tuple[SettingChange, ...]
     by_hand: Remedy
     move: Move
-    seen: PlanningInput
+    chosen_from: PlanningInput  # the observation at which the move was chosen
 
     async def __call__(self, context: ClusterContext, plan: Plan) -> Plan:
+        """Return the plan without changes of users, or refused if it would do more than the move.
+
+        It must neither apply edits that the repair leaves out, nor finish another command's change.
+        """
         reminders = [each.warning for each in missing_schedules(context.wanted, context.state)]
-        plan = replace(plan, warnings=tuple(x for x in plan.warnings if x not in reminders))
+        plan = replace(
+            plan, warnings=tuple(each for each in plan.warnings if each not in reminders)
+        )
         if plan.refusals or not context.identity.formed:
             return plan
         if self.edits:
@@ -138,7 +177,7 @@ class OnlyCure:
                 return replace(
                     plan, refusals=(side_effects.edit_refusal(self.edits, self.by_hand),)
                 )
-        if refusal := side_effects.unfinished_change(plan, self.seen, self.move):
+        if refusal := side_effects.unfinished_change(plan, self.chosen_from, self.move):
             return replace(plan, refusals=(refusal,))
         if not any(side_effects.changes_access(each.step) for each in plan.steps):
             return plan

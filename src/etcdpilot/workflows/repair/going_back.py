@@ -36,13 +36,15 @@ def must_go_back(run: RepairRun | None) -> bool:
 
 
 def names_kept_copy(backup: str) -> bool:
+    """Tell whether the value of --backup names data that a repair or restore has set aside."""
     from etcdpilot.workflows.context.kept_copies import IN_STATE
 
     path = PurePath(backup)
-    is_in_state = any(path.match(x) or path.match(f"{x}.age") for x in IN_STATE)
+    is_in_state = any(path.match(each) or path.match(f"{each}.age") for each in IN_STATE)
     return is_in_state or ".aside-" in path.name or split_name(backup) is not None
 
 
 def use_restore(name: str, reason: str = "Nothing needs a repair") -> SpecError:
+    """Return the error that says a named backup was not used, and that `restore` would use it."""
     remedy = Remedy("To return to that copy anyway:", Command("restore {}", name))
     return SpecError(f"{reason}, so {name} was not used.", remedy=remedy)

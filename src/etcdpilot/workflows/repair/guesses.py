@@ -9,20 +9,14 @@ from etcdpilot.model.next_step import ACCEPT_GUESS, ACCEPT_LOSS, REPAIR, Questio
 
 
 def question_about_guess(fault: Finding, edits: tuple[AdvisedEdit, ...] = ()) -> Question:
-    """Ask about these edits, or else about those of the finding."""
+    """Return the question whether to make these uncertain edits, or else those of the finding."""
     edits = edits or fault.facts.edits
-    command = Command("apply") if any(isinstance(each, SpecEdit) for each in edits) else None
-    may_lose = any(isinstance(each, Rejoin) and each.is_guess for each in edits)
+    edits_cluster_file = any(isinstance(edit, SpecEdit) for edit in edits)
+    command = Command("apply") if edits_cluster_file else None
+    may_lose = any(isinstance(edit, Rejoin) and edit.is_guess for edit in edits)
     remedy = Remedy(wording_of(edits), command, edits=edits)
-    answers = (
-        Repair(
-            fault,
-            remedy,
-            command,
-            options=(ACCEPT_LOSS if may_lose else ACCEPT_GUESS,),
-            edits=edits,
-        ),
-    )
+    option = ACCEPT_LOSS if may_lose else ACCEPT_GUESS
+    answers = (Repair(fault, remedy, command, options=(option,), edits=edits),)
     wording = Remedy(answers[0].remedy, "To answer, run:", REPAIR)
     if may_lose:
         text = f"{fault.where} may have writes that the others lack. Do you accept their loss?"
@@ -32,7 +26,10 @@ def question_about_guess(fault: Finding, edits: tuple[AdvisedEdit, ...] = ()) ->
 
 
 def wording_of(edits: Iterable[AdvisedEdit]) -> Remedy:
-    """Word edits that `repair` makes itself, so without commands to copy. Plans show the starts."""
+    """Describe the edits that `repair` is about to make, without commands to copy.
+
+    Certain starts are left out, because plans show them.
+    """
     lines: list[Advice] = []
     for edit in dict.fromkeys(edits):
         if isinstance(edit, AccessEdit):

@@ -19,7 +19,7 @@ from etcdpilot.workflows.repair.service_supervisor import ServiceSupervisor
 
 @dataclass(kw_only=True)
 class HostRebuild(RebuildChange):
-    """Rebuilds only from the data in use, and only while the old cluster stays down."""
+    """Runs a rebuild on hosts, only from the data in use and while the old cluster is down."""
 
     supervisor: ServiceSupervisor
     evidence: ClusterEvidence
@@ -29,9 +29,11 @@ class HostRebuild(RebuildChange):
     knocks: FirstKnocks = field(default_factory=FirstKnocks)
 
     def __post_init__(self) -> None:
+        """Let the rebuild reuse what the diagnosis has read from the members' data."""
         self.examined = self.evidence.starts
 
     async def carry_out(self, state: LockedState) -> None:
+        """Run the rebuild, and meanwhile probe the members that it leaves out."""
         if self.has_second_view:  # members may return while the data is read
             for urls in left_out_urls(self.rebuild, self.rebuild.other_founders(), ()).values():
                 self.knocks.add(urls)
@@ -42,18 +44,25 @@ class HostRebuild(RebuildChange):
             await self.knocks.close()
 
     async def take(self, step: ChangeVolumes) -> None:
-        """Let the timeout of a host that is off pass while the members stop and get their files."""
+        """Carry out one step. With the stop, begin to watch for left-out members that return.
+
+        So the timeout of a host that is off passes while the members stop and get their files.
+        """
         if self.watch and step.action in (VolumeAction.STOP, VolumeAction.STOP_NODES):
             self.watch.begin()
         await super().take(step)
 
     async def end_probing(self) -> None:
+        """Stop watching for left-out members that return."""
         if self.watch:
             await self.watch.close()
         self.watch = None
 
     async def probe_left_out(self) -> None:
-        """Probe them for the plan. After the stop, the watch does that, unless they are others."""
+        """Raise Refused if a left-out member runs, and prepare to watch them during the rebuild.
+
+        After the stop, the watch does the probing, unless other members are left out by then.
+        """
         if self.watch and self.watched == self.left_out:
             return
         await self.end_probing()
@@ -68,16 +77,24 @@ class HostRebuild(RebuildChange):
     @property
     def has_second_view(self) -> bool:
         """Tell whether this machine may reach peers that the hosts of the members do not."""
-        return any(each.machine.is_remote for each in self.supervisor.members.values())
+        return any(member.machine.is_remote for member in self.supervisor.members.values())
 
     async def choose(self) -> NewCluster | None:
+        """Check that each member's files name the data it really used, then choose the cluster to
+        found.
+        """
         if not self.has_stopped:
             failed = failed_members(self.evidence)
-            served = {x.asked.name: x.log.served_with.get("data-dir", "") for x in failed}
+            served = {
+                member.asked.name: member.log.served_with.get("data-dir", "") for member in failed
+            }
             await self.supervisor.require_data_in_use(served)
         return await super().choose()
 
     async def steps(self) -> list[ChangeVolumes]:
+        """Return the steps that are left, or only the cleanup if an interrupted rebuild must be
+        called off.
+        """
         await self.end_probing()
         self.is_called_off = await self.is_overtaken()
         if not self.is_called_off:
@@ -89,21 +106,31 @@ class HostRebuild(RebuildChange):
         return [ChangeVolumes(VolumeAction.CLEAN, tuple(self.rebuild.members))]
 
     async def is_overtaken(self) -> bool:
-        """Tell whether unread data has appeared, and the old files are still in place.
+        """Tell whether an interrupted rebuild must be called off, because the old cluster is back.
 
-        Bitnami's script may delete them with the blocker. Then only the new files have the keys.
+        That needs a quorum or unread data, and the old files still in place. Bitnami's script may
+        delete those with the blocker. Then only the new files have the keys.
         """
         states = (await self.rebuild.look()).values()
-        begun = [each for each in states if each.has_begun]
-        if not begun or any(x.has_moved_files or not x.has_blocker for x in begun):
+        begun = [state for state in states if state.has_begun]
+        if not begun or any(each.has_moved_files or not each.has_blocker for each in begun):
             return False
-        return quorum_of(self.evidence).holds or any(x.files and not x.stamp for x in states)
+        return quorum_of(self.evidence).holds or any(
+            state.files and not state.stamp for state in states
+        )
 
     async def make(self, action: VolumeAction) -> None:
-        await (self.stage() if action is VolumeAction.STAGE else super().make(action))
+        """Carry out this action on all members. Writing the new files gets further checks."""
+        if action is VolumeAction.STAGE:
+            await self.stage()
+        else:
+            await super().make(action)
 
     async def stage(self) -> None:
-        """Write the new files. The old data must then be as it was read, and nobody be back."""
+        """Write the new files, and check that the old data is unchanged and no lost member is back.
+
+        If anything fails, call the rebuild off, and start the members again.
+        """
         try:
             await self.rebuild.stage()
             assert self.watch is not None

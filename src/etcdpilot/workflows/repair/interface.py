@@ -11,11 +11,20 @@ from typing import TYPE_CHECKING, Protocol
 
 from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.etcd.cluster_connection import ClientConfig, ClusterConnection
-from etcdpilot.model.advice import Advice
+from etcdpilot.model.advice import Advice, Word
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.losses import LossReport
-from etcdpilot.model.next_step import ACCEPT_LOSS, Means, NextStep, Option, Question, Repair, Topic
+from etcdpilot.model.next_step import (
+    ACCEPT_LOSS,
+    NEW_HOST,
+    Means,
+    NextStep,
+    Option,
+    Question,
+    Repair,
+    Topic,
+)
 from etcdpilot.model.repair_picture import Cure, Move, Picture
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.survivors import Survivor
@@ -33,28 +42,38 @@ MOST_COMPACTIONS = 3  # of one kind, if crashes of a member interrupt them
 
 
 class RepairPlatform(Protocol):
-    """Stands for one look at a cluster. It says how a move is made there, never which."""
+    """Holds one observation of a cluster, and knows how to make a move on its kind of members.
+
+    There is one for a cluster file, services, containers, charts and k3s. The rule table says which
+    move is made, and the platform only how.
+    """
 
     diagnosis: Diagnosis
     machine: str  # "host" or "node"
 
     @property
     def picture(self) -> Picture:
-        """Return what the classifier makes of its symptoms."""
+        """Return the state of the cluster, as the classifier sums it up for the rule table."""
 
     def candidates_for(self, move: Move, picture: Picture) -> Iterable[NextStep]:
-        """Yield the ways to make a move, the gentlest first. `picture` includes the answers."""
+        """Yield the repairs, questions or tasks that could make this move, the gentlest first.
+
+        `picture` includes the answers that are assumed, such as a lost host.
+        """
 
     async def would_help(self, repair: Repair) -> bool:
-        """Plan it, and change nothing. Raises its refusal."""
+        """Tell whether the repair has anything to do, by planning it without any change.
+
+        Raises the refusal of that plan.
+        """
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
-        """Plan it again under the lock, and take its steps. A dry run only shows the plan."""
+        """Plan the repair under the lock, and take its steps. A dry run only shows the plan."""
 
 
 @dataclass(frozen=True)
 class ForeignCluster:
-    """Stands for a cluster whose members somebody else runs."""
+    """Says how to reach a cluster without a cluster file, whose members somebody else runs."""
 
     config: ClientConfig
     name: str = ""
@@ -65,44 +84,60 @@ class ForeignCluster:
 
 
 class RepairUser(Protocol):
-    """Prints and answers. It decides nothing."""
+    """Is the terminal or the dashboard to `repair`: it prints and asks, and decides nothing."""
 
     def select(self, file: str | None) -> AbstractContextManager[SelectedCluster | ForeignCluster]:
-        """Find the cluster again. `file` is that of an adoption."""
+        """Open the cluster that the user has selected, again for each round.
+
+        After an adoption, `file` is the cluster file that it wrote.
+        """
 
     def add_hosts(self, hosts: tuple[str, ...]) -> None:
-        """Select the cluster as if --host had these too."""
+        """Select the cluster from now on as if --host had named these hosts too."""
 
-    def log_in(self, connection: ClusterConnection) -> None: ...
+    def log_in(self, connection: ClusterConnection) -> None:
+        """Give a connection the user name and password that the user has passed."""
 
-    def open_backup(self, path: str) -> AbstractAsyncContextManager[BackupInput]: ...
+    def open_backup(self, path: str) -> AbstractAsyncContextManager[BackupInput]:
+        """Fetch the snapshot that --backup names, as a local file for the time of the context."""
 
-    def tell(self, advice: Advice, mark: str = "! ") -> None: ...
+    def tell(self, advice: Advice, mark: str = "! ") -> None:
+        """Print a notice, with `mark` before it."""
 
-    def show_finding(self, finding: Finding) -> None: ...
+    def show_finding(self, finding: Finding) -> None:
+        """Print a finding of the diagnosis, such as the cause of the next repair."""
 
-    def show_copies(self, copies: SurvivorCollector, best: Survivor | None) -> None: ...
+    def show_copies(self, copies: SurvivorCollector, best: Survivor | None) -> None:
+        """Show the copies of the data that were read, and the `best` one for a rebuild."""
 
     def show_loss(self, loss: LossReport) -> None:
-        """Show it, unless it was the last one shown."""
+        """Show which writes would be lost, unless the same report was the last one shown."""
 
-    def show_restored(self, cluster: SelectedCluster) -> None: ...
+    def show_restored(self, cluster: SelectedCluster) -> None:
+        """Show the result of the restore that has just rebuilt this cluster."""
 
     def ask(self, question: Question, given: Collection[Option]) -> Repair:
-        """Return a person's answer. Raises Refused, with the options that would give one."""
+        """Ask a person, and return the repair that they choose.
 
-    def dialog(self) -> Dialog: ...
+        If nobody answers, raise Refused with the options that would give an answer.
+        """
+
+    def dialog(self) -> Dialog:
+        """Return the dialog that shows a plan, asks for confirmation, and shows progress."""
 
 
 @dataclass
 class Attempts:
-    """Remembers within one run what has not helped."""
+    """Remembers which repairs one run has tried, and in which state, so that it repeats none."""
 
     made: list[tuple[Picture, frozenset[str], Repair]] = field(default_factory=list)
     beside_quorum: list[Move] = field(default_factory=list)
     was_refused_with_quorum: bool = False  # of the last attempt
 
     def note(self, platform: RepairPlatform, repair: Repair, *, has_run: bool = True) -> None:
+        """Record that a repair was tried in the platform's present state. `has_run`: it was not
+        refused.
+        """
         if self.was_refused_with_quorum and not platform.picture.has_quorum:
             self.made.pop()  # the quorum was lost meanwhile: try it again once that is back
         self.was_refused_with_quorum = platform.picture.has_quorum and not has_run
@@ -117,24 +152,35 @@ class Attempts:
             if attempts >= MOST_COMPACTIONS:
                 return True
         now = (platform.picture, faults_of(platform))
-        return any(tuple(then) == now and repair.is_same(each) for *then, each in self.made)
+        return any(
+            (picture, faults) == now and repair.is_same(earlier)
+            for picture, faults, earlier in self.made
+        )
 
     def has_made(self, cure: Cure) -> bool:
+        """Tell whether this run has tried any repair with this cure."""
         return any(each.move.cure is cure for *_, each in self.made)
 
     def treated(self, cure: Cure) -> set[str]:
-        """Name the members that have had this cure beside a quorum."""
-        return {name for move in self.beside_quorum if move.cure is cure for name in move.members}
+        """Name the members that this run has given this cure, such as a start, beside a quorum."""
+        names: set[str] = set()
+        for move in self.beside_quorum:
+            if move.cure is cure:
+                names.update(move.members)
+        return names
 
 
 def faults_of(platform: RepairPlatform) -> frozenset[str]:
+    """Return the code and the place of each error in the diagnosis, for comparing two rounds."""
     findings = platform.diagnosis.findings
-    return frozenset(f"{each.rule} {each.where}" for each in findings if each.severity.is_bad)
+    return frozenset(
+        f"{finding.rule} {finding.where}" for finding in findings if finding.severity.is_bad
+    )
 
 
 @dataclass
 class RepairRun:
-    """Holds what one `repair` was given, and what it has done."""
+    """Holds the options of one `etcdpilot repair`, and what it has asked and done so far."""
 
     user: RepairUser
     options: list[Option]
@@ -155,17 +201,30 @@ class RepairRun:
 
     @property
     def selection(self) -> object:
-        """Changes if the next look selects the cluster in another way."""
+        """Return a value that changes when the next round will select the cluster differently.
+
+        That happens after an adoption, and after further hosts were tried.
+        """
         return self.report.cluster_file, self.has_tried_other_hosts
 
     @property
     def lost(self) -> list[str]:
-        """Name the members whose hosts an option declares lost."""
-        return [str(each[1]) for each in self.options if each[0] == "--lost"]
+        """Name the members whose hosts the user has declared lost with --lost."""
+        return self.values_of("--lost")
 
     @property
     def named(self) -> tuple[str, ...]:
-        return tuple(str(each[1]) for each in self.options if each[0] == "--member")
+        """Name the members whose data the user wants to keep, as given with --member."""
+        return tuple(self.values_of("--member"))
+
+    @property
+    def new_hosts(self) -> list[str]:
+        """Return the hosts that the user offers for lost members with --new-host."""
+        return self.values_of(NEW_HOST[0])
+
+    def values_of(self, name: Word) -> list[str]:
+        """Return each value that this option of the command line was given."""
+        return [str(option[1]) for option in self.options if option[0] == name]
 
     @property
     def may_start_with_loss(self) -> bool:
@@ -173,13 +232,17 @@ class RepairRun:
         return self.has_allowed_lossy_start or ACCEPT_LOSS in self.options
 
     def answer(self, question: Question) -> Repair:
+        """Return the answer that the command line's options give to a question, or else ask a
+        person.
+        """
         return question.answered_by(self.options) or self.ask(question)
 
     def ask(self, question: Question) -> Repair:
-        """Ask a person. Their first choice of a history covers only the writes that were shown.
+        """Ask a person, and return the repair that they choose.
 
-        If clients keep writing, no such answer ever holds. So the second question says that it
-        covers later writes too.
+        Their first choice of a history covers only the writes that were shown. If clients keep
+        writing, no such answer ever holds. So the second question says that it covers later writes
+        too.
         """
         if question.topic is Topic.HISTORY:
             if self.has_chosen_history and question.loss and question.loss.open_ended:
@@ -189,15 +252,20 @@ class RepairRun:
         return self.user.ask(question, self.options)
 
     def show_loss(self, loss: LossReport | None) -> None:
+        """Show the user which writes would be lost, if any, and keep that for the final report."""
         if loss is not None:
             self.report.loss = loss
             self.user.show_loss(loss)
 
     def dialog(self, *, saves: bool) -> RepairDialog:
+        """Return the dialog for one change, which also notes its steps in the report.
+
+        `saves`: a snapshot is saved before the change.
+        """
         return RepairDialog(self.user.dialog(), self.user.tell, self.report, saves)
 
     def as_repair(self, change: Change, repair: Repair) -> Change:
-        """Give a change the consent of this run, and its place in the journal."""
+        """Return the change with the user's consent, marked as part of this run."""
         consent = replace(repair.consent, accepts_loss=self.may_start_with_loss)
         change = replace(change, rejoining=repair.rejoining)
         return replace(change, consent=consent, effort=Effort.COMPLETE, repair_id=self.id)

@@ -1,4 +1,4 @@
-"""Gives each question of `repair` about a loss its facts, from the look that has led to it."""
+"""Adds the facts to each question of `repair` about a loss: the copies, and how they differ."""
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
@@ -40,68 +40,80 @@ SurveyedPlatform = OwnMembers | ForeignMembers  # those that lead to the members
 async def with_loss_report(
     question: Question, platform: RepairPlatform, run: RepairRun, seconds: float = QUESTION_SECONDS
 ) -> Question:
-    """Add the loss to a question about one. `seconds`: for comparing keys."""
+    """Return the question with a report of the writes at stake, if it is about a loss.
+
+    If the copies cannot be listed, say so and return it as it is. Comparing keys may take
+    `seconds`.
+    """
     if question.loss is not None or not is_about_loss(question):
         return question
     if not isinstance(platform, SurveyedPlatform):
         return question
     try:
-        return await with_loss(question, platform, run, seconds)
+        return await add_loss_report(question, platform, run, seconds)
     except EtcdpilotError as error:
         run.user.tell(f"The copies of the data cannot be listed. {error.summary}")
         return question
 
 
-async def with_loss(
+async def add_loss_report(
     question: Question, platform: SurveyedPlatform, run: RepairRun, seconds: float
 ) -> Question:
-    async with surveyed(platform, run) as survey:
+    """List and compare the copies of the data, and attach the report that fits the question."""
+    async with open_survey(platform, run) as survey:
         survey.seconds = seconds
         if question.topic is Topic.HISTORY:
-            return replace(question, loss=await about_histories(survey, platform))
+            return replace(question, loss=await report_of_histories(survey, platform))
         if platform.picture.has_quorum and not platform.picture.is_rebuilding:
-            return replace(question, loss=await about_leaving(survey, question))
+            return replace(question, loss=await report_of_leaving_members(survey, question))
         used = likely_source(survey, question, platform, run)
         ahead = survey.ranked(CopyOrigin.MEMBER, CopyOrigin.BACKUP)[:1] if used else []
-        pairs = [(x.name, used) for x in ahead if x.revision != survey.copies[used].revision]
-        loss = await survey.report(used, pairs, way_to_use(platform))
-    serving = tuple(x.name for x in loss.copies if x.accepts_writes and x.name != used)
+        pairs = [
+            (each.name, used) for each in ahead if each.revision != survey.copies[used].revision
+        ]
+        loss = await survey.report(used, pairs, command_for_kept_copy(platform))
+    serving = tuple(copy.name for copy in loss.copies if copy.accepts_writes and copy.name != used)
     is_rebuilding = platform.picture.is_rebuilding
     loss = replace(loss, open_ended=serving if is_rebuilding else ())
     return replace(question, loss=loss) if run.backup else offering_kept(question, loss)
 
 
 async def report_of_kept_copies(platform: RepairPlatform, run: RepairRun) -> LossReport | None:
-    """Describe a cluster that has no data to start with, if kept copies have some."""
+    """Return a report that offers kept copies, if the members have no data to start with."""
     picture = platform.picture
     if picture.has_quorum or picture.histories or picture.is_rebuilding:
         return None
     if not isinstance(platform, SurveyedPlatform):
         return None
     failed = failed_members(platform.diagnosis.evidence)
-    if any(each.seen.unmounted for each in failed):
+    if any(member.seen.unmounted for member in failed):
         return None  # that disk has the data
-    if picture.can_have_quorum and not any(each.is_empty for each in failed):
+    if picture.can_have_quorum and not any(member.is_empty for member in failed):
         return None
-    async with surveyed(platform, run) as survey:
-        loss = await survey.report("", (), way_to_use(platform))
+    async with open_survey(platform, run) as survey:
+        loss = await survey.report("", (), command_for_kept_copy(platform))
     is_lost = any(each.trouble is not DataTrouble.UNREACHABLE for each in loss.causes)
     return replace(loss, advises=False) if loss.offers and is_lost else None
 
 
-def way_to_use(platform: RepairPlatform) -> Callable[[str], Command]:
-    gone = platform.picture.names(lambda each: each.host is not HostState.UP)
+def command_for_kept_copy(platform: RepairPlatform) -> Callable[[str], Command]:
+    """Return a function that gives the command for rebuilding this cluster from a named copy."""
+    gone = platform.picture.names(lambda member: member.host is not HostState.UP)
     if isinstance(platform, OwnMembers):
         return way_to_restore(gone)
     return lambda name: Command("repair --rebuild --backup {}", name)
 
 
 @asynccontextmanager
-async def surveyed(platform: SurveyedPlatform, run: RepairRun) -> AsyncIterator[LossSurvey]:
-    """List the copies. Their connections stay open for the comparison."""
+async def open_survey(platform: SurveyedPlatform, run: RepairRun) -> AsyncIterator[LossSurvey]:
+    """Provide a list of the copies of the data: members, and without a quorum backups and kept
+    copies.
+
+    Their connections stay open for the comparison.
+    """
     picture = platform.picture
     needs_source = not (picture.has_quorum or picture.histories)
-    reads_volumes = not (run.dry_run or picture.names(lambda each: each.may_have_data))
+    reads_volumes = not (run.dry_run or picture.names(lambda member: member.may_have_data))
     if isinstance(platform, OwnMembers):
         async with platform.goal.cluster.open() as context:
             run.user.log_in(context.connection)
@@ -129,14 +141,17 @@ async def surveyed(platform: SurveyedPlatform, run: RepairRun) -> AsyncIterator[
 async def add_diagnosed(
     survey: LossSurvey, platform: RepairPlatform, connection: ClusterConnection
 ) -> None:
+    """Add the members' copies of the data to a survey, and what the diagnosis found wrong with
+    them.
+    """
     evidence = platform.diagnosis.evidence
-    for name in platform.picture.names(lambda each: each.host is not HostState.UP):
+    for name in platform.picture.names(lambda member: member.host is not HostState.UP):
         survey.add_cause(name, DataTrouble.UNREACHABLE)
-    survey.aliases = {each.name: each.asked.name for each in failed_members(evidence)}
+    survey.aliases = {member.name: member.asked.name for member in failed_members(evidence)}
     for cause in data_faults(evidence):
         survey.causes.setdefault(cause.member, cause)
     survey.returned = dict.fromkeys(survey.returned, False)
-    survey.returned |= {each.name: True for each in evidence.returned if each.has_leader}
+    survey.returned |= {member.name: True for member in evidence.returned if member.has_leader}
     inventory = Inventory(evidence, connection, None)
     for copy in (*answering_copies(evidence), *evidence.copies):
         if copy.url:
@@ -144,11 +159,12 @@ async def add_diagnosed(
             survey.add_running(copy.name, client, copy.revision, copy.cluster_id, serves=serves)
         elif copy.name not in survey.copies:
             survey.add(ListedCopy(copy.name, CopyOrigin.MEMBER, copy.revision))
-    names = {each.name for each in platform.picture.members} | survey.copies.keys()
+    names = {member.name for member in platform.picture.members} | survey.copies.keys()
     await survey.add_stopped(sorted(names - survey.openers.keys()))
 
 
-async def about_histories(survey: LossSurvey, platform: RepairPlatform) -> LossReport:
+async def report_of_histories(survey: LossSurvey, platform: RepairPlatform) -> LossReport:
+    """Compare the diverged histories, and report what keeping each would lose of the others."""
     histories = sides_of(platform.diagnosis.evidence)
     pairs = [
         (other[0].name, kept[0].name)
@@ -156,27 +172,29 @@ async def about_histories(survey: LossSurvey, platform: RepairPlatform) -> LossR
         if kept in worth_offering(histories) and kept[0].name != other[0].name
     ]
     loss = await survey.report("", pairs, None)
-    return replace(loss, open_ended=tuple(x.name for x in loss.copies if x.accepts_writes))
+    return replace(loss, open_ended=tuple(copy.name for copy in loss.copies if copy.accepts_writes))
 
 
-async def about_leaving(survey: LossSurvey, question: Question) -> LossReport:
-    """Compare the members that would give up their data with the quorum."""
-    leaving = {name for each in repairs_in(question) for name in each.move.members}
+async def report_of_leaving_members(survey: LossSurvey, question: Question) -> LossReport:
+    """Compare the members that would give up their data with the quorum, and report the loss."""
+    leaving: set[str] = set()
+    for repair in repairs_in(question):
+        leaving.update(repair.move.members)
     leaving = (leaving or {question.cause.where}) & survey.copies.keys()
-    staying = (x for x in survey.ranked(CopyOrigin.MEMBER) if x.name not in leaving)
+    staying = (each for each in survey.ranked(CopyOrigin.MEMBER) if each.name not in leaving)
     used = next((each.name for each in staying if each.accepts_writes), "")
     loss = await survey.report(used, [(name, used) for name in sorted(leaving) if used], None)
-    writable = (x.name for x in loss.copies if x.accepts_writes and x.name in leaving)
+    writable = (copy.name for copy in loss.copies if copy.accepts_writes and copy.name in leaving)
     return replace(loss, open_ended=tuple(writable))
 
 
 def likely_source(
     survey: LossSurvey, question: Question, platform: RepairPlatform, run: RepairRun
 ) -> str:
-    """Name the copy that the answer would go on with, or none if only its plan can tell."""
+    """Name the copy that a "yes" would rebuild from, or none if only its plan can tell."""
     repairs = repairs_in(question)
     restore = unfinished(platform.context.state) if isinstance(platform, OwnMembers) else None
-    if restore and any(each.move.cure is Cure.FINISH_REBUILD for each in repairs):
+    if restore and any(repair.move.cure is Cure.FINISH_REBUILD for repair in repairs):
         path = restore.source.path
         survey.add(replace(file_row(restore.source, None), reference=path), Path(path))
         return restore.source.name
@@ -186,7 +204,7 @@ def likely_source(
     origins = [CopyOrigin.MEMBER]
     if any(map(restores_backup, repairs)):
         origins = [CopyOrigin.BACKUP]
-    elif any(each.move.cure is Cure.REBUILD for each in repairs):
+    elif any(repair.move.cure is Cure.REBUILD for repair in repairs):
         if not all(each.revision for each in survey.ranked(CopyOrigin.MEMBER)):
             return ""
         origins.append(CopyOrigin.BACKUP)
@@ -194,7 +212,7 @@ def likely_source(
 
 
 def add_plain_file(survey: LossSurvey, name: str) -> None:
-    """Add a snapshot that can be read at once. Others are opened for the plan."""
+    """Add a snapshot file to the survey, if it can be read at once. Others wait for the plan."""
     with suppress(OSError, Corrupt), BoltFile.open(Path(name)) as database:
         written = datetime.fromtimestamp(Path(name).stat().st_mtime, UTC)
         row = ListedCopy(name, CopyOrigin.BACKUP, read_revisions(database).current, written)
@@ -202,11 +220,15 @@ def add_plain_file(survey: LossSurvey, name: str) -> None:
 
 
 def restores_backup(repair: Repair) -> bool:
+    """Tell whether the repair's command is `restore latest`."""
     return repair.command is not None and repair.command.words[:2] == LATEST
 
 
 def offering_kept(question: Question, loss: LossReport) -> Question:
-    """Let a person choose a newer kept copy in place of the backup. No option alone chooses one."""
+    """Return the question with its loss, and an answer for each kept copy that beats the backup.
+
+    No option alone chooses such a copy.
+    """
     *others, last = question.answers
     if not (isinstance(last, Repair) and restores_backup(last) and loss.offers):
         return replace(question, loss=loss)
@@ -214,9 +236,9 @@ def offering_kept(question: Question, loss: LossReport) -> Question:
     kept: list[Repair] = []
     for name in loss.offers:
         revision = loss.copy(name).revision or "unknown"
-        label = Remedy(
-            *(() if kept else reasons), f"Restore the kept copy {name}, at revision {revision}:"
-        )
+        label = Remedy(f"Restore the kept copy {name}, at revision {revision}:")
+        if not kept:  # the reasons stand once, before the first answer that restores
+            label = Remedy(*reasons, label)
         kept.append(replace(last, remedy=label, options=(*last.options, ("--backup", name))))
     last = replace(last, remedy=Remedy(last_label))
     return replace(question, answers=(*others, *kept, last), loss=replace(loss, advises=False))

@@ -26,28 +26,37 @@ REJOIN_INSTEAD = Remedy(
 )
 
 
-def unless_alive(question: Question, probes: LostMemberProbes, ways: Remedy) -> Question:
-    """Take away the answers that give up a member, if it runs."""
+def unless_alive(question: Question, probes: LostMemberProbes, remedy: Remedy) -> Question:
+    """Return the question about lost hosts, or one that offers no removal if a probe found one
+    alive.
+    """
     if not probes.alive:
         return replace(question, caution=probes.caution)
-    refusal = probes.refusal(ways)
+    refusal = probes.refusal(remedy)
     task = ManualTask(question.cause, refusal.advice)
     return Question(question.cause, question.topic, f"{refusal.what} {refusal.why}", (task,))
 
 
 async def probed(step: NextStep, probes: LostMemberProbes, context: ClusterContext) -> NextStep:
+    """Apply the probes of silent members to a question about lost hosts. Other steps stay as they
+    are.
+    """
     if not isinstance(step, Question) or step.topic is not Topic.LOST_HOST:
         return step
-    ways = await ways_forward(context) if probes.alive else Remedy()
-    return unless_alive(step, probes, ways)
+    remedy = await ways_forward(context) if probes.alive else Remedy()
+    return unless_alive(step, probes, remedy)
 
 
 async def probed_external(
     question: Question, silent: Iterable[MatchedMember], evidence: ClusterEvidence
 ) -> Question:
-    urls = {each.name: each.peer_urls for each in silent}
-    shells = {each.machine.name: each.machine.run for each in evidence.installed}
-    earlier = dict(evidence.lost_probes).get(" ".join(f"{x}={','.join(urls[x])}" for x in urls))
+    """Probe the silent members from the hosts that answer, and apply that to the question about
+    them.
+    """
+    urls = {member.name: member.peer_urls for member in silent}
+    shells = {member.machine.name: member.machine.run for member in evidence.installed}
+    probed_urls = " ".join(f"{name}={','.join(own)}" for name, own in urls.items())
+    earlier = dict(evidence.lost_probes).get(probed_urls)
     return unless_alive(question, earlier or await look_from(shells, urls), ALL_HOSTS)
 
 
@@ -55,26 +64,36 @@ async def require_left_out_lost(
     rebuild: Rebuild,
     left_out: Collection[str],
     stored: Iterable[StoredMember],
-    ways: Remedy = ALL_HOSTS,
+    remedy: Remedy = ALL_HOSTS,
     seconds: float = KNOCK_SECONDS,
 ) -> str:
-    """Return what could not be probed. Raises Refused if a member runs that a rebuild lacks."""
-    shells = {x.place.host or "this machine": x.run_script for x in rebuild.members.values()}
+    """Probe the members that a rebuild leaves out from its hosts, and raise Refused if one runs.
+
+    Return a caution about those that could not be probed.
+    """
+    shells = {
+        member.place.host or "this machine": member.run_script
+        for member in rebuild.members.values()
+    }
     probes = await look_from(shells, left_out_urls(rebuild, left_out, stored), seconds)
     if probes.alive:
-        raise probes.refusal(ways)
+        raise probes.refusal(remedy)
     return probes.caution
 
 
 def left_out_urls(
     rebuild: Rebuild, left_out: Collection[str], stored: Iterable[StoredMember]
 ) -> dict[str, set[str]]:
-    """Return their peer URLs, without those that another member or cluster has now."""
-    members = rebuild.members.values()
-    lists = (each.place.options.get("initial-cluster", "") for each in members)
-    pairs = (pair.strip().partition("=") for each in lists for pair in each.split(","))
-    known: dict[str, Iterable[str]] = {name: (url,) for name, _, url in pairs}
-    known |= {each.name or f"{each.id:x}": each.peer_urls for each in stored}
-    taken = {url for each in members for url in each.place.peer_urls}
-    asked = (x for x in left_out if rebuild.foreign_urls.isdisjoint(known.get(x, ())))
+    """Return the peer URLs of the left-out members, but none that another member or cluster has
+    now.
+    """
+    known: dict[str, Iterable[str]] = {}
+    taken: set[str] = set()
+    for member in rebuild.members.values():
+        taken.update(member.place.peer_urls)
+        for pair in member.place.options.get("initial-cluster", "").split(","):
+            name, _, url = pair.strip().partition("=")
+            known[name] = (url,)
+    known |= {entry.name or f"{entry.id:x}": entry.peer_urls for entry in stored}
+    asked = (each for each in left_out if rebuild.foreign_urls.isdisjoint(known.get(each, ())))
     return {name: set(known.get(name, ())) - taken for name in asked}

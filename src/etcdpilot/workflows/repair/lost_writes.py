@@ -17,14 +17,18 @@ from etcdpilot.workflows.repair.interface import ForeignCluster, RepairRun
 
 
 def losses_to_settle(diagnosis: Diagnosis, step: NextStep | None, run: RepairRun) -> list[Finding]:
-    """Return them once nothing else can be repaired. Nobody is asked about a mere suspicion."""
-    losses = [each for each in diagnosis.findings if each.denies is HealthQuestion.DATA]
+    """Return the findings about lost writes that the user must accept, once no other repair is
+    left.
+
+    Nobody is asked about a mere suspicion.
+    """
+    losses = [finding for finding in diagnosis.findings if finding.denies is HealthQuestion.DATA]
     if step is not None and not isinstance(step, ManualTask):
         return []
     is_last = step is None or step.cause.denies is not None
     if ACCEPT_LOSS in run.options and (is_last or diagnosis.quorum.is_complete):
         return losses
-    return [each for each in losses if each.severity.is_bad and is_last]
+    return [finding for finding in losses if finding.severity.is_bad and is_last]
 
 
 def settle_losses(
@@ -33,7 +37,10 @@ def settle_losses(
     cluster: SelectedCluster | ForeignCluster,
     run: RepairRun,
 ) -> None:
-    """Record the consent, or raise the question. Going back is a command of its own."""
+    """Ask whether the cluster shall go on without lost writes, and record a "yes".
+
+    Otherwise raise the question. Going back to a copy is a command of its own.
+    """
     if run.backup and not run.report.changes and isinstance(cluster, SelectedCluster):
         raise use_restore(run.backup, "The members work")  # whoever names it wants its keys
     for loss in losses:
@@ -52,13 +59,16 @@ def settle_losses(
 
 def is_chosen(losses: list[Finding], run: RepairRun) -> bool:
     """Tell whether an earlier answer in this run has given up these writes."""
-    names_history = run.has_chosen_history or any(each[0] == "--member" for each in run.options)
+    names_history = run.has_chosen_history or any(option[0] == "--member" for option in run.options)
     if names_history and run.report.given_up:
         return True
-    return run.has_allowed_lossy_start and all(each.rule == BEHIND_BACKUP for each in losses)
+    return run.has_allowed_lossy_start and all(finding.rule == BEHIND_BACKUP for finding in losses)
 
 
 def question_about(loss: Finding) -> Question:
+    """Return the question whether to accept these lost writes. "No" names the ways to get them
+    back.
+    """
     ways_back = (each for each in Remedy(loss.remedy).lines() if each not in ACCEPT.lines())
     go_on = Remedy("Yes: Go on without them. This deletes nothing.")
     answers = (
@@ -70,6 +80,7 @@ def question_about(loss: Finding) -> Question:
 
 
 async def accept(evidence: ClusterEvidence, cluster: SelectedCluster | ForeignCluster) -> None:
+    """Record that the user accepts the lost writes, so that `doctor` no longer reports them."""
     if isinstance(cluster, ForeignCluster):
         state = past_data.external_state(evidence, cluster.config)
         shells = past_data.installed_shells(evidence)

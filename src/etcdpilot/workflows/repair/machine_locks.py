@@ -18,31 +18,42 @@ NAME = "repair.in-place"  # no cluster has such a name
 
 @dataclass
 class MachineLocks:
+    """Holds a lock on each host of a rebuild in place. A lock expires unless it is renewed."""
+
     owner: str
     held: list[MachineAccess] = field(default_factory=list)
 
     async def acquire(self, machine: MachineAccess) -> None:
-        said = await machine.run("taking the lock", ACQUIRE, NAME, self.owner, str(STALE_SECONDS))
-        if isinstance(state := lock_state(said), HeldBy):
+        """Take the lock on one host, or raise Busy if another repair has it."""
+        output = await machine.run("taking the lock", ACQUIRE, NAME, self.owner, str(STALE_SECONDS))
+        state = lock_state(output)
+        if isinstance(state, HeldBy):
             what = f"Another repair is working on {machine.name}: {state.holder.owner}."
             raise Busy(what, remedy="Wait until it has ended, then run this command again.")
         self.held.append(machine)
 
     async def confirm(self) -> None:
-        """Renew the locks. A reboot ends one too, and may have started a stopped member."""
+        """Renew the lock on each host, or raise LockLost if one is no longer ours.
+
+        A reboot ends a lock too, and may have started a stopped member.
+        """
         for machine in self.held:
-            said = await machine.run("renewing the lock", RENEW, NAME, self.owner, "")
-            if not isinstance(lock_state(said), Ours):
+            output = await machine.run("renewing the lock", RENEW, NAME, self.owner, "")
+            if not isinstance(lock_state(output), Ours):
                 remedy = "Run the same command again: it continues from the current state."
                 raise LockLost(f"The lock on {machine.name} was lost.", remedy=remedy)
 
     async def keep(self) -> None:
+        """Renew the locks periodically until cancelled. A failure is left for the next step to
+        report.
+        """
         while True:
             await asyncio.sleep(STALE_SECONDS / 4)
             with suppress(HostFailed, LockLost):  # the next step reports it
                 await self.confirm()
 
     async def release(self) -> None:
+        """Release the locks. That of an unreachable host expires by itself."""
         for machine in self.held:
             with suppress(HostFailed):  # it expires
                 await machine.run("releasing the lock", RELEASE, NAME, self.owner)
@@ -52,10 +63,11 @@ class MachineLocks:
 async def machines_locked(
     machines: Iterable[MachineAccess], doing: str = "repair"
 ) -> AsyncIterator[MachineLocks]:
+    """Hold the repair lock on all these hosts for the time of the context, and keep renewing it."""
     locks = MachineLocks(owner_line(doing, datetime.now(UTC)))
     keeping = asyncio.create_task(locks.keep())
     try:
-        for _, machine in sorted({each.name: each for each in machines}.items()):
+        for _, machine in sorted({machine.name: machine for machine in machines}.items()):
             await locks.acquire(machine)
         yield locks
     finally:

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from itertools import chain
 
 from etcdpilot.diagnosing.data import comparing_sides, differences_in
 from etcdpilot.diagnosing.histories import sides_of, title_for_keeping, way_to_keep
@@ -34,57 +35,68 @@ LOSS = "Keys that only the others have are lost."
 
 
 async def next_step(platform: RepairPlatform, attempts: Attempts) -> NextStep | None:
-    """Return None if nothing needs a repair."""
+    """Return the next repair, question or task for this cluster, or None if it needs nothing."""
     with without_waiting_again(platform.diagnosis.evidence.members):
         return await StepFinder(platform, attempts).step_in(platform.picture)
 
 
 @dataclass(frozen=True)
 class StepFinder:
+    """Walks through the moves of the rule table until the platform can make one."""
+
     platform: RepairPlatform
     attempts: Attempts
 
     async def step_in(self, picture: Picture) -> NextStep | None:
-        """If every way is refused, the first refusal is the task."""
+        """Return the first repair, question or task that the table and the platform offer for a
+        picture.
+
+        A candidate whose plan is refused is skipped. If all are, the first refusal becomes the
+        task.
+        """
         obstacles: list[ManualTask] = []
         for move in moves(picture):
             match move.cure:
                 case Cure.ASK_HOST:
-                    return await self.about_hosts(move, picture)
+                    return await self.question_about_hosts(move, picture)
                 case Cure.ASK_HISTORY:
-                    return await self.about_histories(picture)
+                    return await self.question_about_histories(picture)
                 case Cure.ASK_LOSS:
-                    return await self.about_loss(move, picture)
+                    return await self.question_about_loss(move, picture)
                 case Cure.CALL_PERSON if obstacles:
                     return obstacles[0]
-            for way in self.platform.candidates_for(move, picture):
+            for candidate in self.platform.candidates_for(move, picture):
                 try:
-                    if step := await self.accepted(way, move, picture):
+                    if step := await self.if_helpful(candidate, move, picture):
                         return after_obstacles(step, obstacles)
                 except EtcdpilotError as error:
-                    obstacles.append(task_for(way.cause, error))
+                    obstacles.append(task_for(candidate.cause, error))
         return None
 
-    async def accepted(self, way: NextStep, move: Move, picture: Picture) -> NextStep | None:
-        """Leave out what would not help, or has not helped."""
-        if isinstance(way, ManualTask):
-            return way
-        if isinstance(way, Question):
-            answers = answers_in(
-                *[await self.accepted(each, move, picture) for each in way.answers]
-            )
-            has_repair = any(isinstance(each, Repair) for each in answers)
-            return replace(way, answers=tuple(answers)) if has_repair else None
-        repair = replace(way, move=move, rejoining=rejoining_after(move, picture))
+    async def if_helpful(
+        self, candidate: NextStep, move: Move, picture: Picture
+    ) -> NextStep | None:
+        """Return the candidate, or None if it was tried before or its trial plan would not help.
+
+        A question keeps the answers that pass this test, and needs one repair among them.
+        """
+        if isinstance(candidate, ManualTask):
+            return candidate
+        if isinstance(candidate, Question):
+            helpful = [await self.if_helpful(answer, move, picture) for answer in candidate.answers]
+            answers = answers_in(*helpful)
+            has_repair = any(isinstance(answer, Repair) for answer in answers)
+            return replace(candidate, answers=tuple(answers)) if has_repair else None
+        repair = replace(candidate, move=move, rejoining=rejoining_after(move, picture))
         if self.attempts.has_tried(self.platform, repair):
             return None
         return repair if await self.platform.would_help(repair) else None
 
-    async def about_hosts(self, move: Move, picture: Picture) -> Question:
+    async def question_about_hosts(self, move: Move, picture: Picture) -> Question:
+        """Ask whether the silent hosts are gone for good. "Yes" leads to a repair without them."""
         cause, names = cause_of(self.platform.diagnosis, move), move.members
-        answers = answers_in(
-            ManualTask(cause, Remedy("No: Start what is down. That loses nothing."))
-        )
+        wait = ManualTask(cause, Remedy("No: Start what is down. That loses nothing."))
+        answers: list[Repair | ManualTask] = [wait]
         for answer in answers_in(await self.step_in(picture.with_lost(names))):
             answer = replace(answer, remedy="Yes: " + answer.remedy)
             answers.append(needing(answer, *(("--lost", name) for name in names)))
@@ -93,24 +105,34 @@ class StepFinder:
         text = f"{subject} of {listed(names)} gone for good?"
         return Question(cause, Topic.LOST_HOST, text, tuple(answers))
 
-    async def about_loss(self, move: Move, picture: Picture) -> Question:
+    async def question_about_loss(self, move: Move, picture: Picture) -> Question:
+        """Ask whether members may rejoin although they may have writes that the others lack."""
         cause = cause_of(self.platform.diagnosis, move)
         steps = answers_in(await self.step_in(picture.giving_up(move.members)))
         text = f"{listed(move.members)} may have writes that the others lack. Do you accept their loss?"
-        return Question(cause, Topic.DATA_LOSS, text, tuple(needing(x, ACCEPT_LOSS) for x in steps))
+        return Question(
+            cause, Topic.DATA_LOSS, text, tuple(needing(each, ACCEPT_LOSS) for each in steps)
+        )
 
-    async def about_histories(self, picture: Picture) -> NextStep:
-        """Ask nothing if no history has a write."""
+    async def question_about_histories(self, picture: Picture) -> NextStep:
+        """Ask whose data to keep, if members have diverged. Each history has one answer.
+
+        If no history has a write, return the repair without asking.
+        """
         diagnosis = self.platform.diagnosis
         histories = sides_of(diagnosis.evidence)
         cause = min(diagnosis.findings, key=lambda each: each.rule not in ABOUT_HISTORIES)
-        is_empty = all(each.has_no_write for history in histories for each in history)
-        outliers = {x for each in differences_in(diagnosis.evidence) for x in each.outliers}
+        is_empty = all(copy.has_no_write for copy in chain.from_iterable(histories))
+        outliers: set[str] = set()
+        for difference in differences_in(diagnosis.evidence):
+            outliers.update(difference.outliers)
         answers: list[Repair | ManualTask] = []
         if cause.rule == DIFFERENT_DATA:
-            answers.append(ManualTask(cause, comparing_sides([[x[0].name] for x in histories])))
+            sides = [[history[0].name] for history in histories]
+            answers.append(ManualTask(cause, comparing_sides(sides)))
         for names, kept in zip(picture.histories, histories, strict=True):
-            shown = tuple(as_shown(each) for x in histories if x is not kept for each in x)
+            given_up = chain.from_iterable(history for history in histories if history is not kept)
+            shown = tuple(map(as_shown, given_up))
             consent = Consent(tuple(each.name for each in kept), shown)
             step = answers_in(await self.step_in(picture.keeping(names)))[-1]
             if isinstance(step, ManualTask):
@@ -139,38 +161,53 @@ def rejoining_after(move: Move, picture: Picture) -> tuple[str, ...]:
     """
     if move.cure is not Cure.REMOVE or picture.is_full or picture.is_corrupt:
         return ()
-    names = picture.names(lambda each: each.is_spent and each.stays)
+    names = picture.names(lambda member: member.is_spent and member.stays)
     return names if move.members[0] in names else ()
 
 
 def after_obstacles(step: NextStep, obstacles: Sequence[ManualTask]) -> NextStep:
-    """Before a loss is offered, say what keeps the repair that loses less from working."""
+    """Add to a question about a loss why the repair that loses less was refused."""
     if not (obstacles and isinstance(step, Question) and step.topic is Topic.DATA_LOSS):
         return step
     why = Remedy(*obstacles[0].remedy.lines()[:1])
     return replace(
-        step, answers=tuple(replace(x, remedy=Remedy(why, x.remedy)) for x in step.answers)
+        step,
+        answers=tuple(
+            replace(answer, remedy=Remedy(why, answer.remedy)) for answer in step.answers
+        ),
     )
 
 
 def answers_in(*steps: NextStep | None) -> list[Repair | ManualTask]:
-    nested = (x.answers if isinstance(x, Question) else (x,) for x in steps if x is not None)
-    return [answer for answers in nested for answer in answers]
+    """Return the repairs and tasks of these steps as one list. A question gives its answers."""
+    answers: list[Repair | ManualTask] = []
+    for step in steps:
+        if isinstance(step, Question):
+            answers += step.answers
+        elif step is not None:
+            answers.append(step)
+    return answers
 
 
 def needing(answer: Repair | ManualTask, *options: Option) -> Repair | ManualTask:
-    """Add the options that give an answer. They include the consent to a rebuild."""
+    """Return the answer with the command-line options that give it without a prompt.
+
+    They include the consent to a rebuild, so `--rebuild` is no longer needed beside them.
+    """
     if isinstance(answer, ManualTask):
         return answer
-    own = (each for each in answer.options if each != REBUILD)
+    own = (option for option in answer.options if option != REBUILD)
     return replace(answer, options=tuple(dict.fromkeys((*options, *own))))
 
 
 def require_choice_honoured(repair: Repair, platform: RepairPlatform, run: RepairRun) -> None:
-    """Refuse to discard the data that --member names. An equal log does not prove equal values."""
+    """Raise Refused if this repair would discard the data of a member that --member names.
+
+    An equal log does not prove equal values.
+    """
     cure, names = repair.move
     if cure is Cure.DISARM:
-        names = platform.picture.names(lambda each: not each.works)
+        names = platform.picture.names(lambda member: not member.works)
     elif cure not in (Cure.REMOVE, Cure.REJOIN):
         return
     for copy in platform.diagnosis.evidence.copies:
@@ -186,10 +223,14 @@ def require_choice_honoured(repair: Repair, platform: RepairPlatform, run: Repai
 
 
 def repairs_in(question: Question) -> list[Repair]:
-    return [each for each in question.answers if isinstance(each, Repair)]
+    """Return the answers of a question that `repair` carries out, without the manual tasks."""
+    return [answer for answer in question.answers if isinstance(answer, Repair)]
 
 
 def is_about_loss(question: Question) -> bool:
-    """To call a host lost also allows a rebuild without its writes."""
-    rebuilds = any(each.move.cure in REBUILDS for each in repairs_in(question))
+    """Tell whether an answer to this question can lose writes.
+
+    To call a host lost also allows a rebuild without its writes.
+    """
+    rebuilds = any(repair.move.cure in REBUILDS for repair in repairs_in(question))
     return rebuilds or question.topic in (Topic.DATA_LOSS, Topic.HISTORY)

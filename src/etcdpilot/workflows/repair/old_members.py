@@ -36,6 +36,10 @@ from etcdpilot.workflows.repair.volume_change import context_for_files, follow, 
 
 @dataclass
 class OldMembers:
+    """Stops the members that are back with the data from before a rebuild, and sets that data
+    aside.
+    """
+
     supervisor: ServiceSupervisor  # of only these members
     run: RepairRun
     may_have_run: bool  # at the look that has compared their data
@@ -44,6 +48,7 @@ class OldMembers:
     stamp: str = field(default_factory=new_stamp)
 
     async def carry_out(self, repair: Repair, state: LockedState) -> None:
+        """Stop the old members by a checked plan and, once it is compared, rename their data."""
         self.state = state
         context = context_for_files(state, self.take)
         await follow(
@@ -51,13 +56,19 @@ class OldMembers:
         )
 
     def clearance(self, consent: Consent) -> Clearance:
-        """Writes that the rebuild has not seen are given up only for a history that was named."""
-        old = (each for each in with_writes(self.copies) if each.name in self.supervisor.members)
+        """Return for the gate which later writes of the old members would be lost, and the consent.
+
+        Writes that the rebuild has not seen are given up only for a history that was named.
+        """
+        old = (copy for copy in with_writes(self.copies) if copy.name in self.supervisor.members)
         later = tuple(each for each in old if not (each.is_settled or each.has_no_write))
         is_chosen = all(consent.keeps and each.name not in consent.keeps for each in later)
         return Clearance(DataEffect.ABANDONS, PlannedLoss(is_chosen, later), consent)
 
     async def plan(self, consent: Consent, context: ClusterContext) -> Plan:
+        """Plan to stop the old members. Their data is renamed only if none ran when it was
+        compared.
+        """
         context.clearance = self.clearance(consent)
         later, has_nodes = context.clearance.loss.others, bool(self.supervisor.control_planes)
         context.given_up = tuple(as_sides(later, is_of_kubernetes=has_nodes))
@@ -67,6 +78,10 @@ class OldMembers:
         return plan_for_files(context, [ChangeVolumes(each, names) for each in actions])
 
     async def take(self, step: ChangeVolumes) -> None:
+        """Carry out one step: stop the old members, or set their data aside.
+
+        Raise StalePlanError if one has run since its data was compared.
+        """
         if step.action is VolumeAction.RETIRE:
             for name in step.members:
                 await self.set_aside(name)
@@ -80,18 +95,19 @@ class OldMembers:
             raise StalePlanError("An old member has run since its data was compared.")
 
     async def keep_deleted_files(self) -> None:
+        """Save the data of each old member that runs on deleted files, before its stop frees it."""
         members = self.supervisor.members.items()
         data = {name: MemberData(x.machine.run, question_about(x)) for name, x in members}
         await Rebuild(data, self.supervisor, rescued=self.run.report.kept).keep_deleted_files()
 
     async def set_aside(self, name: str) -> None:
-        """The record of a correction lets it rejoin, also after an interruption."""
+        """Rename one old member's data, and record where it is kept.
+
+        If the member is to rejoin, a record on its host says so, also after an interruption.
+        """
         installed, report = self.supervisor.members[name], self.run.report
-        member, place, target = (
-            ForeignMember(installed),
-            question_about(installed),
-            target_of(installed),
-        )
+        member = ForeignMember(installed)
+        place, target = question_about(installed), target_of(installed)
         url = distinct_url(installed, tuple(self.supervisor.members.values()))
         edits = (Rejoin(target),)
         correction = MemberCorrection(target, edits, self.stamp, place.data, place.wal, name, url)

@@ -19,7 +19,11 @@ LOGIN_SECONDS = 8.0
 
 
 def logins_for(unread: Sequence[Sequence[str]], config: ClientConfig) -> list[str]:
-    """Take the URLs of each member. A named host that did not answer may have another name."""
+    """Return the SSH logins of members whose hosts were neither read nor tried.
+
+    `unread` has the URLs of each such member. Return none if as many named hosts have failed,
+    because those may be the same hosts under other names.
+    """
     if len(unread) <= len(config.unread_hosts):
         return []
     read = hosts_read(config)
@@ -29,14 +33,18 @@ def logins_for(unread: Sequence[Sequence[str]], config: ClientConfig) -> list[st
 
 
 def hosts_read(config: ClientConfig) -> list[str]:
+    """Return the logins of the hosts on which a member was found."""
     return hosts_of(config.installed, [()])
 
 
 async def add_hosts(hosts: Sequence[str], config: ClientConfig, run: RepairRun) -> None:
-    """Let the next looks include those that have a member. They need SSH to this machine too."""
-    own = [] if any(each.host for each in config.installed) else hosts_read(config)
+    """Try to log in to these hosts, and let later rounds use those that have a member.
+
+    If this machine has a member too, it must then be reachable by SSH as well.
+    """
+    own = [] if any(member.host for member in config.installed) else hosts_read(config)
     async with logged_in(logins_of([*own, *hosts]), run.adoption) as opened:
-        reasons = await asyncio.gather(*(why_not_used(*x, config) for x in opened.items()))
+        reasons = await asyncio.gather(*(why_not_used(*each, config) for each in opened.items()))
     failures = {host: why for host, why in zip((*own, *hosts), reasons, strict=True) if why}
     for host, why in failures.items():
         run.user.tell(f"Not used: {host}. {why}")
@@ -48,6 +56,7 @@ async def add_hosts(hosts: Sequence[str], config: ClientConfig, run: RepairRun) 
 
 
 async def why_not_used(login: HostArgument, host: SshHost, config: ClientConfig) -> str:
+    """Return why a host is of no use to the repair, or an empty text if it has a member."""
     try:
         await asyncio.wait_for(host.shell.open(), scaled(LOGIN_SECONDS))
         members = await members_on(host, login)
@@ -57,15 +66,17 @@ async def why_not_used(login: HostArgument, host: SshHost, config: ClientConfig)
         return "It did not answer in time."
     except HostFailed as failed:
         return (failed.why or failed.what).splitlines()[0]
-    if not any(were_founded_together(x, known) for x in members for known in config.installed):
-        return "No etcd there is configured for this cluster. If it has a member, add it to --host."
-    return ""
+    for member in members:
+        if any(were_founded_together(member, known) for known in config.installed):
+            return ""
+    return "No etcd there is configured for this cluster. If it has a member, add it to --host."
 
 
 def were_founded_together(one: InstalledMember, other: InstalledMember) -> bool:
-    """An address proves nothing: the host of a lost member may serve another cluster now.
+    """Tell whether two members are configured for one cluster, by `initial-cluster` and its token.
 
-    A member that has joined later names the earlier ones, although these do not name it.
+    An address proves nothing: the host of a lost member may serve another cluster now. A member
+    that has joined later names the earlier ones, although these do not name it.
     """
     tokens = {each.options.get("initial-cluster-token", "") for each in (one, other)} - {""}
     own, others = (set(each.urls("initial-cluster")) for each in (one, other))

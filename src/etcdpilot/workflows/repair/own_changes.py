@@ -34,16 +34,22 @@ OF_MEMBERS = (Cure.REMOVE, Cure.REJOIN, Cure.REPLACE_HOST, Cure.PROMOTE)
 
 
 def is_narrow(repair: Repair) -> bool:
-    """Tell whether it has a plan of its own, and its command is only the way to do it by hand."""
+    """Tell whether a repair has a plan of its own that touches only the members of its move.
+
+    Its command is then only how a person would do it by hand.
+    """
     is_start = repair.move.cure is Cure.START and repair.command == Command("apply")
     return is_start or repair.move.cure in (*OF_MEMBERS, Cure.SET_ASIDE)
 
 
 @asynccontextmanager
 async def open_cure(
-    repair: Repair, cluster: SelectedCluster, seen: PlanningInput, picture: Picture
+    repair: Repair, cluster: SelectedCluster, inputs: PlanningInput, picture: Picture
 ) -> AsyncIterator[Change]:
-    """Use the change of the repair's command, unless that would do more than the move."""
+    """Provide the `Change` that makes a repair: that of its command, or a narrower one.
+
+    The narrower one is used if the command would do more than the move.
+    """
     command, (cure, names) = repair.command or REPAIR, repair.move
     if cure is Cure.DISARM:
         yield disarming()
@@ -55,9 +61,9 @@ async def open_cure(
         async with open_change(command, cluster) as change:
             yield change
     else:
-        change = Change("repair", CurePlanner(repair, seen, picture))
+        change = Change("repair", CurePlanner(repair, inputs, picture))
         has_edit = command != REPAIR and not command.placeholders
-        if cure is Cure.REPLACE_HOST and names[0] in seen.wanted.names and has_edit:
+        if cure is Cure.REPLACE_HOST and names[0] in inputs.wanted.names and has_edit:
             async with open_change(command, cluster) as by_hand:
                 change = replace(change, edit=by_hand.edit)
         yield change
@@ -65,14 +71,20 @@ async def open_cure(
 
 @dataclass(frozen=True)
 class CurePlanner:
-    """`seen` and `picture` are from the look at which the move was chosen."""
+    """Plans one move of a repair, and nothing else that the cluster file may ask for.
+
+    `chosen_from` and `picture` are from the observation at which the move was chosen.
+    """
 
     repair: Repair
-    seen: PlanningInput
+    chosen_from: PlanningInput
     picture: Picture
 
     async def __call__(self, context: ClusterContext) -> Plan:
-        """After the move, a second plan tells the hosts and the consumers of new members."""
+        """Observe the cluster, and plan what is left of the move.
+
+        Once the move is made, a second plan tells the hosts and the consumers of new members.
+        """
         await include_returned_hosts(context)
         inputs = with_trusted_cas(context, await look_at_whole_cluster(context))
         plan = self.plan(inputs, context.done)
@@ -88,14 +100,23 @@ class CurePlanner:
         return cures.marker_plan(inputs, names if cure in OF_MEMBERS else ())
 
     def plan(self, inputs: PlanningInput, done: Sequence[Step]) -> Plan:
+        """Plan the start, removal, rejoin or setting aside, without what the `done` steps have
+        made.
+        """
         command, (cure, names) = self.repair.command or REPAIR, self.repair.move
         if cure is Cure.SET_ASIDE:
             return cures.set_aside_plan(inputs)
         if cure is Cure.START:
-            started = {name for x in done if isinstance(x, StartMembers) for name in x.members}
-            return cures.start_plan(inputs, tuple(x for x in names if x not in started))
-        joins = cure is not Cure.REMOVE and command.verb != "member remove"
-        joins &= not (command.placeholders or any(isinstance(x, PromoteLearner) for x in done))
+            started: set[str] = set()
+            for step in done:
+                if isinstance(step, StartMembers):
+                    started.update(step.members)
+            return cures.start_plan(inputs, tuple(name for name in names if name not in started))
+        only_removes = (
+            cure is Cure.REMOVE or command.verb == "member remove" or command.placeholders
+        )
+        has_joined = any(isinstance(step, PromoteLearner) for step in done)
+        joins = not (only_removes or has_joined)
         leaving = self.leaving_id(inputs)
         if joins and needs_tls_migration(inputs):
             joins = False
@@ -104,24 +125,35 @@ class CurePlanner:
         return cures.rejoin_plan(inputs, leaving, names[0] if joins else "")
 
     def leaving_id(self, inputs: PlanningInput) -> str:
-        """A member that works again stays. So does a learner whose data is sound, which goes on."""
+        """Return the ID of the member that the move removes, or an empty text if it removes none.
+
+        A learner whose data is sound stays, and goes on joining. If the member works again, raise
+        StalePlanError.
+        """
         cure, (name,) = self.repair.move
-        member, entry = self.picture.member(name), self.seen.entries.get(name)
+        member, entry = self.picture.member(name), self.chosen_from.entries.get(name)
         goes_on = member.seat is Seat.LEARNER and member.may_have_data and not self.repair.loses
         if entry is None or (goes_on and cure in (Cure.REJOIN, Cure.PROMOTE)):
             return ""
-        now = {inputs.entries[x].id for x in voting(inputs.observed) if x in inputs.entries}
-        if entry.id in now and name not in voting(self.seen.observed):
+        now = {
+            inputs.entries[each].id for each in voting(inputs.observed) if each in inputs.entries
+        }
+        if entry.id in now and name not in voting(self.chosen_from.observed):
             raise StalePlanError(f"{name} works again, so it is not removed.", remedy=USE_REPAIR)
         return as_hex(entry.id)
 
 
 def disarming() -> Change:
+    """Return the change that clears the alarm CORRUPT, if all voters are seen to have the same
+    data.
+    """
+
     async def plan(context: ClusterContext) -> Plan:
+        """Plan to clear the alarm, but refuse unless the voters' hashes are seen to agree."""
         inputs = await look(context)
         evidence = await look_at_members(context.connection, effort=Effort.COMPLETE)
-        voters = [each for each in evidence.members if each.entry and each.is_voter]
-        is_compared = len(voters) < 2 or all(isinstance(each.hash, Known) for each in voters)
+        voters = [member for member in evidence.members if member.entry and member.is_voter]
+        is_compared = len(voters) < 2 or all(isinstance(member.hash, Known) for member in voters)
         refusals = []
         if not is_compared or any(differences_in(evidence)):
             what = "The alarm CORRUPT stays: the members' data differs, or could not be compared."

@@ -1,9 +1,10 @@
-"""Is the platform of a repair for local processes, units and pods that a cluster file describes."""
+"""Tries and carries out repairs of the local processes, units and pods of a cluster file."""
 
 from collections.abc import Iterable, Sequence
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, replace
 from functools import partial
+from itertools import chain
 
 from etcdpilot.applying.ca_signer import require_signers
 from etcdpilot.diagnosing.start_faults import failed_members
@@ -54,7 +55,10 @@ ANY_DATA = RestoreSource("", "the data", size=0, sha256="", revision=0, keys_has
 
 @dataclass
 class OwnMembers:
-    """`context` is open only until the step is chosen. All trials share its observation."""
+    """Is the `RepairPlatform` for members that etcdpilot runs from a cluster file.
+
+    `context` is open only until the step is chosen. All trials share its observation.
+    """
 
     goal: RepairGoal
     context: ClusterContext
@@ -65,10 +69,14 @@ class OwnMembers:
     machine: str
 
     def candidates_for(self, move: Move, picture: Picture) -> Iterable[NextStep]:
+        """Yield the repairs, questions or tasks that could make this move, the gentlest first."""
         return self.own_moves.candidates_for(move, picture)
 
     def require_routes(self, move: Move) -> None:
-        """A member that runs, and that we have no way to ask, may well be healthy."""
+        """Raise an error if the move concerns running members that this machine has no route to.
+
+        A member that we cannot ask may well be healthy.
+        """
         running = {name for name, host in self.inputs.observed.reachable.items() if host.runs}
         if move.cure is Cure.REBUILD:
             self.context.hosts.routes.require(running)
@@ -76,6 +84,10 @@ class OwnMembers:
             self.context.hosts.routes.require(move.members)
 
     async def would_help(self, repair: Repair) -> bool:
+        """Tell whether the repair has anything useful to do, by planning it without any change.
+
+        Raises the refusal of that plan.
+        """
         self.require_routes(repair.move)
         command = repair.command or REPAIR
         if command.verb in RESTORES and repair.move.cure is Cure.REBUILD:
@@ -97,25 +109,29 @@ class OwnMembers:
         return bool(plan.steps) and not (is_for_start and self.is_in_vain(plan, repair))
 
     async def as_advice(self, step: NextStep) -> NextStep:
-        """Name `repair` in place of a command that would do more than its move, or be refused."""
+        """Word a step for `doctor` and `status`, so that its command works as printed.
+
+        `repair` takes the place of a command that would do more than the move, or be refused.
+        """
         if isinstance(step, Question):
-            answers = [await self.as_advice(each) for each in step.answers]
+            answers = [await self.as_advice(answer) for answer in step.answers]
             return replace(step, answers=tuple(answers_in(*answers)))
         if isinstance(step, ManualTask) or await self.works_by_hand(step):
             return step
-        command = Command(words=("repair", *(word for each in step.options for word in each)))
+        command = Command(words=("repair", *chain.from_iterable(step.options)))
         return replace(step, remedy=Remedy(step.label, command), command=command)
 
     async def works_by_hand(self, repair: Repair) -> bool:
+        """Tell whether the repair's own command, typed by a user, would make just this move."""
         command, wanted, picture = repair.command or REPAIR, self.inputs.wanted, self.picture
         if self.goal.left or command == REPAIR or repair.consent.keeps:
             return False
         if command.verb in RESTORES:
             return True
-        if (
-            picture.names(lambda x: x.host is not HostState.UP and x.seat is Seat.OUT)
-            and not command.placeholders
-        ):
+        absent = picture.names(
+            lambda member: member.host is not HostState.UP and member.seat is Seat.OUT
+        )
+        if absent and not command.placeholders:
             return False  # they would count for its lock
         if not is_narrow(repair):
             return True
@@ -127,7 +143,7 @@ class OwnMembers:
         ):
             return False
         if command.placeholders:
-            others = picture.names(lambda x: not x.works and x.seat is not Seat.OUT)
+            others = picture.names(lambda member: not member.works and member.seat is not Seat.OUT)
             return set(others) <= set(repair.move.members) and not self.inputs.observed.etcd.alarms
         with suppress(EtcdpilotError):
             async with open_change(command, self.goal.cluster) as change:
@@ -135,15 +151,17 @@ class OwnMembers:
         return False
 
     async def trial(self, change: Change) -> Plan:
-        """Return its first plan. Nothing is written, and no lock is taken."""
+        """Return the first plan of a change, from this observation. It writes nothing, and takes no
+        lock.
+        """
         state = self.context.state.draft()
         context = replace(self.context, state=state, shared_look=self.inputs.observed)
         context.left_hosts_asked = True
         async with AsyncExitStack() as stack:
             stack.callback(setattr, context.hosts, "wanted", context.hosts.wanted)
             file = await read_and_edit(self.goal.cluster.file, state, change)
-            hosts = {each.name: each.host for each in file.wanted_before.members}
-            if any(each.host != hosts.get(each.name) for each in file.wanted.members):
+            hosts = {member.name: member.host for member in file.wanted_before.members}
+            if any(member.host != hosts.get(member.name) for member in file.wanted.members):
                 context = await stack.enter_async_context(open_cluster(file.wanted, state))
             elif change.edit is not None:
                 edited = open_through(context.hosts, file.wanted, state, ())
@@ -169,21 +187,29 @@ class OwnMembers:
         return plan
 
     def has_failed_to_free_space(self) -> bool:
+        """Tell whether the last command was a failed `recover nospace`, and nothing is left to
+        free.
+        """
         if self.diagnosis.evidence.space:  # a measurement outranks the last run
             return False
         last = next(runs(self.context.state.root, 1), None)
-        has_room = any(is_worth_it(x, Worth()) for x in self.inputs.observed.etcd.answers.values())
+        has_room = any(
+            is_worth_it(answer, Worth()) for answer in self.inputs.observed.etcd.answers.values()
+        )
         return bool(last and last.error and last.command == "recover nospace" and not has_room)
 
     def is_in_vain(self, plan: Plan, repair: Repair) -> bool:
         """Tell whether a plan only starts members that are known to fail, or to find no quorum."""
-        steps = [each.step for each in plan.steps]
-        others = (each for each in steps if not isinstance(each, StartMembers))
-        corrects = not all(isinstance(each, EnableServices) for each in others)
+        steps = [planned.step for planned in plan.steps]
+        corrects = not all(isinstance(step, StartMembers | EnableServices) for step in steps)
         if corrects and (is_narrow(repair) or not plan.start.quorum.holds):
             return False
         failed = failed_members(self.diagnosis.evidence)
-        failing = {x.name for x in failed if x.faults and x.faults[0].fault not in PASSING}
+        failing = {
+            member.name
+            for member in failed
+            if member.faults and member.faults[0].fault not in PASSING
+        }
         for start in (each for each in steps if isinstance(each, StartMembers)):
             waiting = set() if plan.start.quorum.holds else set(start.running) - set(start.silent)
             if not is_narrow(repair):  # `up` would only wait for them
@@ -193,17 +219,24 @@ class OwnMembers:
         return True
 
     def limited(self, change: Change, repair: Repair) -> Change:
-        """Aim a change at the goal. Hosts without a member do not count for the lock."""
-        absent = self.picture.names(lambda x: x.seat is Seat.OUT and x.host is not HostState.UP)
+        """Restrict a change to this repair, so that it applies no other edit of the cluster file.
+
+        It gets the repair's own edits. Unreachable hosts without a member do not count for the
+        lock.
+        """
+        absent = self.picture.names(
+            lambda member: member.seat is Seat.OUT and member.host is not HostState.UP
+        )
         moving = repair.move.members if repair.move.cure is Cure.REPLACE_HOST else ()
         lost = change.lost if change.command in RESTORES else frozenset(absent).difference(moving)
-        edits = [each for each in repair.edits if isinstance(each, SpecEdit)]
+        edits = [edit for edit in repair.edits if isinstance(edit, SpecEdit)]
         limit = OnlyCure(
             self.goal.inseparable, Remedy(*edits, repair.command), repair.move, self.inputs
         )
         return replace(after_edits(change, edits), basis=self.goal.basis, limit=limit, lost=lost)
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
+        """Plan the repair under the lock, ask, and take its steps. A dry run only shows them."""
         command, cluster = repair.command or REPAIR, self.goal.cluster
         dialog = run.dialog(saves=command.verb not in RESTORES)
         if run.dry_run and command.verb in RESTORES:
@@ -219,15 +252,25 @@ class OwnMembers:
         if dialog.unhealthy and dialog.unhealthy.edits:
             raise dialog.unhealthy
         if command.verb in RESTORES:
-            from etcdpilot.workflows.backup import restore
-
-            run.user.show_restored(cluster)
-            if (done := restore.completed_restore(cluster.state)) and done.v2_before:
-                importing = Command("kv import {} --api v2", done.v2_before)
-                run.report.afterwards.append(Remedy("To write back the v2 keys:", importing))
+            self.report_restore(run)
         return None
 
+    def report_restore(self, run: RepairRun) -> None:
+        """Show the finished restore, and note how to write back its exported v2 keys."""
+        from etcdpilot.workflows.backup import restore
+
+        cluster = self.goal.cluster
+        run.user.show_restored(cluster)
+        completed = restore.completed_restore(cluster.state)
+        if completed and completed.v2_before:
+            importing = Command("kv import {} --api v2", completed.v2_before)
+            run.report.afterwards.append(Remedy("To write back the v2 keys:", importing))
+
     async def change_for(self, repair: Repair, run: RepairRun, files: AsyncExitStack) -> Change:
+        """Return the `Change` that makes a repair: a recovery, a restore, or any other cure.
+
+        Backups and temporary files that it needs stay open in `files`.
+        """
         command, cluster = repair.command or REPAIR, self.goal.cluster
         if command.verb not in RECOVERIES and command.words[:2] != LATEST:
             cure = open_cure(repair, cluster, self.inputs, self.picture)
@@ -261,11 +304,12 @@ def after_edits(change: Change, edits: Sequence[SpecEdit]) -> Change:
     """Return a change that makes these edits of the cluster file before its own."""
 
     async def edit(file: CurrentFile) -> str:
+        """Return the text of the cluster file after these edits, and then the change's own."""
         from etcdpilot.clusterfile.edit import with_edit
 
         text = file.text
-        for each in edits:
-            text = with_edit(text, each, file.place)
+        for spec_edit in edits:
+            text = with_edit(text, spec_edit, file.place)
         if change.edit is None:
             return text
         wanted, _ = interpret(text, file.path)

@@ -27,6 +27,7 @@ from etcdpilot.model.next_step import (
     ManualTask,
     Means,
     NextStep,
+    Option,
     Question,
     Repair,
     Topic,
@@ -38,6 +39,7 @@ from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.survivors import RECOVERIES
 from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
+from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.model.state.returned import BEFORE
 from etcdpilot.model.steps.steps import StopMembers
 from etcdpilot.planning.checks.data import host_name, lost_data
@@ -73,6 +75,8 @@ OF_OTHER_COMMANDS = (INTERRUPTED_CHANGE, DRIFTED, APPLY_BLOCKED)
 
 @dataclass(frozen=True)
 class OwnMoves:
+    """Turns the moves of the rule table into repairs and questions, for a cluster file."""
+
     diagnosis: Diagnosis
     inputs: PlanningInput
     operations: Sequence[OpenOperation]
@@ -80,21 +84,17 @@ class OwnMoves:
     hosts_in_file: Mapping[str, str]
 
     def candidates_for(self, move: Move, picture: Picture) -> Iterator[NextStep]:
+        """Yield the repairs, questions or tasks that could make this move, the gentlest first."""
         cause, name = cause_of(self.diagnosis, move), next(iter(move.members), "")
         match move.cure:
             case Cure.START:
-                starts = [APPLY, Command("up")]  # a resource has no record of how it last ran
-                starts = starts[::-1] if self.inputs.wanted.is_from_resource else starts
-                hosts = self.inputs.observed.reachable
-                all_run = all(x in hosts and hosts[x].runs for x in move.members)
-                purpose = "Restart what hangs" if all_run else "Start what is down"
-                yield from (Repair.by(cause, each, purpose) for each in starts)
+                yield from self.starts(cause, move.members)
             case Cure.SET_ASIDE:
                 yield Repair.by(cause, APPLY, "Stop the old members, and rename their data")
             case Cure.REJOIN | Cure.PROMOTE | Cure.REMOVE:
-                yield from self.rejoining(cause, move.cure, picture.member(name))
+                yield from self.membership_changes(cause, move.cure, picture.member(name))
             case Cure.REPLACE_HOST:
-                yield from self.without_host(cause, name, picture)
+                yield from self.host_replacements(cause, name, picture)
             case Cure.RENEW:
                 yield from self.renewals(cause, is_after_start=bool(move.members))
             case Cure.FREE_SPACE:
@@ -108,36 +108,61 @@ class OwnMoves:
             case Cure.REBUILD:
                 yield from self.rebuilds(cause, move.members, picture)
             case Cure.MEND:
-                yield from chain.from_iterable(map(self.mending, faults_in(self.diagnosis)))
+                yield from chain.from_iterable(map(self.cures_for, faults_in(self.diagnosis)))
             case _:
                 yield from self.tasks(cause, move.members, picture)
 
-    def rejoining(self, cause: Finding, cure: Cure, member: MemberPicture) -> Iterator[NextStep]:
+    def starts(self, cause: Finding, names: tuple[str, ...]) -> Iterator[Repair]:
+        """Yield the two commands that can start or restart these members: `apply` and `up`."""
+        commands = [APPLY, Command("up")]
+        if self.inputs.wanted.is_from_resource:  # it has no record of how it last ran
+            commands.reverse()
+        hosts = self.inputs.observed.reachable
+        all_run = all(name in hosts and hosts[name].runs for name in names)
+        purpose = "Restart what hangs" if all_run else "Start what is down"
+        for command in commands:
+            yield Repair.by(cause, command, purpose)
+
+    def membership_changes(
+        self, cause: Finding, cure: Cure, member: MemberPicture
+    ) -> Iterator[NextStep]:
+        """Yield the repair that removes this member or lets it rejoin, or the question that
+        precedes it.
+        """
         name = member.name
         if cure is Cure.REMOVE and member.is_well and is_added_by_others(name, self.inputs):
-            yield self.about_learner_of_others(cause, name)
+            yield self.question_about_learner(cause, name)
         elif cure is Cure.REMOVE:
             later = ", and let it rejoin later" if member.stays else ""
             yield Repair.by(cause, REPAIR, f"Remove {name}{later}. The others keep the data")
         elif needs_tls_migration(self.inputs):
-            yield self.after_change_of_tls(cause, name)
+            yield self.question_about_tls_change(cause, name)
         elif member.seat is Seat.VOTER:
             yield Repair.by(cause, Command("member replace {}", name))
         else:
             yield Repair.by(cause, APPLY, f"Let {name} join")
 
-    def about_learner_of_others(self, cause: Finding, name: str) -> Question:
-        """Ask before the removal: it may be a standby, or the first step of a migration."""
+    def question_about_learner(self, cause: Finding, name: str) -> Question:
+        """Ask whether a working learner that somebody else has added may be removed.
+
+        It may be a standby, or the first step of a migration.
+        """
         text = f"{name} is a working learner that etcdpilot did not add. May it be removed?"
         keep = Remedy(
             "No: Ask whoever added it. No member can join until it is promoted or removed.",
         )
         remove = Repair.by(cause, REPAIR, f"Yes: Remove {name}. Its etcd exits")
         answers = (ManualTask(cause, keep), replace(remove, options=(ACCEPT_GUESS,)))
-        return Question(cause, Topic.CONSENT, text, (*answers, *self.way_to_voter(cause, name)))
+        return Question(
+            cause, Topic.CONSENT, text, (*answers, *self.task_to_make_voter(cause, name))
+        )
 
-    def way_to_voter(self, cause: Finding, name: str) -> Iterator[ManualTask]:
-        """Say how a learner of others rejoins. Its service and its data are not taken over."""
+    def task_to_make_voter(self, cause: Finding, name: str) -> Iterator[ManualTask]:
+        """Yield the manual steps that turn somebody else's learner into our voter, if there are
+        any.
+
+        Its service and its data are not taken over.
+        """
         abilities = self.inputs.wanted.abilities
         if abilities.follows_manager or not abilities.has_shell:
             return
@@ -146,22 +171,27 @@ class OwnMoves:
         first = f"To make it a voter, remove it, stop and disable its service on {host}, and run:"
         yield ManualTask(cause, Remedy(first, APPLY if name in self.hosts_in_file else add))
 
-    def after_change_of_tls(self, cause: Finding, name: str) -> NextStep:
+    def question_about_tls_change(self, cause: Finding, name: str) -> NextStep:
+        """Ask whether the others may finish a change of `tls.mode`, so that this one can join."""
         text = f"{name} cannot join during the change of tls.mode. May the others finish it first?"
         purpose = "The others restart with the new tls.mode. If only two are left, writes pause"
         answer = Repair.through(Means.TLS_CHANGE, cause, purpose)
         answer = replace(answer, options=(("--finish-change",),))
         return Question(cause, Topic.CONSENT, text, (answer,))
 
-    def without_host(self, cause: Finding, name: str, picture: Picture) -> Iterator[NextStep]:
+    def host_replacements(self, cause: Finding, name: str, picture: Picture) -> Iterator[NextStep]:
+        """Yield the repair for a member whose host is lost: move it to another host, or remove it.
+
+        If it needs a host and none is on offer, yield the question for one.
+        """
         wanted, old = self.inputs.wanted, retired(name)
         offered = (*self.new_hosts, self.hosts_in_file.get(name))
-        taken = {each.host for each in wanted.members}
+        taken = {member.host for member in wanted.members}
         remove = Repair.by(cause, Command("member remove {}", name))
         if name not in wanted.names or wanted.abilities.follows_manager:
             yield remove
         elif not wanted.abilities.needs_host and needs_tls_migration(self.inputs):
-            yield self.after_change_of_tls(cause, name)
+            yield self.question_about_tls_change(cause, name)
         elif not wanted.abilities.needs_host:
             yield Repair.by(cause, Command("member replace {}", name))
         elif old in wanted.former_names and old in voting(self.inputs.observed):
@@ -172,21 +202,24 @@ class OwnMoves:
             purpose = f"Replace it on {free[0]}. It copies the data from the others"
             yield Repair.by(cause, Command("member replace {} {}", name, free[0]), purpose)
         else:
-            move = replace(
-                Repair.by(cause, Command("member replace {} HOST", name)), options=(NEW_HOST,)
-            )
+            move = Repair.by(cause, Command("member replace {} HOST", name))
+            move = replace(move, options=(NEW_HOST,))
             # After a rebuild, `--lost` must not shrink the cluster to its survivors.
-            others = picture.names(lambda x: x.name != name or x.seat is Seat.VOTER)
-            reached = [x for x in others if picture.member(x).host is HostState.UP]
+            others = picture.names(lambda member: member.name != name or member.seat is Seat.VOTER)
+            reached = [each for each in others if picture.member(each).host is HostState.UP]
             can_leave = len(wanted.members) > 1 and Quorum(len(others), len(reached)).holds
             can_leave &= not self.new_hosts  # each lost member is to get one
             yield Question(cause, Topic.LOST_HOST, "", (move, remove) if can_leave else (move,))
 
     def renewals(self, cause: Finding, *, is_after_start: bool = False) -> Iterator[NextStep]:
-        """`is_after_start`: that has installed the certificates of the cluster file already."""
+        """Yield the repairs that give members valid certificates, the gentlest first and a new CA
+        last.
+
+        `is_after_start`: a start has installed the certificates of the cluster file already.
+        """
         rescue = Command("pki rescue --new-ca")
         answer = replace(Repair.by(cause, rescue, loses=NEW_CA), options=(("--new-ca",),))
-        if any(each.kind is OperationKind.RESCUE for each in self.operations):
+        if any(operation.kind is OperationKind.RESCUE for operation in self.operations):
             if self.inputs.observed.membership.quorum.holds or not self.would_stop_majority():
                 yield Repair.by(cause, rescue, "Finish what was interrupted")
             text = "The members may work again with the old CA. May the rescue stop them?"
@@ -205,72 +238,85 @@ class OwnMoves:
             yield Question(cause, Topic.STATE, text, (copy, answer))
 
     def would_stop_majority(self) -> bool:
+        """Tell whether a rescue with a new CA would stop a majority of the members at once."""
         steps = rescue_steps(self.inputs, new_authority=True)
         needed = self.inputs.observed.membership.quorum.needed
-        return any(isinstance(x, StopMembers) and len(x.members) >= needed for x in steps)
+        return any(isinstance(each, StopMembers) and len(each.members) >= needed for each in steps)
 
     def rebuilds(
         self, cause: Finding, lost: tuple[str, ...], picture: Picture
     ) -> Iterator[NextStep]:
-        for fault in faults_in(self.diagnosis) if self.has_unmounted_disk() else ():
-            if fault.rule == DISK_FAULT:  # that disk may have the newest data
-                yield ManualTask(fault, Remedy(fault.remedy))
+        """Yield the questions that lead to a rebuild: from the members' data first, then from a
+        backup.
+
+        Tasks come before them if a disk is not mounted, or all members are `lost`.
+        """
+        if self.has_unmounted_disk():  # that disk may have the newest data
+            for fault in faults_in(self.diagnosis):
+                if fault.rule == DISK_FAULT:
+                    yield ManualTask(fault, Remedy(fault.remedy))
         if self.inputs.wanted.names <= set(lost):
             yield ManualTask(cause, Remedy(ON_NEW_MEMBERS))
-        lost = tuple(x for x in lost if x in dict(self.inputs.observed.hosts))  # else added by hand
-        put_back = {x: self.keeping_put_back(cause, x, lost) for x in with_former_id(self.inputs)}
+        lost = tuple(
+            name for name in lost if name in dict(self.inputs.observed.hosts)
+        )  # else added by hand
+        put_back = {
+            each: self.rebuild_from_put_back(cause, each, lost)
+            for each in with_former_id(self.inputs)
+        }
         if picture.kept in put_back and not picture.is_rebuilding:
             text = f"Shall the cluster go back to the data of {picture.kept}?"
             yield Question(cause, Topic.DATA_LOSS, text, (put_back[picture.kept],))
             return
-        recover = Command("recover quorum").option("--member", picture.kept)
-        if not picture.kept and damaged_members(picture, self.inputs):
-            recover = Command("recover data")
-        ways = {} if picture.is_rebuilding else {REBUILD: recover}  # it would only continue
-        if not picture.kept:
-            ways[ACCEPT_LOSS] = Command("restore latest")
-        for option, command in ways.items():
+        for option, command in self.rebuild_commands(picture).items():
             text = "Too few members have sound data for a quorum. Do you accept a loss of writes?"
             loses = LOSSES[command.verb]
-            if command.verb == "recover quorum" and (alone := only_writer(self.inputs)):
-                text, loses = (
-                    f"{min(alone)} has every write. Shall it be the only member again?",
-                    "",
-                )
+            writers = only_writer(self.inputs) if command.verb == "recover quorum" else None
+            if writers:
+                text = f"{min(writers)} has every write. Shall it be the only member again?"
+                loses = ""
             repair = Repair.by(cause, command.option("--lost", *lost), loses=loses)
             answers = [replace(repair, options=(option,))]
             if option == ACCEPT_LOSS and not picture.is_rebuilding:
-                answers[:0] = put_back.values()
+                answers = [*put_back.values(), *answers]
             yield Question(cause, Topic.DATA_LOSS, text, tuple(answers))
 
-    def keeping_put_back(self, cause: Finding, name: str, lost: tuple[str, ...]) -> Repair:
+    def rebuild_commands(self, picture: Picture) -> dict[Option, Command]:
+        """Return the commands that could rebuild the cluster, by the option that allows each."""
+        recover = Command("recover quorum").option("--member", picture.kept)
+        if not picture.kept and damaged_members(picture, self.inputs):
+            recover = Command("recover data")
+        commands = {}
+        if not picture.is_rebuilding:  # otherwise a recovery would only continue
+            commands[REBUILD] = recover
+        if not picture.kept:
+            commands[ACCEPT_LOSS] = Command("restore latest")
+        return commands
+
+    def rebuild_from_put_back(self, cause: Finding, name: str, lost: tuple[str, ...]) -> Repair:
+        """Return the repair that rebuilds from a member whose pre-restore data a person has put
+        back.
+        """
         command = Command("recover quorum --member {}", name).option("--lost", *lost)
         purpose = f"Rebuild the cluster from the data of {name}, which is {BEFORE}"
         repair = Repair.by(cause, command, purpose, "Writes since then are lost.")
         return replace(repair, options=(("--member", name),), consent=Consent((name,)))
 
     def has_unmounted_disk(self) -> bool:
-        return any(each.unmounted for each in self.diagnosis.evidence.starts)
+        """Tell whether the data disk of any examined member is not mounted."""
+        return any(start.unmounted for start in self.diagnosis.evidence.starts)
 
     def finishing_restore(self, cause: Finding, lost: tuple[str, ...]) -> Repair | Question:
-        """A restore has no consent for what the old cluster has accepted after its interruption.
-        A recovery compares the logs by itself, but only after it has stopped their members."""
-        restore = next(each.restore for each in self.operations if each.restore)
-        command = Command.recorded(restore.verb).option(
-            "--lost", *dict.fromkeys((*restore.lost, *lost))
-        )
-        evidence, logs = self.diagnosis.evidence, restore.source.old_logs
-        old = [each for each in evidence.copies if each.kind is CopyKind.RETURNED]
-        up = {name for name, host in self.inputs.observed.reachable.items() if host.is_up}
-        up &= dict(logs.given_up).keys() if logs else up
-        ran = [each for each in old if restore.may_have_run_again(each.name, each.log.term)]
-        later = [each for each in old if each.name in up or (each in ran and not logs)]
-        if not (logs or self.inputs.wanted.abilities.has_shell):  # no volume was read
-            later = [DataCopy(each.name, each.cluster_id) for each in evidence.returned]
-        if restore.verb in RECOVERIES and not logs:
-            later = [each for each in (old or later) if not each.is_settled]
-        elif restore.started:
-            later = []
+        """Return the repair that finishes an interrupted restore or recovery, or first a question.
+
+        It asks if the old cluster may have accepted writes since the interruption, because no
+        consent covers those.
+        """
+        restore = next(operation.restore for operation in self.operations if operation.restore)
+        left_out = dict.fromkeys((*restore.lost, *lost))
+        command = Command.recorded(restore.verb).option("--lost", *left_out)
+        logs = restore.source.old_logs
+        later = self.copies_with_later_writes(restore)
         if not later:
             return Repair.by(cause, command, "Finish what was interrupted")
         newest = max(later, key=lambda each: each.revision or 0)
@@ -293,7 +339,29 @@ class OwnMoves:
         )
         return Question(cause, Topic.DATA_LOSS, text, (ManualTask(cause, keeping), finish))
 
-    def mending(self, fault: Finding) -> Iterator[NextStep]:
+    def copies_with_later_writes(self, restore: Restore) -> list[DataCopy]:
+        """Return the old members' data that may have writes from after this restore began.
+
+        A recovery compares the logs by itself, but only after it has stopped their members.
+        """
+        evidence, logs = self.diagnosis.evidence, restore.source.old_logs
+        old = [copy for copy in evidence.copies if copy.kind is CopyKind.RETURNED]
+        up = {name for name, host in self.inputs.observed.reachable.items() if host.is_up}
+        if logs:
+            up &= dict(logs.given_up).keys()
+        ran = [copy for copy in old if restore.may_have_run_again(copy.name, copy.log.term)]
+        later = [copy for copy in old if copy.name in up or (copy in ran and not logs)]
+        if not (logs or self.inputs.wanted.abilities.has_shell):  # no volume was read
+            later = [DataCopy(member.name, member.cluster_id) for member in evidence.returned]
+        if restore.verb in RECOVERIES and not logs:
+            return [copy for copy in (old or later) if not copy.is_settled]
+        return [] if restore.started else later
+
+    def cures_for(self, fault: Finding) -> Iterator[NextStep]:
+        """Yield the repairs or questions for one fault of a cluster whose members all work.
+
+        Examples are fragmentation, drifted files, an aging CA and past crashes.
+        """
         ailment = fault.facts.ailment
         if fault.rule in FULL:
             if ailment and ailment.kind is AilmentKind.FRAGMENTED:
@@ -321,7 +389,7 @@ class OwnMoves:
             yield Repair.by(fault, ailment.command)
 
     def unfinished(self) -> Iterator[Remedy]:
-        """Name what other commands have left undone."""
+        """Yield advice on finishing what other commands have left undone, such as an upgrade."""
         desired = self.diagnosis.evidence.desired
         for operation in self.operations:
             if operation.restore is None:
@@ -333,24 +401,30 @@ class OwnMoves:
     def tasks(
         self, cause: Finding, idle: tuple[str, ...], picture: Picture
     ) -> Iterator[ManualTask]:
-        """Yield nothing if only a maintenance is left, or the work of other commands."""
-        faults = [x for x in faults_in(self.diagnosis) if x.rule not in OF_OTHER_COMMANDS]
+        """Yield what a person must do when no repair is left: end a maintenance, or follow a
+        finding.
+
+        Yield nothing if only a harmless maintenance is left, or the work of other commands.
+        """
+        faults = [
+            finding
+            for finding in faults_in(self.diagnosis)
+            if finding.rule not in OF_OTHER_COMMANDS
+        ]
         desired = self.diagnosis.evidence.desired
         if desired and self.operations:
-            faults = [
-                x for x in faults if all(x.rule != each.code for each in desired.plan.refusals)
-            ]
+            refused = {refusal.code for refusal in desired.plan.refusals}
+            faults = [each for each in faults if each.rule not in refused]
         faults += denials_in(self.diagnosis)
         held = sorted(dict(self.diagnosis.evidence.stops).keys() & set(idle))
         members = self.inputs.observed.membership
         is_blocked = set(idle) - set(held) or members.learners or self.inputs.observed.etcd.alarms
         if held and (is_blocked or not members.quorum.holds):
             ready = [name for name in held if picture.member(name).may_have_data]
-            start = (
-                Command("member start {}", ready)
-                if ready
-                else Command("member replace {}", held[0])
-            )
+            if ready:
+                start = Command("member start {}", ready)
+            else:
+                start = Command("member replace {}", held[0])
             yield ManualTask(cause, Remedy("End the maintenance first:", start))
         elif faults or is_blocked:
             cause = cause if is_blocked else faults[0]
@@ -359,6 +433,8 @@ class OwnMoves:
 
 def damaged_members(picture: Picture, inputs: PlanningInput) -> set[str]:
     """Name the members that have data, and cannot start with it."""
-    unusable = set(picture.names(lambda each: each.data is Data.UNUSABLE))
-    unusable = {x for x in unusable if host_name(x, inputs.observed) in inputs.observed.reachable}
+    unusable = set(picture.names(lambda member: member.data is Data.UNUSABLE))
+    unusable = {
+        each for each in unusable if host_name(each, inputs.observed) in inputs.observed.reachable
+    }
     return unusable - lost_data(inputs).keys() - set(moved_members(inputs))

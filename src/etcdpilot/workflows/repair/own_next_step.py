@@ -17,7 +17,7 @@ from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Unknown
-from etcdpilot.model.next_step import NEW_HOST, ManualTask, NextStep, Question, Repair, Topic
+from etcdpilot.model.next_step import ManualTask, NextStep, Question, Repair, Topic
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.repair_picture import Cure, HostState, Move
 from etcdpilot.model.reports.diagnosis import Diagnosis
@@ -57,6 +57,8 @@ from etcdpilot.workflows.repair.symptoms import (
     unmounted_under_member,
 )
 
+MOST_REDIAGNOSES = 2  # the first may show that members have moved, which changes the goal
+
 
 @asynccontextmanager
 async def own_platform(
@@ -66,14 +68,19 @@ async def own_platform(
     run: RepairRun | None = None,
     effort: Effort | None = None,
 ) -> AsyncIterator[OwnMembers]:
-    """Look again if the goal differs from the cluster file, which `diagnosis` is of."""
-    inputs = of_file = await input_for_plans(context, diagnosis)
+    """Build the `RepairPlatform` of a cluster file from its diagnosis, with the cluster's picture.
+
+    A repair aims at the settings that last ran. If those differ from the file, which `diagnosis` is
+    of, the cluster is opened and diagnosed again with them.
+    """
+    inputs = inputs_of_file = await input_for_plans(context, diagnosis)
     state = context.state
     goal = RepairGoal(cluster)
     async with AsyncExitStack() as stack:
-        for _ in range(0 if obstacle_before_goal(context, diagnosis) else 2):
-            earlier, displaced = goal, displaced_members(goal, diagnosis, of_file)
-            goal = goal_of(cluster, state, of_file, displaced, diagnosis)
+        rediagnoses = 0 if obstacle_before_goal(context, diagnosis) else MOST_REDIAGNOSES
+        for _ in range(rediagnoses):
+            earlier, displaced = goal, displaced_members(goal, diagnosis, inputs_of_file)
+            goal = goal_of(cluster, state, inputs_of_file, displaced, diagnosis)
             if goal.basis == earlier.basis:
                 break
             context = await stack.enter_async_context(goal.cluster.open())
@@ -88,20 +95,23 @@ async def own_platform(
         if run is not None:
             diagnosis = await with_space_forecast(diagnosis, context.connection, run)
         operations = tuple(binding_operations(context.state, inputs.observed.membership))
-        if not diagnosis.is_bad and (rest := unfinished(context.state)) and rest.started:
-            operations += (OpenOperation.of_restore(rest),)  # interrupted in its last checks
+        restore = None if diagnosis.is_bad else unfinished(context.state)
+        if restore and restore.started:
+            operations += (OpenOperation.of_restore(restore),)  # interrupted in its last checks
         symptoms = own_symptoms(diagnosis, inputs, operations, run.attempts if run else Attempts())
         picture = classify(replace(symptoms, named=run.named if run else ()))
-        hosts = [str(each[1]) for each in (run.options if run else ()) if each[0] == NEW_HOST[0]]
-        ways = OwnMoves(
-            diagnosis, inputs, operations, hosts, {x.name: x.host for x in cluster.wanted.members}
-        )
+        new_hosts = run.new_hosts if run else []
+        hosts_in_file = {member.name: member.host for member in cluster.wanted.members}
+        moves = OwnMoves(diagnosis, inputs, operations, new_hosts, hosts_in_file)
         machine = inputs.wanted.abilities.machine
-        yield OwnMembers(goal, context, diagnosis, inputs, picture, ways, machine)
+        yield OwnMembers(goal, context, diagnosis, inputs, picture, moves, machine)
 
 
 async def input_for_plans(context: ClusterContext, diagnosis: Diagnosis) -> PlanningInput:
-    """Look once more if members are leaving: plans need their hosts, and give them other names."""
+    """Return the planner's input of a diagnosis, or observe again if plans need more.
+
+    They need the hosts of members that are leaving, and give those members other names.
+    """
     inputs = diagnosis.inputs
     assert inputs is not None
     answering = inputs.observed.etcd.answers.keys()
@@ -111,28 +121,27 @@ async def input_for_plans(context: ClusterContext, diagnosis: Diagnosis) -> Plan
 
 
 async def own_next_step(platform: OwnMembers, run: RepairRun | None = None) -> NextStep | None:
-    """Return None if nothing needs a repair."""
+    """Return the next repair, question or task for a cluster file, or None if it is healthy."""
     context, inputs, diagnosis = platform.context, platform.inputs, platform.diagnosis
     if not diagnosis.is_bad and is_healthy(platform.picture):
         return None
     if step := obstacle_before_goal(context, diagnosis) or entry_step(platform):
         return step
-    gone = platform.picture.names(lambda each: each.host is HostState.SILENT)
+    gone = platform.picture.names(lambda member: member.host is HostState.SILENT)
+    attempts = run.attempts if run else Attempts()
     probes, step = await asyncio.gather(
-        probe_lost_members(context, gone), next_step(platform, run.attempts if run else Attempts())
+        probe_lost_members(context, gone), next_step(platform, attempts)
     )
     if step is None or isinstance(step, Repair):
         return step
-    if (
-        isinstance(step, Question)
-        and not platform.picture.has_quorum
-        and inputs.wanted.names <= set(gone)
-    ):
+    are_all_gone = not platform.picture.has_quorum and inputs.wanted.names <= set(gone)
+    if isinstance(step, Question) and are_all_gone:
         return await without_any_host(step, platform)
     step = await probed(step, probes, context)
     if run is None or not run.backup:
         step = await with_best_backup(step, context, inputs, names_kept=run is None)
-    if not (stops := stops_of_returned(inputs)):
+    stops = stops_of_returned(inputs)
+    if not stops:
         return step
     if isinstance(step, Question):  # they must not run on while a person decides
         return replace(step, answers=(ManualTask(step.cause, stops), *step.answers))
@@ -140,6 +149,11 @@ async def own_next_step(platform: OwnMembers, run: RepairRun | None = None) -> N
 
 
 def obstacle_before_goal(context: ClusterContext, diagnosis: Diagnosis) -> ManualTask | None:
+    """Return a task if no repair can even be aimed, or None.
+
+    That is so if the state is outdated or unusable, the cluster does not exist or is being
+    destroyed, or a member runs without its disk.
+    """
     desired, unmounted = diagnosis.evidence.desired, unmounted_under_member(diagnosis)
     cause = unmounted or next(iter(diagnosis.findings), INTERRUPTED)
     if desired is None or desired.outdated or unmounted:
@@ -150,10 +164,12 @@ def obstacle_before_goal(context: ClusterContext, diagnosis: Diagnosis) -> Manua
     if desired.state_problem:
         what, _, advice = desired.state_problem
         cause = next(
-            (each for each in diagnosis.findings if each.rule == SHARED_STATE_UNUSABLE), cause
+            (finding for finding in diagnosis.findings if finding.rule == SHARED_STATE_UNUSABLE),
+            cause,
         )
         return ManualTask(cause, Remedy(what, advice))
-    if (shared := context.wanted.state) and not shared.signed_by:
+    shared = context.wanted.state
+    if shared and not shared.signed_by:
         return task_for(cause, not_shared_yet(shared.place.store))
     if not (desired.exists or desired.restoring):  # to build a cluster is no repair
         return ManualTask(cause, Remedy(cause.remedy))
@@ -161,13 +177,16 @@ def obstacle_before_goal(context: ClusterContext, diagnosis: Diagnosis) -> Manua
 
 
 def entry_step(platform: OwnMembers) -> NextStep | None:
+    """Return what must be settled before the rule table is asked, or None.
+
+    That is a failing API of Kubernetes, hosts of another state, an unfinished first start or
+    migration, or a refused password.
+    """
     inputs, cause = platform.inputs, cause_of(platform.diagnosis, Move(Cure.CALL_PERSON))
     for name, host in inputs.observed.hosts:  # give up no member because Kubernetes fails
-        if (
-            isinstance(host, Unknown)
-            and host.is_api_failure
-            and name not in voting(inputs.observed)
-        ):
+        if not (isinstance(host, Unknown) and host.is_api_failure):
+            continue
+        if name not in voting(inputs.observed):
             what = f"The pod of {name} could not be read: {host.why.rstrip('.')}."
             remedy = Remedy(what, host.remedy, "When Kubernetes answers:", Command("doctor"))
             return ManualTask(cause, remedy)
@@ -184,14 +203,17 @@ def entry_step(platform: OwnMembers) -> NextStep | None:
         if not platform.context.connection.can_reset_password:
             return known
         text = "Is the password of root lost? A new one locks out whoever uses the old one."
-        new = replace(
-            Repair.by(cause, Command("recover password")), options=(("--reset-password",),)
-        )
-        return Question(cause, Topic.STATE, text, (known, new), denial.remedy)
+        reset = Repair.by(cause, Command("recover password"))
+        reset = replace(reset, options=(("--reset-password",),))
+        return Question(cause, Topic.STATE, text, (known, reset), denial.remedy)
     return None
 
 
 async def without_any_host(question: Question, platform: OwnMembers) -> Question:
+    """Reword the question about lost hosts for a cluster in which no member's host answers.
+
+    "Yes" then leads to the old host of a moved member, or to a restore on new members.
+    """
     context, inputs = platform.context, platform.inputs
     if remedy := await recovery_on_old_host(context, inputs):
         return replace(
@@ -209,11 +231,12 @@ async def without_any_host(question: Question, platform: OwnMembers) -> Question
 
 
 def stops_of_returned(inputs: PlanningInput) -> Remedy:
-    """Say how to stop the members from before a restore, which may accept writes."""
+    """Return the commands that stop the members from before a restore, which may accept writes."""
     lines: list[str | Command] = []
     for name in returned_names(inputs):
         machine = inputs.wanted.machine(name)
-        if (host := inputs.observed.reachable[name]).runs:
+        host = inputs.observed.reachable[name]
+        if host.runs:
             lines.append(f"{name} runs with the data {BEFORE}. Stop it on {machine.host}:")
             lines.append(platform_of(inputs.wanted).stop_command(machine, host))
     return Remedy(*lines)
@@ -222,10 +245,13 @@ def stops_of_returned(inputs: PlanningInput) -> Remedy:
 def without_ca_key(
     cluster: SelectedCluster, cause: Finding, error: EtcdpilotError, run: RepairRun
 ) -> SelectedCluster:
-    """Ask whether the key of an adopted cluster is lost, and write that into its file."""
+    """Ask whether the CA key of an adopted cluster is lost, and write that into its cluster file.
+
+    Return the cluster as the edited file describes it.
+    """
     from etcdpilot.clusterfile.edit import with_edit
 
-    edits = [each for each in error.edits if isinstance(each, SpecEdit)]
+    edits = [edit for edit in error.edits if isinstance(edit, SpecEdit)]
     elsewhere = Remedy("No: Start the host that has it, or set adopted.ca-key-file to a copy.")
     lost = Repair(cause, Remedy(f"Yes: {NEW_CA}", *edits), options=(("--new-ca",),))
     text = f"{error.what} Is it lost?"

@@ -33,50 +33,60 @@ def own_symptoms(
     operations: Sequence[OpenOperation],
     attempts: Attempts,
 ) -> ClusterSymptoms:
-    """A successor counts only once the member that it replaces has left, or if it has joined,
-    was removed again, or its host is silent."""
-    listed = inputs.observed.membership.names
-    names = listed | {name for name in inputs.wanted.names if retired(name) not in listed}
-    moving = {
-        plain_name(each) for each in inputs.wanted.former_names if each in voting(inputs.observed)
-    }
-    names |= inputs.wanted.names & moving & (silent_hosts(inputs) | with_removed_data(inputs))
-    members = {name: own_member(name, diagnosis, inputs, attempts) for name in sorted(names)}
+    """Collect the symptoms of a cluster with a cluster file, for the classifier."""
+    names = sorted(relevant_names(inputs))
+    members = {name: own_member(name, diagnosis, inputs, attempts) for name in names}
     voters = inputs.observed.membership.voters
-    for name in (*returned_names(inputs), *(each.name for each in diagnosis.evidence.returned)):
+    for name in (*returned_names(inputs), *(member.name for member in diagnosis.evidence.returned)):
         if name not in voters and retired(name) not in voters:
             members[name] = MemberSymptoms(name, Seat.OUT, is_superseded=True)
     quorum = inputs.observed.membership.quorum
     if not quorum.holds:  # a rebuild must know of every host that may run an old member
         for name in sorted(silent_hosts(inputs) - members.keys()):
             members[name] = MemberSymptoms(name, Seat.OUT, is_unreachable=True)
-    restore = next((each.restore for each in operations if each.restore), None)
+    restore = next((operation.restore for operation in operations if operation.restore), None)
     return replace(
         cluster_symptoms(diagnosis, members.values()),
         has_quorum=quorum.holds,
         traits=PlatformTraits(has_records=True),
         can_spare_member=quorum.is_complete and quorum.tolerance > 0,
         put_back=tuple(with_former_id(inputs)),
-        has_bad_certificates=any(each.rule.startswith(TLS_PREFIX) for each in faults_in(diagnosis)),
+        has_bad_certificates=any(
+            finding.rule.startswith(TLS_PREFIX) for finding in faults_in(diagnosis)
+        ),
         is_rebuilding=restore is not None,
         lost=restore.lost if restore else (),
-        is_rescuing=any(each.kind is OperationKind.RESCUE for each in operations),
+        is_rescuing=any(operation.kind is OperationKind.RESCUE for operation in operations),
     )
+
+
+def relevant_names(inputs: PlanningInput) -> set[str]:
+    """Name the members that a repair considers: those of the member list and the cluster file.
+
+    The successor of a moving member counts only once that member has left, or if it has joined,
+    was removed again, or its host is silent.
+    """
+    wanted, listed = inputs.wanted, inputs.observed.membership.names
+    without_predecessor = {name for name in wanted.names if retired(name) not in listed}
+    moving = {plain_name(name) for name in wanted.former_names if name in voting(inputs.observed)}
+    stalled_successors = wanted.names & moving & (silent_hosts(inputs) | with_removed_data(inputs))
+    return {*listed, *without_predecessor, *stalled_successors}
 
 
 def own_member(
     name: str, diagnosis: Diagnosis, inputs: PlanningInput, attempts: Attempts
 ) -> MemberSymptoms:
+    """Collect the symptoms of one member, from the diagnosis and from what the planner knows."""
     evidence, members = diagnosis.evidence, inputs.observed.membership
     seat = Seat.LEARNER if name in members.learners else Seat.OUT
     if name in members.voters or not members.voters:  # with kubeadm, no list may be recorded
         seat = Seat.VOTER
     place = data.host_name(name, inputs.observed)
-    failed = next((each for each in failed_members(evidence) if each.name == place), None)
-    seen = MatchedMember(name, seat, members.standing_of(name), failed=failed)
-    member = member_symptoms(seen, diagnosis, attempts)
+    failed = next((member for member in failed_members(evidence) if member.name == place), None)
+    matched = MatchedMember(name, seat, members.standing_of(name), failed=failed)
+    member = member_symptoms(matched, diagnosis, attempts)
     is_unasked = seat is Seat.LEARNER and is_added_by_others(name, inputs)  # by plans
-    answers = any(each.name == name and each.answers for each in evidence.members)
+    answers = any(member.name == name and member.answers for member in evidence.members)
     is_silent = place in silent_hosts(inputs) or place not in inputs.observed.reachable
     is_idle_here = not (is_silent or member.works)
     return replace(
@@ -92,13 +102,18 @@ def own_member(
 
 
 def is_unusable(name: str, inputs: PlanningInput) -> bool:
-    """Tell what a diagnosis leaves out. It does not read the logs of members that are leaving."""
+    """Tell whether a member that is down cannot start with its data, by the planner's facts.
+
+    This adds what a diagnosis leaves out, which does not read the logs of leaving members.
+    """
     if name in data.lost_data(inputs) or not data.can_start(name, inputs.observed):
         return True
     if any(new_address_refusals(inputs)) and name in moved_members(inputs):
         return True
     host = inputs.observed.reachable[data.host_name(name, inputs.observed)]
-    crash = None if name in inputs.wanted.names else log_report(host.service.log_tail).crash
+    if name in inputs.wanted.names:
+        return False
+    crash = log_report(host.service.log_tail).crash
     return crash is not None and crash.fault.spoils_data
 
 
@@ -114,18 +129,29 @@ def with_removed_data(inputs: PlanningInput) -> set[str]:
 
 
 def silent_hosts(inputs: PlanningInput) -> set[str]:
-    """Include the pods that no node takes, unless a change may be at fault."""
+    """Name the members whose hosts are unreachable, or whose pods no node takes.
+
+    Such a pod does not count if an unfinished change of its placement may be at fault.
+    """
     observed, hosts = inputs.observed, inputs.observed.reachable
-    may_be_change = observed.membership.quorum.holds or not any(x.runs for x in hosts.values())
+    may_be_change = observed.membership.quorum.holds or not any(
+        each.runs for each in hosts.values()
+    )
     stranded = [name for name, host in hosts.items() if host.is_stranded]
-    if (rollout := inputs.recorded.rollout) and may_be_change:
-        stranded = [x for x in stranded if keeps_placement(rollout.changed.get(x), hosts[x])]
+    rollout = inputs.recorded.rollout
+    if rollout and may_be_change:
+        stranded = [
+            name for name in stranded if keeps_placement(rollout.changed.get(name), hosts[name])
+        ]
     return {*observed.without_silent_nodes().unreachable, *stranded}
 
 
 def keeps_placement(change: ChangedMember | None, host: HostObservation) -> bool:
     """Tell whether a pod is known to ask the same of a node as before the change."""
-    for old in change.files if change and host.pod and not host.pod.is_outdated else ():
-        if old.path.endswith(STATEFUL_SET_FILE) and (new := host.file(old.path)):
+    if not (change and host.pod) or host.pod.is_outdated:
+        return False
+    for old in change.files:
+        new = host.file(old.path)
+        if new and old.path.endswith(STATEFUL_SET_FILE):
             return placement(old.text) == placement(new.text)
     return False

@@ -1,4 +1,4 @@
-"""`member replace --pods`: makes one move of a repair on request."""
+"""Lets one pod of a chart rejoin on request, for `member replace --pods`."""
 
 from etcdpilot.diagnosing.pod_faults import HAS_VOLUME, advisers_of
 from etcdpilot.model.errors import Refused
@@ -12,17 +12,19 @@ from etcdpilot.workflows.repair.symptoms import cause_of
 
 
 async def replace_pod(cluster: ForeignCluster, name: str, run: RepairRun) -> bool:
-    """The request gives up the member's data, but chooses between no histories.
+    """Let this member of a StatefulSet rejoin with empty data, unless it works.
 
-    Return False if it has no pod on a node, so that only the member list can be changed.
+    The request gives up the member's data, but chooses between no histories. Return False if it has
+    no pod on a node, so that only the member list can be changed.
     """
     assert cluster.pods is not None
     diagnosis = await diagnose_external_cluster(cluster.config, cluster.name)
-    pods = {each.pod.member: each for each in advisers_of(diagnosis.evidence)}
+    pods = {adviser.pod.member: adviser for adviser in advisers_of(diagnosis.evidence)}
     if name not in pods or pods[name].pod.condition not in HAS_VOLUME:
         return False
-    entry = (member := pods[name].member) and member.entry
-    if pods[name].works and not (entry and entry.is_learner):
+    member = pods[name].member
+    is_learner = member and member.entry and member.entry.is_learner
+    if pods[name].works and not is_learner:
         run.user.tell(f"{name} works, so it is not replaced.")
         return True
     chart, move = ChartMembers(cluster, diagnosis, run.attempts), Move(Cure.REJOIN, (name,))
@@ -33,9 +35,8 @@ async def replace_pod(cluster: ForeignCluster, name: str, run: RepairRun) -> boo
     if name not in chart.unusable or move not in moves(picture):
         why = "That needs all other members up, no alarm, and no doubt about its data."
         raise Refused(f"{name} cannot rejoin now.", why=why, remedy=USE_REPAIR, code="REF-009")
-    await chart.carry_out(
-        Repair(cause_of(diagnosis, move), USE_REPAIR, REPAIR, move=move, means=Means.DATA), run
-    )
+    repair = Repair(cause_of(diagnosis, move), USE_REPAIR, REPAIR, move=move, means=Means.DATA)
+    await chart.carry_out(repair, run)
     for _, path in run.report.kept:
         run.user.tell(f"Its old data is in {path}")
     return True

@@ -39,7 +39,10 @@ ON_DELETE = '{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}
 
 
 class ChartRepair:
+    """Reads and changes the volumes of a StatefulSet's pods, through temporary helper pods."""
+
     def __init__(self, found: FoundPods, tools_image: str) -> None:
+        """Prepare a shell beside each pod's data. No helper pod is created yet."""
         assert found.group.stateful_set is not None
         self.found, self.tools_image = found, tools_image
         self.chart = ChartPods(found.api, found.kubectl, found.group.stateful_set, len(found.pods))
@@ -59,38 +62,46 @@ class ChartRepair:
         self.is_since_11 = has_upgrade_hook(found.group.stateful_set, found.pods[0])
 
     def keep_helpers_for(self, run: RepairRun) -> None:
-        """Share the temporary pods with the other looks of a repair, and remove them at its end."""
+        """Share the temporary pods among all rounds of a repair, and remove them at its end."""
         self.chart.helpers = run.helper_pods
         run.cleanup.callback(self.end_helpers)
 
     def end_helpers(self) -> None:
+        """Delete the temporary pods. If Kubernetes fails, the next repair does that."""
         with suppress(KubeFailed):  # the next repair removes them
             self.chart.api.blocking(self.chart.remove_helpers())
         self.chart.helpers.clear()
 
     async def read(self, names: list[str], *, may_rebuild: bool = False) -> dict[str, DataReport]:
-        """Read these volumes. The pods that a rebuild needs for the others start meanwhile."""
+        """Read the etcd data on these members' volumes, and return a report for each.
+
+        If the repair `may_rebuild`, the helper pods for the other volumes start meanwhile.
+        """
         if may_rebuild and self.has_claims:
-            for pod in (each for each in self.found.pods if "nodeName" in each.pod["spec"]):
+            for pod in (pod for pod in self.found.pods if "nodeName" in pod.pod["spec"]):
                 with suppress(KubeFailed):  # whoever needs that pod reports it
                     await self.chart.order_helper(pod.name, helper_spec(pod, self.tools_image))
         reports = await gather_all(*map(self.read_volume, names))
         return dict(zip(names, reports, strict=True))
 
     async def read_volume(self, name: str) -> DataReport:
-        """A helper that fails is an error. An emptyDir is unchecked while its container is down."""
+        """Read the etcd data on one member's volume, and return what it holds and what is damaged.
+
+        A helper pod that fails is an error. An emptyDir is unchecked while its container is down.
+        """
         member = self.members[name]
         if self.has_claims:
             await member.look()
         evidence = await examine(member.run_script, member.place)
         self.examined.append(evidence)
-        seen = evidence.data
-        return seen.value if isinstance(seen, Known) else DataReport(unchecked=seen.why)
+        data = evidence.data
+        return data.value if isinstance(data, Known) else DataReport(unchecked=data.why)
 
     async def judged_copies(
         self, client: CoreClient, working: DataCopy, unusable: dict[str, DataReport]
     ) -> tuple[DataCopy, ...]:
-        """Return the copy of a working member, and then these, compared with it.
+        """Compare the unusable volumes with a working member. Return its copy first, and then
+        theirs.
 
         Its WAL is read only if that can decide, because it takes another pod.
         """
@@ -100,8 +111,11 @@ class ChartRepair:
             await with_samples(DataCopy(name, "").with_files(data), data, {working.name: client})
             for name, data in unusable.items()
         ]
-        doubtful = (x for x in judged((serving, *copies)) if x.fate is Relation.UNKNOWN)
-        if indexes := {at for each in doubtful for at in each.log.anchors}:
+        indexes: set[int] = set()  # of the entries that could settle a doubt
+        for copy in judged((serving, *copies)):
+            if copy.fate is Relation.UNKNOWN:
+                indexes.update(copy.log.anchors)
+        if indexes:
             member = self.members[working.name]
             log = await entries_at(member.run_script, member.place, serving.member_id, indexes)
             serving = replace(serving, log=replace(serving.log, marks=log.marks))
@@ -128,26 +142,30 @@ class ChartRepair:
     async def follow_rollout(
         self, tell: Callable[[str, str], None], working: Collection[str]
     ) -> None:
-        """A pod that is ready again lets a halted rollout go on. Wait until that is complete, or
-        until the next pod fails: the next round then repairs that one. The `working` pods may
-        be unready until their next probe."""
+        """Wait until the StatefulSet's rollout is complete, or its next pod fails.
+
+        A pod that is ready again lets a halted rollout go on. The next round repairs a pod that
+        fails. The `working` pods may be unready until their next probe.
+        """
         api, name = self.chart.api, name_of(self.chart.stateful_set)
         if not is_rolling(self.found.group):
             return
         await self.chart.remove_helpers()  # a new pod may need its volume on another node
         waiting = tuple(reversed(awaiting_update(self.found.group)))
         tell(f"the rollout goes on with {listed(waiting or ('its last pod',))}", "… ")
-        sound = {x["metadata"].get("uid") for x in self.found.group.pods if name_of(x) in working}
+        sound = {
+            pod["metadata"].get("uid") for pod in self.found.group.pods if name_of(pod) in working
+        }
         volume = "" if self.has_claims else "emptyDir"
         for _ in range(ROLLOUT_LOOKS * max(len(waiting), 1)):
             group = await find_group(api, self.chart.kubectl, name)
-            unready = [x for x in group.pods if name_of(x) not in ready_names(group.pods)]
+            unready = [pod for pod in group.pods if name_of(pod) not in ready_names(group.pods)]
             pods = [
-                replace(report_of(x, "", ()), data_volume=volume)
-                for x in unready
-                if x["metadata"].get("uid") not in sound
+                replace(report_of(pod, "", ()), data_volume=volume)
+                for pod in unready
+                if pod["metadata"].get("uid") not in sound
             ]
-            is_halted = any(x.is_stuck(datetime.now(UTC)) for x in pods)
+            is_halted = any(pod.is_stuck(datetime.now(UTC)) for pod in pods)
             if is_halted or not (unready or awaiting_update(group)):
                 return
             await asyncio.sleep(2)
@@ -174,7 +192,10 @@ class ChartRepair:
 
     @asynccontextmanager
     async def stopping(self, tell: Callable[[str, str], None]) -> AsyncIterator[None]:
-        """Bring the pods back after a rebuild, also if a killed one has stopped them."""
+        """Wrap a rebuild: check first that all pods may stop, and start them again afterwards.
+
+        That also brings them back if a killed rebuild has stopped them.
+        """
         chart = self.chart
         self.require_safe_stop()
         try:
@@ -191,13 +212,18 @@ class ChartRepair:
         if was_rebuilt:
             tell("waiting for the pods", "… ")
             try:
-                await chart.wait_until("started", lambda x: len(ready_names(x)) >= chart.replicas)
+                await chart.wait_until(
+                    "started", lambda each: len(ready_names(each)) >= chart.replicas
+                )
             finally:
                 await chart.mark(None)
 
     @asynccontextmanager
     async def helping(self) -> AsyncIterator[None]:
-        """Work on the volumes, under the lock. Their temporary pods stay, unless that fails."""
+        """Wrap work on the volumes: remove leftover helper pods first, and ours if the work fails.
+
+        The caller holds the lock.
+        """
         self.chart.checked.clear()
         await self.chart.remove_leftovers()
         try:

@@ -28,9 +28,15 @@ Confirm = Callable[[], Awaitable[None]]
 async def own_cluster_locked(
     context: ClusterContext, silent: Collection[str]
 ) -> AsyncIterator[Confirm]:
+    """Lock the state and the reachable hosts of a cluster file, for `backup prune`.
+
+    It provides a function that confirms that the locks are still held.
+    """
     machines = (*context.wanted.members, *context.wanted.former)
     without = [
-        x.name for x in machines if x.name in silent or f"{plain_name(x.name)}@{x.host}" in silent
+        machine.name
+        for machine in machines
+        if machine.name in silent or f"{plain_name(machine.name)}@{machine.host}" in silent
     ]
     with locked(context.state, COMMAND, context.clock.now()) as state:
         async with hosts_locked(context, state, without=frozenset(without)):
@@ -42,12 +48,15 @@ async def own_cluster_locked(
 async def foreign_members_locked(
     pruner: CopyPruner, machines: Sequence[MachineAccess], home: Path | None, namespace: str
 ) -> AsyncIterator[Confirm]:
-    """A rebuild locks this machine and the hosts, and a rejoin has its lock in etcd."""
+    """Take the locks of a repair without a cluster file, and provide a function that confirms them.
+
+    A rebuild locks this machine and the hosts, and a rejoin has its lock in etcd.
+    """
     context = pruner.context
     async with AsyncExitStack() as held:
         if places := [each.place for each in pruner.sites]:
             held.enter_context(places_locked(places, COMMAND, home, namespace))
-        as_root = (each for each in machines if each.is_remote or os.geteuid() == 0)
+        as_root = (machine for machine in machines if machine.is_remote or os.geteuid() == 0)
         on_hosts = await held.enter_async_context(machines_locked(as_root, COMMAND))
         if context is not None:
             state = held.enter_context(locked(context.state, COMMAND, context.clock.now()))
@@ -59,6 +68,7 @@ async def foreign_members_locked(
                 pass
 
         async def confirm() -> None:
+            """Raise LockLost unless the locks on the hosts, and that in etcd, are still ours."""
             await on_hosts.confirm()
             if context is not None and isinstance(context.lock, KeyLock):
                 await context.lock.confirm()

@@ -35,13 +35,16 @@ class MemberSupervisor(Protocol):
     """Stops and starts members by their names. Both can be repeated."""
 
     async def stop(self, name: str) -> bool:
-        """Return whether it was meant to run."""
+        """Stop the member, and return whether it was meant to run until now."""
 
-    async def start(self, name: str) -> None: ...
+    async def start(self, name: str) -> None:
+        """Start the member, unless it runs already."""
 
 
 @dataclass(frozen=True)
 class NewCluster:
+    """Describes the cluster that a rebuild founds: its snapshot, its revision and its members."""
+
     snapshot: Path
     database: Path  # a temporary place for the one that is made of it
     revision: int
@@ -52,6 +55,8 @@ class NewCluster:
 
 @dataclass
 class Rebuild:
+    """Replaces the data of all members by that of a new cluster, in a crash-safe order."""
+
     members: Mapping[str, MemberData]
     supervisor: MemberSupervisor
     trusts_options: bool = False  # their peer URLs count, and not those in the data
@@ -65,29 +70,38 @@ class Rebuild:
     prune: Command = PRUNE  # for the kept copies beside these members
 
     def other_founders(self) -> tuple[str, ...]:
-        """Name the members that only `initial-cluster` shows."""
-        lists = (each.place.options.get("initial-cluster", "") for each in self.members.values())
-        names = {pair.partition("=")[0].strip() for each in lists for pair in each.split(",")}
+        """Name the members that the option `initial-cluster` lists, and that this rebuild does not
+        have.
+        """
+        names = set()
+        for member in self.members.values():
+            for pair in member.place.options.get("initial-cluster", "").split(","):
+                names.add(pair.partition("=")[0].strip())
         return tuple(sorted(names - {"", *self.members}))
 
     async def look(self) -> dict[str, SwapState]:
-        states = await gather_all(*(each.look() for each in self.members.values()))
+        """Read which data files each member has on its host, and how far a rebuild has got."""
+        states = await gather_all(*(member.look() for member in self.members.values()))
         return dict(zip(self.members, states, strict=True))
 
     async def unfinished(self) -> str:
-        """Return the stamp of a rebuild that must be finished, or an empty text."""
+        """Return the stamp of an interrupted rebuild that must be finished, or an empty text."""
         return unfinished_stamp(await self.look())
 
     async def steps(
         self, choose: Callable[[], Awaitable[NewCluster | None]]
     ) -> list[ChangeVolumes]:
-        """Return the steps that are left, and change nothing. `choose` reads the data and asks."""
+        """Return the steps of the rebuild that are left, and change nothing.
+
+        Unless an interrupted rebuild only has to be finished, `choose` reads the data and asks.
+        """
         self.before = await self.look()
         self.stamp = unfinished_stamp(self.before)
         actions = [VolumeAction.BLOCK, VolumeAction.SWAP, VolumeAction.START, VolumeAction.CLEAN]
         names = tuple(name for name, each in self.before.items() if each.stamp == self.stamp)
         if not (self.stamp and all(self.before[name].has_begun for name in names)):
-            if (new := await choose()) is None:
+            new = await choose()
+            if new is None:
                 return []
             self.choose, self.new, names = choose, new, tuple(self.members)
             await self.require_room_for(new)
@@ -95,7 +109,10 @@ class Rebuild:
         return [ChangeVolumes(each, names) for each in actions]
 
     async def require_room_for(self, new: NewCluster) -> None:
-        """The new database has no history, so it may fit where its snapshot would not."""
+        """Raise Refused unless each member's disk has room for the new database.
+
+        That has no history, so it may fit where its snapshot would not.
+        """
         try:
             await self.require_room(new.snapshot)
         except Refused:
@@ -107,16 +124,20 @@ class Rebuild:
                 new.database.unlink(missing_ok=True)
 
     async def require_room(self, database: Path) -> None:
+        """Raise Refused unless each member's disk has room for a file of this size."""
         size = database.stat().st_size
         requests = [
-            RoomRequest(each.run_script, each.place, RoomDemand(name, Filling.SWAP, size))
-            for name, each in self.members.items()
+            RoomRequest(member.run_script, member.place, RoomDemand(name, Filling.SWAP, size))
+            for name, member in self.members.items()
         ]
         if refusals := await room_refusals(requests, self.source, self.prune):
             raise refusals[0].error
 
     async def take(self, action: VolumeAction) -> None:
-        """If it fails before the first member is blocked, they start again with their old data."""
+        """Carry out one step of the rebuild on all members.
+
+        If it fails before the first member is blocked, they start again with their old data.
+        """
         if action not in (VolumeAction.STOP, VolumeAction.STAGE):
             return await self.finish(action)
         try:
@@ -126,57 +147,75 @@ class Rebuild:
             raise
 
     async def call_off(self) -> None:
+        """Abandon the rebuild: start the stopped members with their old data, and remove the new
+        files.
+        """
         for name in reversed(self.stopped):
             await self.supervisor.start(name)
         await self.clear(self.before)
 
     async def clear(self, states: Mapping[str, SwapState]) -> None:
-        """Remove the temporary files, first where a rebuild has begun. If only those members kept
-        theirs, the next run would finish it without the others."""
-        begun = [name for name, each in states.items() if each.has_begun]
+        """Remove the rebuild's temporary files, first from the members on which it has begun.
+
+        If only those members kept theirs, the next run would finish it without the others.
+        """
+        begun = [name for name, state in states.items() if state.has_begun]
         await self.run_on(begun, "cleaning", CLEAR)
         await self.run_on([name for name in states if name not in begun], "cleaning", CLEAR)
 
     async def stop(self) -> None:
-        """The best member stops last, so that empty ones found no cluster. Until then they may
-        accept writes, so the data is read again unless its stamps prove that it is unchanged."""
+        """Stop all members, and choose the source again unless their files are provably unchanged.
+
+        The best member stops last, so that empty ones found no cluster. Until then they may accept
+        writes.
+        """
         await self.keep_deleted_files()
         best, *others = self.units(tuple(self.new.peer_urls))
         await gather_all(*map(self.stop_member, reversed(others)))
         await self.stop_member(best)
         self.after_stop = await self.look()
         is_proven = all(
-            are_same(x.listed, self.after_stop[name].listed) for name, x in self.before.items()
+            are_same(each.listed, self.after_stop[name].listed)
+            for name, each in self.before.items()
         )
         if self.after_stop != self.before or not is_proven:
             self.new = await self.choose() or self.new
 
     async def stop_member(self, name: str) -> None:
+        """Stop one member, and remember it if it ran, so that calling the rebuild off starts it
+        again.
+        """
         if await self.supervisor.stop(name):
             self.stopped.append(name)
 
     def units(self, names: Sequence[str]) -> Sequence[str]:
-        """Return the names that the supervisor needs to stop or start these members."""
+        """Return the names to pass to the supervisor: all, or only the first if it treats them as
+        one.
+        """
         return names[:1] if self.is_one_unit else names
 
     async def changed_since_stop(self) -> tuple[str, ...]:
+        """Name the members whose data files have changed since they were stopped."""
         states = (await self.look()).items()
         return tuple(name for name, each in states if each.files != self.after_stop[name].files)
 
     async def keep_deleted_files(self) -> None:
+        """Save the data of each member that runs on deleted files, before a stop would free it."""
         await gather_all(*map(self.rescue, self.members.values()))
 
     async def rescue(self, member: MemberData) -> None:
-        """Copy the data that only a process on a host still has. Its stop would free it."""
+        """Copy the deleted data files that this member's process still has open. Its stop would
+        free them.
+        """
         if member.place.log == LogSource():
             return
-        seen = await examine(member.run_script, member.place, with_data=False)
-        if isinstance(seen.log, Unknown) and not seen.is_examined:
+        evidence = await examine(member.run_script, member.place, with_data=False)
+        if isinstance(evidence.log, Unknown) and not evidence.is_examined:
             what = f"It could not be checked whether {member.place.name} runs on deleted files."
             remedy = "Its stop would free them. Run this again."
-            raise HostFailed(member.place.name, what, why=f"{seen.log.why}.", remedy=remedy)
-        if seen.open_database:
-            pid = int(seen.open_database.split("/")[2])  # /proc/PID/fd/NUMBER
+            raise HostFailed(member.place.name, what, why=f"{evidence.log.why}.", remedy=remedy)
+        if evidence.open_database:
+            pid = int(evidence.open_database.split("/")[2])  # /proc/PID/fd/NUMBER
             kept = await member.keep_open_files(pid)
             if not kept:
                 what = f"{member.place.name} has exited, so its deleted files are gone."
@@ -185,14 +224,17 @@ class Rebuild:
             self.rescued.append((member.place.host, kept))
 
     async def stage(self) -> None:
-        """The new IDs keep members with old data out."""
+        """Write the new cluster's database and WALs, and upload them beside each member's old data.
+
+        The cluster and its members get new IDs, which keep members with old data out.
+        """
         new, database = self.new, self.new.database
         token, stamp = secrets.token_hex(), new_stamp()
         founders = [
             StoredMember(member_id(urls, token), name, urls, (), False)
             for name, urls in new.peer_urls.items()
         ]
-        new_id = as_hex(cluster_id(each.id for each in founders))
+        new_id = as_hex(cluster_id(member.id for member in founders))
         shared = {"written": f"{new_id} {new.revision}".encode()}
         if new.former_ids is not None:
             shared["record"] = RebuildRecord(
@@ -210,11 +252,16 @@ class Rebuild:
         self.stamp = stamp
 
     async def finish(self, action: VolumeAction) -> None:
-        states = {name: x for name, x in (await self.look()).items() if x.stamp == self.stamp}
-        waiting = [name for name, each in states.items() if not each.is_done]
+        """Take a step after the upload: block the starts, swap the data, start, or clean up."""
+        states = {
+            name: state for name, state in (await self.look()).items() if state.stamp == self.stamp
+        }
+        waiting = [name for name, state in states.items() if not state.is_done]
         match action:
             case VolumeAction.BLOCK:
-                self.written = {name: x.written for name, x in states.items() if x.written}
+                self.written = {
+                    name: state.written for name, state in states.items() if state.written
+                }
                 await gather_all(*map(self.supervisor.stop, self.units(waiting)))
                 for name in waiting:  # in turn: after a failure, the rest can still start
                     await self.members[name].run("blocking", BLOCK_STARTS)
@@ -226,8 +273,12 @@ class Rebuild:
                 await self.clear(states)
 
     async def run_on(self, names: Sequence[str], doing: str, script: str) -> None:
+        """Run a shell script beside the data of these members, in parallel. `doing` words its
+        errors.
+        """
         await gather_all(*(self.members[name].run(doing, script) for name in names))
 
 
 def unfinished_stamp(states: Mapping[str, SwapState]) -> str:
-    return max((each.stamp for each in states.values() if each.has_begun), default="")
+    """Return the stamp of the newest rebuild that has begun on any member, or an empty text."""
+    return max((state.stamp for state in states.values() if state.has_begun), default="")

@@ -55,11 +55,16 @@ DELETE_HISTORY = ("--delete-history",)
 
 
 def way_to_rebuild(kept_copy: str) -> Command:
+    """Return the `repair` command that rebuilds the cluster from this kept copy."""
     return AGAIN.plus("--rebuild --backup {}", kept_copy)
 
 
 @dataclass
 class RebuildChange:
+    """Runs one rebuild in place: reads the members' data, chooses the source, asks, and takes the
+    steps.
+    """
+
     run: RepairRun
     repair: Repair
     rebuild: Rebuild
@@ -79,6 +84,9 @@ class RebuildChange:
     mirrors: dict[str, DataMirror] = field(default_factory=dict)
 
     async def carry_out(self, state: LockedState) -> None:
+        """Plan the rebuild and take its steps. Then report whose data was replaced, and where it is
+        kept.
+        """
         context = self.context = context_for_files(state, self.take_and_record)
         self.state, report = state, self.run.report
         async with AsyncExitStack() as self.stack:
@@ -88,7 +96,9 @@ class RebuildChange:
             finally:
                 report.kept += self.rebuild.rescued
         report.unverified |= self.rebuild.written
-        done = {x.action: x.members for x in context.done if isinstance(x, ChangeVolumes)}
+        done = {
+            each.action: each.members for each in context.done if isinstance(each, ChangeVolumes)
+        }
         for name in done.get(VolumeAction.SWAP, ()):
             member = self.rebuild.members[name]
             report.changes.append(f"replace the data in {member.place.data}")
@@ -96,13 +106,17 @@ class RebuildChange:
                 report.kept.append((member.place.host, member.aside(self.rebuild.stamp)))
 
     async def plan(self, context: ClusterContext) -> Plan:
+        """Return the plan of the rebuild, and give the gate its loss and the user's consent."""
         steps = await self.steps()
         context.clearance = self.clearance
         return plan_for_files(context, steps)
 
     @property
     def clearance(self) -> Clearance:
-        """Hand the decision to the gate. A rebuild that only has to be finished has no loss."""
+        """Return what the rebuild loses and what the user has allowed, for the gate to compare.
+
+        A rebuild that only has to be finished has no loss.
+        """
         given = (*self.run.options, *self.repair.options, *self.answered)
         consent = replace(
             self.repair.consent, accepts_loss=ACCEPT_LOSS in given or self.run.dry_run
@@ -110,11 +124,17 @@ class RebuildChange:
         return Clearance(DataEffect.ABANDONS, self.decision.loss, consent)
 
     async def steps(self) -> list[ChangeVolumes]:
+        """Return the steps of the rebuild that are left. With --data-dir, there is no start."""
         self.rebuild.source = self.run.backup or ""
         steps = await self.rebuild.steps(self.choose)
-        return [x for x in steps if not (self.is_directory and x.action is VolumeAction.START)]
+        return [
+            each for each in steps if not (self.is_directory and each.action is VolumeAction.START)
+        ]
 
     async def take(self, step: ChangeVolumes) -> None:
+        """Carry out one step of the rebuild. Before the stop, check that the quorum has not come
+        back.
+        """
         is_first = step.action in (VolumeAction.STOP, VolumeAction.STOP_NODES)
         if is_first and not await self.is_needed(self.survivors):
             raise StalePlanError("The cluster has a quorum again.")
@@ -125,7 +145,10 @@ class RebuildChange:
                 mirror.discard()
 
     async def take_and_record(self, step: ChangeVolumes) -> None:
-        """Record what is given up once the stopped data is read, and its place after the swap."""
+        """Carry out one step, and record the data that it gives up, for the way back.
+
+        What is given up is known once the stopped data is read, and its place after the swap.
+        """
         if step.action is VolumeAction.STAGE:
             given_up = given_up_by(self.decision, self.survivors)
             note_given_up(self.state, given_up, datetime.now(UTC), judged=self.rebuild.members)
@@ -136,7 +159,9 @@ class RebuildChange:
                 await self.note_places()
 
     def old_data_of(self, name: str) -> str:
-        """Return where the swap keeps the data of a member, or the copy of its deleted files."""
+        """Return the path at which the swap keeps a member's old data, or the copy of its deleted
+        files.
+        """
         member = self.rebuild.members[name]
         on_host = (path for host, path in self.rebuild.rescued if host == member.place.host)
         rescued = [each for each in on_host if each.startswith(member.aside(""))]
@@ -152,9 +177,15 @@ class RebuildChange:
                     note_place(self.state, name, self.old_data_of(name))
 
     async def make(self, action: VolumeAction) -> None:
+        """Carry out this action on all members. Subclasses add their platform's work to it."""
         await self.rebuild.take(action)
 
     async def choose(self) -> NewCluster | None:
+        """Read the members' data, choose the source, get the consent, and return the cluster to
+        found.
+
+        Return None if no rebuild is needed any more.
+        """
         survivors = self.survivors = await self.read()
         if not (self.has_stopped or await self.is_needed(survivors)):
             return None
@@ -169,22 +200,28 @@ class RebuildChange:
             "Old revisions and alarms are dropped. The revision is raised, so clients must restart their watches.",
             self.consent_needed(survivors),
         )
-        seen = [
-            source.revision,
-            *(x.source.revision for x in (*survivors.found, *survivors.backups)),
-        ]
-        seen.append(revision_by_clock(datetime.now(UTC)) if lost else 0)
-        return NewCluster(Path(source.path), self.work / "db", max(seen) + BUMP, peer_urls)
+        copies = (*survivors.found, *survivors.backups)
+        revisions = [source.revision, *(copy.source.revision for copy in copies)]
+        if lost:  # clients may have seen revisions that no copy has
+            revisions.append(revision_by_clock(datetime.now(UTC)))
+        return NewCluster(Path(source.path), self.work / "db", max(revisions) + BUMP, peer_urls)
 
     async def probe_left_out(self) -> None:
-        ways = REJOIN_INSTEAD if self.is_directory else ALL_HOSTS
-        if caution := await require_left_out_lost(self.rebuild, self.left_out, self.stored, ways):
+        """Raise Refused if a member that the rebuild leaves out still runs. Say what was not
+        probed.
+        """
+        remedy = REJOIN_INSTEAD if self.is_directory else ALL_HOSTS
+        if caution := await require_left_out_lost(self.rebuild, self.left_out, self.stored, remedy):
             self.run.user.tell(caution)
 
     def new_survivors(self) -> ForeignSurvivors:
+        """Return an empty collector that will read the data of these members."""
         return ForeignSurvivors(self.mirrored_members(), self.work)
 
     def mirrored_members(self) -> dict[str, MemberData]:
+        """Return the members, each with a local mirror, so that unchanged files are fetched only
+        once.
+        """
         members = {}
         for number, (name, member) in enumerate(self.rebuild.members.items()):
             mirror = self.mirrors.setdefault(name, DataMirror(self.work / f"mirror-{number}"))
@@ -192,17 +229,21 @@ class RebuildChange:
         return members
 
     def earlier_readings(self) -> dict[str, EarlierReading]:
+        """Return what was read from each member before, so that unchanged data is read once."""
         for name, member in self.rebuild.members.items():
-            seen = next((each for each in self.examined if each.asked == member.place), None)
-            reading = self.readings.setdefault(name, EarlierReading(seen))
+            evidence = next((each for each in self.examined if each.asked == member.place), None)
+            reading = self.readings.setdefault(name, EarlierReading(evidence))
             if self.has_stopped:
                 reading.forget_process()
         return self.readings
 
     async def read(self) -> ForeignSurvivors:
+        """Read the data of all members and the user's backup, and return what can be salvaged."""
         run, survivors = self.run, self.new_survivors()
         options = (*run.options, *self.repair.options)
-        survivors.named = next((str(x[1]) for x in options if x[0] == "--member"), None)
+        survivors.named = next(
+            (str(option[1]) for option in options if option[0] == "--member"), None
+        )
         if run.backup and self.backup is None:  # only once: its pod may be stopped later
             self.backup = await self.stack.enter_async_context(run.user.open_backup(run.backup))
         survivors.base, survivors.earlier = self.backup, self.earlier_readings()
@@ -210,13 +251,18 @@ class RebuildChange:
             run.user.tell(Remedy(doing), "… ")
         for error in survivors.uncopied.values():
             raise error
-        for at, each in enumerate(survivors.found):
-            survivors.found[at] = replace(each, running=each.running or each.name in self.answering)
+        for index, survivor in enumerate(survivors.found):
+            runs = survivor.running or survivor.name in self.answering
+            survivors.found[index] = replace(survivor, running=runs)
         return survivors
 
     def consent_needed(self, survivors: ForeignSurvivors) -> dict[Option, str]:
-        """Say for each option which loss it allows. Every rebuild drops the old revisions, but only
-        with sound data would the user not expect that."""
+        """Return the options that this rebuild needs, each with a sentence about the loss that it
+        allows.
+
+        Every rebuild drops the old revisions, but only with sound data would the user not expect
+        that.
+        """
         needs: dict[Option, str] = {}
         for name in self.left_out:
             option = REBUILD if self.is_directory else ("--lost", name)
@@ -228,10 +274,8 @@ class RebuildChange:
             needs[REBUILD] = "This makes a new cluster."
             if not self.insists_on_backup:
                 needs[REBUILD] += " Writes that were only on the lost disks are gone."
-        lost = self.decision.lost
-        if not (
-            needs or lost or survivors.damage or self.run.backup or REBUILD in self.run.options
-        ):
+        has_reason = needs or self.decision.lost or survivors.damage
+        if not (has_reason or self.run.backup or REBUILD in self.run.options):
             needs[DELETE_HISTORY] = "The data is sound, but its history cannot be kept."
         if dropped := self.decision.loss.writes:
             needs[ACCEPT_LOSS] = " ".join(dropped)
@@ -243,14 +287,18 @@ class RebuildChange:
         return must_go_back(self.run)
 
     def candidates(self, survivors: ForeignSurvivors) -> SourceCandidates:
+        """Return the copies of the data among which the source of the rebuild is chosen."""
         return survivors.candidates()
 
     def wish(self, survivors: ForeignSurvivors) -> SourceWish:
-        """A name that leaves no choice only says which member the data belongs to."""
+        """Return what the user has said about the source: the member to keep, or a snapshot.
+
+        A name that leaves no choice only says which member the data belongs to.
+        """
         keeps, named = self.repair.consent.keeps, survivors.named
         if self.is_directory or [*survivors.members] == [named]:
             named = None
-        written = [each for each in survivors.found if not each.copy.has_no_write]
+        written = [survivor for survivor in survivors.found if not survivor.copy.has_no_write]
         return SourceWish(
             named,
             keeps if named in keeps else (),
@@ -260,17 +308,25 @@ class RebuildChange:
             insists=self.insists_on_backup,
         )
 
-    async def described(self, survivors: ForeignSurvivors, decision: SourceDecision) -> LossReport:
+    async def loss_report(
+        self, survivors: ForeignSurvivors, decision: SourceDecision
+    ) -> LossReport:
+        """Return the report for the user: all copies of the data, and what this decision would
+        lose.
+        """
         members, sites = self.rebuild.members, []
         for name, member in members.items():
-            beside = (x.place.data for x in members.values() if x.place.host == member.place.host)
+            beside = (
+                each.place.data for each in members.values() if each.place.host == member.place.host
+            )
             sites.append(CopySite.at(member.run_script, replace(member.place, name=name), beside))
         survey = LossSurvey(datetime.now(UTC), sites)
         await add_survivors(survey, survivors)
-        for name in () if self.has_stopped else survey.copies.keys() & self.answering:
+        if not self.has_stopped:
             # Members that answer may have a quorum only if they are apart, or if all is well.
             may_serve = bool(decision.rivals or decision.given_up) or self.insists_on_backup
-            survey.add(replace(survey.copies[name], accepts_writes=may_serve))
+            for name in survey.copies.keys() & self.answering:
+                survey.add(replace(survey.copies[name], accepts_writes=may_serve))
         await survey.add_kept(None)
         if self.is_directory:
             survey.refer_by_paths()
@@ -279,16 +335,22 @@ class RebuildChange:
         return replace(loss, asks_again=is_limited)
 
     def ask_history(self, survivors: ForeignSurvivors) -> None:
-        """Let a person name the member to keep, who then knows of all writes of the others."""
+        """Show the members' diverged data, and ask whose is kept. The answer becomes this repair.
+
+        It covers the writes of the others that were shown.
+        """
         self.run.user.show_copies(survivors, None)
-        written = [each.copy for each in survivors.found if not each.copy.has_no_write]
+        written = [survivor.copy for survivor in survivors.found if not survivor.copy.has_no_write]
         cause, shown = self.repair.cause, tuple(map(as_shown, written))
+        choices = written or [survivor.copy for survivor in survivors.found]
         answers = []
-        for name in (each.name for each in written or [x.copy for x in survivors.found]):
-            answer = Repair(
-                cause, Remedy(f"To keep the data of {name}:"), options=(("--member", name),)
+        for copy in choices:
+            remedy, options = (
+                Remedy(f"To keep the data of {copy.name}:"),
+                (("--member", copy.name),),
             )
-            answers.append(replace(answer, consent=Consent((name,), shown)))
+            consent = Consent((copy.name,), shown)
+            answers.append(Repair(cause, remedy, options=options, consent=consent))
         text = "The members have separate histories. Whose data is kept?"
         self.repair = self.run.answer(
             Question(
@@ -298,17 +360,21 @@ class RebuildChange:
         survivors.named = self.repair.consent.keeps[0]
 
     async def source_from(self, survivors: ForeignSurvivors) -> RestoreSource:
-        """Make the decision, and return the snapshot to use."""
+        """Decide which copy the cluster is rebuilt from, show the loss, and return its snapshot.
+
+        Ask first if the members have separate histories. Raise Refused if there is no data at all.
+        """
         candidates = self.candidates(survivors)
         decision = decide(candidates, self.wish(survivors))
         if open_topic(decision.loss, self.repair.consent) is Topic.HISTORY:
             choice = SourceDecision(rivals=decision.rivals or tuple(survivors.found))
-            survivors.loss = await self.described(survivors, choice)
+            survivors.loss = await self.loss_report(survivors, choice)
             self.ask_history(survivors)
             decision = decide(candidates, self.wish(survivors))
         survivors.keep_only(decision)
         survivors.given_up = {}  # their data is set aside where it is
-        if decision.takes_file and (file := survivors.base):
+        file = survivors.base
+        if decision.takes_file and file:
             terms = Terms(manifest=file.manifest, without_checksum=True)
             source = await judged_source(file.path, file.name, terms, survivors.floor)
             decision = decision.with_file(source)
@@ -317,7 +383,7 @@ class RebuildChange:
         is_new_loss = decision.loss.writes != self.decision.loss.writes
         self.decision = decision
         if is_new_loss or not self.shown or decision.source is None:
-            survivors.loss = await self.described(survivors, decision)
+            survivors.loss = await self.loss_report(survivors, decision)
             self.decision = with_kept_losses(decision, survivors.loss)
             self.run.user.show_copies(survivors, None if decision.takes_file else decision.chosen)
         if decision.source is None:
@@ -331,10 +397,14 @@ class RebuildChange:
     def peer_urls(
         self, survivors: ForeignSurvivors, best: str, source: RestoreSource
     ) -> dict[str, tuple[str, ...]]:
-        """Also note who is left out. A backup counts last: it may be of another cluster."""
+        """Return the peer URLs of each new member, the `best` one first, and note who is left out.
+
+        They come from the member list in the data, or else from the member's options. The list of a
+        backup counts last: it may be of another cluster.
+        """
         members = self.rebuild.members
         stored = survivors.member_list(best)
-        if not stored and not any(each.place.where for each in members.values()):
+        if not stored and not any(member.place.where for member in members.values()):
             with BoltFile.open(Path(source.path)) as database:
                 stored = read_tables(database).members
         unlisted = () if stored else self.rebuild.other_founders()
@@ -343,8 +413,10 @@ class RebuildChange:
             is_alone = len(members) == 1 or (name == best and len(stored) == 1)
             entry = survivors.entry_of(members[name], stored, is_alone=is_alone)
             if entry is None and not members[name].place.where:
-                ways = (AGAIN.option("--member", each.name) for each in stored)
-                remedy = Remedy("Name the member, or pass a snapshot of it with --backup.", *ways)
+                commands = (AGAIN.option("--member", each.name) for each in stored)
+                remedy = Remedy(
+                    "Name the member, or pass a snapshot of it with --backup.", *commands
+                )
                 raise Refused("The data does not show its peer URL.", remedy=remedy, code="REF-001")
             known = entry if entry and not self.rebuild.trusts_options else members[name].place
             peer_urls[name] = known.peer_urls
@@ -353,7 +425,10 @@ class RebuildChange:
         return peer_urls
 
     def ask(self, plan: str, needs: dict[Option, str]) -> None:
-        """Ask once, and again only if the data of the stopped members shows another loss."""
+        """Show the plan and its losses, and ask for the consent that the options have not given.
+
+        Ask once, and again only if the data of the stopped members shows another loss.
+        """
         unasked = [option for option, loss in needs.items() if loss not in self.shown]
         for line in (plan, *needs.values()):
             if line not in self.shown:

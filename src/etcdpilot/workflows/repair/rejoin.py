@@ -38,6 +38,8 @@ TRANSIENT = (NotYet, NotFound, Unavailable, UnknownOutcome)
 
 @dataclass
 class VolumeRejoin:
+    """Lets one container or pod rejoin with empty data, through its volume and etcd's API."""
+
     member: MemberData
     client: CoreClient  # of a member that works
     supervisor: MemberSupervisor
@@ -47,6 +49,9 @@ class VolumeRejoin:
     keeps_volume = True
 
     async def plan(self, cure: Cure, context: ClusterContext) -> Plan:
+        """Observe the cluster, and plan the member's rejoin or removal. Plan nothing if it has
+        recovered.
+        """
         name, urls = self.member.place.name, self.member.place.peer_urls
         context.wanted = context.hosts.wanted = with_newcomer(context.wanted, name, urls)
         inputs = await look(context)
@@ -58,49 +63,68 @@ class VolumeRejoin:
         return volume_plan(inputs, joiner, has_old_id=not self.old_data, joins=cure is Cure.REJOIN)
 
     async def take(self, step: ChangeVolumes) -> None:
+        """Carry out one step of the rejoin: set the data aside, add the member, start it, or
+        promote it.
+        """
         match step.action:
             case VolumeAction.SET_ASIDE:
-                await patiently(self.remove)
+                await with_retries(self.remove)
                 await self.vacate()
             case VolumeAction.ADD:
-                self.added = await patiently(partial(self.add, step))
+                self.added = await with_retries(partial(self.add, step))
             case VolumeAction.START_EMPTY:
                 wal = empty_wal(self.added.member.id, self.added.header.cluster_id)
                 if not await self.member.begin_anew(self.added.member.id, wal):
                     await self.begin_again()
                 await self.start()
             case VolumeAction.PROMOTE:
-                if not await self.see_through(self.added.member):
+                if not await self.wait_until_voter(self.added.member):
                     await self.begin_again()
 
     async def begin_again(self) -> None:
+        """Make the change plan again, because a start script has interfered with the join.
+
+        After three joins, remove the member and raise HostFailed.
+        """
         if len(self.old_data) < JOINS:
             raise StalePlanError("A start script has emptied the volume, or replaced the member.")
-        await patiently(self.remove)
+        await with_retries(self.remove)
         raise self.failure("joined: its scripts keep changing the member")
 
     async def entry(self) -> MemberEntry | None:
+        """Return the entry of etcd's member list that has this member's peer URLs, or None."""
         entries = (await self.client.cluster.list()).members
         return next((each for each in entries if each.is_at(self.member.place.peer_urls)), None)
 
     async def remove(self) -> None:
-        """A start script may have added the member again."""
+        """Remove the member from the member list if it is there. A start script may have added it
+        again.
+        """
         if entry := await self.entry():
             await self.client.cluster.remove(entry.id)
 
     async def set_aside(self) -> None:
+        """Rename the member's data on its volume, block its starts, and remember the new path."""
         self.old_data.append(self.member.aside(new_stamp()))
         await self.member.run("blocking", SET_ASIDE, self.old_data[-1])
 
     async def add(self, step: ChangeVolumes) -> MemberAdded:
-        """Add the member. A script may have enlarged the member list since the plan was made."""
+        """Add the member to the member list, as a voter only if the plan says so and that is still
+        safe.
+
+        A script may have enlarged the list since the plan was made.
+        """
         await self.remove()
         listed = len((await self.client.cluster.list()).members)
         votes = step.as_voter and can_add_voter(listed, self.working)
         return await self.client.cluster.add(self.member.place.peer_urls, learner=not votes)
 
-    async def see_through(self, added: MemberEntry) -> bool:
-        """Wait until it votes and is ready. Return False if a script has changed its entry."""
+    async def wait_until_voter(self, added: MemberEntry) -> bool:
+        """Wait until the added member has started, votes and is ready. Promote it if it is a
+        learner.
+
+        Return False if a script has changed its entry. Raise HostFailed if it does not start.
+        """
         is_learner = added.is_learner
         for _ in range(2 * ATTEMPTS):
             with suppress(*TRANSIENT):
@@ -118,32 +142,40 @@ class VolumeRejoin:
         raise self.failure("started")
 
     def failure(self, state: str) -> HostFailed:
+        """Return the error that says the member has not reached this state, such as "started"."""
         name, remedy = self.member.place.name, Remedy("See why:", Command("doctor"))
         return HostFailed(name, f"{name} has not {state}.", remedy=remedy)
 
     # A platform may have its own ways for these.
 
     async def obstacle(self) -> str:
-        """Say why waiting for its start is in vain."""
+        """Say why waiting for the member's start is in vain. The base class knows no reason."""
         return ""
 
     async def vacate(self) -> None:
+        """Stop the member, and set its data aside."""
         await self.supervisor.stop(self.member.place.name)
         await self.set_aside()
 
     def can_learn(self) -> bool:
-        """Before chart 11, Bitnami's script runs `member update`, after which etcd before 3.5.31
-        lists a learner as a voter for ever."""
+        """Tell whether the member may join as a learner, which Bitnami's older images must not.
+
+        Before chart 11, their script runs `member update`, after which etcd before 3.5.31 lists a
+        learner as a voter for ever.
+        """
         return not self.member.bitnami_volume
 
     async def start(self) -> None:
+        """Start the member through its supervisor."""
         await self.supervisor.start(self.member.place.name)
 
     async def is_ready(self) -> bool:
+        """Tell whether the platform counts the member as ready. Only pods have such a test."""
         return True
 
 
-async def patiently(change: Callable[[], Awaitable[T]]) -> T:
+async def with_retries(change: Callable[[], Awaitable[T]]) -> T:
+    """Run a request to etcd, and repeat it for up to five minutes while it fails transiently."""
     for _ in range(ATTEMPTS):
         with suppress(*TRANSIENT):
             return await change()

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import chain
 from pathlib import Path
 
 from etcdpilot.backups.directory import DirectoryStore
@@ -52,6 +53,10 @@ PEER_URLS = "initial-advertise-peer-urls"
 
 @dataclass(kw_only=True)
 class ServiceRebuild(HostRebuild):
+    """Runs a rebuild of members under systemd, supervisord or the kubelet, with their control
+    planes.
+    """
+
     config: ClientConfig
     edits: Mapping[str, tuple[MemberEdit, ...]]  # without which a member must not start
     snapshots: dict[str, Path] = field(default_factory=dict)
@@ -59,8 +64,9 @@ class ServiceRebuild(HostRebuild):
     topic: Topic = Topic.DATA_LOSS
 
     async def carry_out(self, state: LockedState) -> None:
+        """Run the rebuild with all hosts locked, and note what the user must do afterwards."""
         members = () if self.run.dry_run else self.supervisor.members.values()
-        async with machines_locked(each.machine for each in members) as self.locks:
+        async with machines_locked(member.machine for member in members) as self.locks:
             await super().carry_out(state)
         if self.rebuild.written:
             self.run.report.is_rebuilt_in_place = True
@@ -69,11 +75,17 @@ class ServiceRebuild(HostRebuild):
     # What is rebuilt.
 
     def new_survivors(self) -> ForeignSurvivors:
+        """Return an empty collector of the members' data, which can also take snapshots of running
+        ones.
+        """
         serving = [name for name in self.rebuild.members if name in self.answering]
         return ForeignSurvivors(self.mirrored_members(), self.work, serving, self.snapshot_of)
 
     async def snapshot_of(self, name: str) -> Path:
-        """Ask a running member whose files lack something. After its stop, the last one counts."""
+        """Take a snapshot from a running member whose files lack something, and return its file.
+
+        After the member's stop, its last snapshot is returned.
+        """
         if name not in self.snapshots or not self.has_stopped:
             folder, clock = self.work / "snapshots" / name, self.context.clock
             async with open_members(self.config) as (_, connection):
@@ -84,10 +96,17 @@ class ServiceRebuild(HostRebuild):
         return self.snapshots[name]
 
     def candidates(self, survivors: ForeignSurvivors) -> SourceCandidates:
-        own = (each for each in answering_copies(self.evidence) if each.name in survivors.members)
-        return replace(survivors.candidates(), served={x.name: x.revision or 0 for x in own})
+        """Return the copies that could be the source, and the revisions that clients saw."""
+        own = (copy for copy in answering_copies(self.evidence) if copy.name in survivors.members)
+        return replace(
+            survivors.candidates(), served={each.name: each.revision or 0 for each in own}
+        )
 
     async def source_from(self, survivors: ForeignSurvivors) -> RestoreSource:
+        """Decide the source and return its snapshot. Refuse a backup that this etcd cannot read.
+
+        Say once which clients keep their state in it, and must be prepared.
+        """
         source = await super().source_from(survivors)
         if self.run.backup:
             require_readable(source, self.evidence)
@@ -104,8 +123,12 @@ class ServiceRebuild(HostRebuild):
     def peer_urls(
         self, survivors: ForeignSurvivors, best: str, source: RestoreSource
     ) -> dict[str, tuple[str, ...]]:
-        """A member's options count, because its host may have a new address. But etcd ignores them
-        after its first start, so the member list counts if only that leads to the member."""
+        """Return the peer URLs of each new member: from its options or the member list, whichever
+        fit.
+
+        The options count, because its host may have a new address. But etcd ignores them after its
+        first start, so the member list counts if only that leads to the member.
+        """
         peer_urls = super().peer_urls(survivors, best, source)
         for member in self.evidence.installed:
             if member.name in peer_urls and PEER_URLS in member.options:
@@ -113,11 +136,15 @@ class ServiceRebuild(HostRebuild):
                 peer_urls[member.name] = max(
                     own, peer_urls[member.name], key=partial(fit_of, member)
                 )
-        require_distinct(peer_urls, {x.place.host for x in self.rebuild.members.values()})
+        require_distinct(peer_urls, {member.place.host for member in self.rebuild.members.values()})
         return peer_urls
 
     def consent_needed(self, survivors: ForeignSurvivors) -> dict[Option, str]:
-        """Also a single member needs it. Who accepts the loss of a backup expects a new cluster."""
+        """Return the options that this rebuild needs, each with the loss that it allows.
+
+        Also a single member needs --rebuild. But who accepts the loss of a backup expects a new
+        cluster.
+        """
         needs = super().consent_needed(survivors)
         needs.pop(DELETE_HISTORY, None)
         needs.setdefault(REBUILD, "This makes a new cluster.")
@@ -126,11 +153,16 @@ class ServiceRebuild(HostRebuild):
         return needs
 
     async def choose(self) -> NewCluster | None:
+        """Choose the cluster to found, and add the former cluster IDs and left-out members for its
+        record.
+        """
         if (new := await super().choose()) is None:
             return None
         former = {report.cluster_id for _, report in self.survivors.reports.values()}
         former |= {
-            x.cluster_id for x in answering_copies(self.evidence) if x.name in self.rebuild.members
+            copy.cluster_id
+            for copy in answering_copies(self.evidence)
+            if copy.name in self.rebuild.members
         }
         urls = {each.name: each.client_urls[0] for each in self.stored if each.client_urls}
         left_out = {name: urls.get(name, "") for name in self.left_out}
@@ -142,6 +174,9 @@ class ServiceRebuild(HostRebuild):
     # The steps.
 
     async def steps(self) -> list[ChangeVolumes]:
+        """Return the steps of the rebuild. With kubeadm, they also stop and start the control
+        planes.
+        """
         steps, nodes = [], self.supervisor.control_planes
         for step in await super().steps():
             is_of_nodes = nodes and step.action is VolumeAction.STOP
@@ -151,6 +186,7 @@ class ServiceRebuild(HostRebuild):
         return steps
 
     async def make(self, action: VolumeAction) -> None:
+        """Confirm the locks, and carry out this action on the members and their control planes."""
         await self.locks.confirm()
         match action:
             case VolumeAction.STOP | VolumeAction.STOP_NODES:
@@ -168,7 +204,11 @@ class ServiceRebuild(HostRebuild):
                 await super().make(action)
 
     async def stop(self) -> None:
-        """A survivor serves nothing after a restart, so what can fail is tried while it runs."""
+        """Export the v2 keys, make the needed edits, and then stop the control planes and the
+        members.
+
+        A survivor serves nothing after a restart, so what can fail is tried while it runs.
+        """
         await self.keep_v2_keys()
         await self.make_edits()
         try:
@@ -179,6 +219,7 @@ class ServiceRebuild(HostRebuild):
             raise
 
     async def make_edits(self) -> None:
+        """Make the edits without which members must not start, and keep their old files."""
         for name, edits in self.edits.items():
             member = ForeignMember(self.supervisor.members[name])
             place = self.rebuild.members[name].place
@@ -188,12 +229,14 @@ class ServiceRebuild(HostRebuild):
             self.run.report.note_correction(change)
 
     async def keep_v2_keys(self) -> None:
-        """Export them while a member still serves clients."""
+        """Export the v2 keys to a file while a member still serves, and say how to import them."""
         if not (self.answering and any(self.survivors.v2_keys.values())):
             return
         with suppress(ClusterFailed):  # their loss has the user's consent
             async with open_members(self.config) as (_, connection):
-                best = next((x for x in self.rebuild.new.peer_urls if x in self.answering), "")
+                best = next(
+                    (each for each in self.rebuild.new.peer_urls if each in self.answering), ""
+                )
                 export = await export_v2(connection, self.context.wanted, self.context.hosts, best)
             if export.copy and export.copy.keys:
                 file = self.context.state.root / f"v2-keys-{new_stamp()}.jsonl"
@@ -204,7 +247,10 @@ class ServiceRebuild(HostRebuild):
                 self.run.report.afterwards.append(advice)
 
     async def wait_for_new_cluster(self) -> None:
-        """No API server may write to data that is not the new one."""
+        """Wait until most members have a leader, and check that they show the rebuilt data.
+
+        No API server may write to data that is not the new one.
+        """
         written, clock = self.rebuild.written, self.context.clock
         cluster, deadline = next(iter(written.values())), clock.monotonic() + START_SECONDS
         while clock.monotonic() < deadline:
@@ -212,7 +258,7 @@ class ServiceRebuild(HostRebuild):
                 statuses = (await ask(connection)).answers
             for name, status in statuses.items():
                 cluster.require_shown(name, status)
-            if 2 * sum(bool(each.leader) for each in statuses.values()) > len(written):
+            if 2 * sum(bool(status.leader) for status in statuses.values()) > len(written):
                 return
             await asyncio.sleep(LOOK_SECONDS)
         raise ClusterFailed(
@@ -221,13 +267,16 @@ class ServiceRebuild(HostRebuild):
         )
 
     def advice_afterwards(self) -> Iterator[Remedy]:
+        """Yield what the user must do after the rebuild, for kubelets, clients and left-out
+        members.
+        """
         if self.supervisor.control_planes:
             yield Remedy(
                 "Restart the kubelets of the workers, and API servers on nodes without a member."
             )
         if self.programs and self.programs.after_restore:
             yield Remedy(*self.programs.after_restore)
-        left_out = self.left_out or tuple(str(x[1]) for x in self.run.options if x[0] == "--lost")
+        left_out = self.left_out or tuple(self.run.lost)
         if left_out and self.evidence.manager.owns_members:
             yield self.evidence.manager.rejoining(left_out)
         if left_out:
@@ -240,10 +289,10 @@ class ServiceRebuild(HostRebuild):
 
 def require_distinct(peer_urls: Mapping[str, tuple[str, ...]], hosts: set[str]) -> None:
     """Refuse peer URLs at which the new members would not find each other."""
-    everyone = [url for urls in peer_urls.values() for url in urls]
+    everyone = list(chain.from_iterable(peer_urls.values()))
     for name, urls in peer_urls.items():
         is_local = len(hosts) > 1 and all(each.is_loopback for each in urls_in(*urls))
-        if is_local or any(everyone.count(each) > 1 for each in urls):
+        if is_local or any(everyone.count(url) > 1 for url in urls):
             raise Refused(
                 f"The other members would not reach {name} at {', '.join(urls)}.",
                 remedy=f"Give it the address of its host in `{PEER_URLS}` and `listen-peer-urls`, and run this "
@@ -255,8 +304,8 @@ def require_distinct(peer_urls: Mapping[str, tuple[str, ...]], hosts: set[str]) 
 def require_readable(source: RestoreSource, evidence: ClusterEvidence) -> None:
     """Refuse a backup of a newer release than any that the members are known to have run."""
     texts = [each.version for each in statuses_of(evidence).values()]
-    texts += [each.log.version for each in failed_members(evidence)]
-    newest = max((Version.parse(x) for x in texts if PATTERN.fullmatch(x)), default=None)
+    texts += [member.log.version for member in failed_members(evidence)]
+    newest = max((Version.parse(each) for each in texts if PATTERN.fullmatch(each)), default=None)
     if source.etcd and newest and Version.parse(source.etcd).line > newest.line:
         line = source.etcd.rpartition(".")[0]
         raise Refused(

@@ -29,12 +29,17 @@ IS_OTHER = '[ ! -e "$1" ] || [ "$1" -ef "$2" ] || echo other'
 
 @dataclass(frozen=True)
 class ServiceSupervisor:
+    """Stops and starts members through systemd, supervisord or the kubelet."""
+
     members: Mapping[str, InstalledMember]
     kills: bool = False  # a stop gives no unit its grace period
     starting: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     async def stop(self, name: str) -> bool:
-        """Raise Refused if its data is still in use afterwards."""
+        """Stop a member, wait until its database is free, and return whether it ran.
+
+        Raise Refused if its data is still in use afterwards.
+        """
         service = ForeignMember(self.members[name])
         has_run = (await service.process()).isdigit()
         await service.stop(kills=self.kills and has_run)
@@ -51,7 +56,10 @@ class ServiceSupervisor:
         )
 
     async def start(self, name: str) -> None:
-        """supervisord's `update` reloads what all of its programs share, so they take turns."""
+        """Start a member through its manager.
+
+        Members under supervisord take turns, because its `update` reloads what all programs share.
+        """
         member = self.members[name]
         async with self.starting if isinstance(member.manager, Supervisord) else nullcontext():
             await ForeignMember(member).start()
@@ -61,10 +69,16 @@ class ServiceSupervisor:
 
         `last_served` has the directories that the logs show, for members that do not run.
         """
-        checks = (self.require_own_data(x, last_served.get(x, "")) for x in self.members)
+        checks = (
+            self.require_own_data(member, last_served.get(member, "")) for member in self.members
+        )
         await gather_all(*checks)
 
     async def require_own_data(self, name: str, last_served: str) -> None:
+        """Raise Refused if this member's files name another data directory than it has last used.
+
+        `last_served` is the directory that its log shows, if it does not run.
+        """
         member = self.members[name]
         await require_same_mount(member)
         if member.process and member.process.data:
@@ -83,6 +97,7 @@ class ServiceSupervisor:
             )
 
     async def is_in_use(self, name: str) -> bool:
+        """Tell whether any process holds the lock on this member's database."""
         member = self.members[name]
         database = question_about(member).database
         return bool(
@@ -91,20 +106,27 @@ class ServiceSupervisor:
 
     @property
     def control_planes(self) -> tuple[str, ...]:
-        managers = ((name, each.manager) for name, each in self.members.items())
+        """Name the members that run beside a control plane of kubeadm, on the same node."""
+        managers = ((name, member.manager) for name, member in self.members.items())
         return tuple(name for name, x in managers if isinstance(x, Kubeadm) and x.is_stacked)
 
     async def stop_control_planes(self) -> None:
+        """Stop kubeadm's control plane on the members' nodes, after checking that all can."""
         await self.run_on_nodes("reading its manifests", CAN_STOP)
         await self.run_on_nodes("stopping the control plane", STOP_CONTROL_PLANE)
 
     async def start_control_planes(self) -> None:
+        """Start kubeadm's control plane again on these members' nodes."""
         await self.run_on_nodes("starting the control plane", START_CONTROL_PLANE)
 
     async def run_on_nodes(self, doing: str, script: str) -> None:
+        """Run a shell script on each node with a control plane, in parallel. `doing` words its
+        errors.
+        """
         nodes = (ForeignMember(self.members[name]) for name in self.control_planes)
         await gather_all(*(each.run(doing, script) for each in nodes))
 
     async def wait_for_control_planes(self, context: ClusterContext) -> None:
+        """Wait until the API server on each of these members' nodes is ready."""
         shells = {name: self.members[name].machine.run for name in self.control_planes}
         await wait_for_api_servers(shells, context.clock, lambda _: None)

@@ -7,6 +7,7 @@ installed them can run again afterwards.
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import partial
+from itertools import chain
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.diagnosing.histories import answering_copies
@@ -15,7 +16,7 @@ from etcdpilot.hosts.member_data import STAGING, MemberData
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.codes.names import DISK_FAULT, NO_LOGIN
 from etcdpilot.model.findings import Finding
-from etcdpilot.model.next_step import NEW_HOST, ManualTask, Means, NextStep, Question, Repair
+from etcdpilot.model.next_step import ManualTask, Means, NextStep, Question, Repair
 from etcdpilot.model.repair_picture import Cure, Move, Picture, Seat
 from etcdpilot.model.reports.certificate_rows import is_blocking
 from etcdpilot.model.reports.copies import CopyKind
@@ -50,15 +51,23 @@ LOOK_FURTHER = "Look at the hosts of the other members too, and repair them"
 
 
 class ServiceMembers(ForeignMembers):
+    """Is the `RepairPlatform` for members that systemd, supervisord or the kubelet starts."""
+
     async def complete_symptoms(self, run: RepairRun | None) -> None:
+        """Prepare a possible rebuild, and add the symptoms that only the hosts show.
+
+        These are an interrupted rebuild, unrelated clusters, and old members that have returned.
+        """
         installed = self.cluster.config.installed
-        self.founders = tuple(filter(self.belongs, installed)) or installed
-        by_name = {each.name: each for each in self.founders}
+        self.founders = tuple(filter(self.joins_rebuild, installed)) or installed
+        by_name = {member.name: member for member in self.founders}
         self.supervisor = ServiceSupervisor(by_name, kills=self.may_be_killed)
-        data = {x.name: MemberData(x.machine.run, question_about(x)) for x in self.founders}
+        data = {
+            member.name: MemberData(member.machine.run, question_about(member))
+            for member in self.founders
+        }
         self.rebuild = Rebuild(data, self.supervisor)
-        options = run.options if run else ()
-        self.new_hosts = [str(each[1]) for each in options if each[0] == NEW_HOST[0]]
+        self.new_hosts = run.new_hosts if run else []
         self.may_look_further = self.has_hosts and not (run and run.has_tried_other_hosts)
         if not self.has_hosts:
             return
@@ -71,14 +80,19 @@ class ServiceMembers(ForeignMembers):
         unswapped = await self.note_rebuild()
         if not (self.may_look_further or self.symptoms.has_quorum):
             self.note_strangers()
-        if any(each.place not in unswapped for each in self.diagnosis.evidence.returned):
+        if any(member.place not in unswapped for member in self.diagnosis.evidence.returned):
             self.note_old_members()
 
-    def belongs(self, member: InstalledMember) -> bool:
-        """Tell whether a rebuild includes it. One that was removed may have been meant to leave."""
+    def joins_rebuild(self, member: InstalledMember) -> bool:
+        """Tell whether a rebuild includes this member. One that was removed may have been meant to
+        leave.
+        """
         target = target_of(member)
-        own = (x.failed for x in self.members if x.failed and target.is_for(x.failed.asked))
-        was_removed = any(fault.fault is StartFault.REMOVED for x in own for fault in x.faults)
+        own = (
+            each.failed for each in self.members if each.failed and target.is_for(each.failed.asked)
+        )
+        faults = chain.from_iterable(failed.faults for failed in own)
+        was_removed = any(each.fault is StartFault.REMOVED for each in faults)
         return not was_removed or bool(self.picture.histories)
 
     async def note_rebuild(self) -> set[tuple[str, str]]:
@@ -86,36 +100,49 @@ class ServiceMembers(ForeignMembers):
 
         They have old data, but have not returned: the rebuild has read and blocked them.
         """
-        if not any(STAGING in each.machine.names(each.data) for each in self.founders):
+        if not any(STAGING in member.machine.names(member.data) for member in self.founders):
             return set()
-        begun = {name: x for name, x in (await self.rebuild.look()).items() if x.has_begun}
+        begun = {name: each for name, each in (await self.rebuild.look()).items() if each.has_begun}
         waiting = {name for name, each in begun.items() if not each.is_done}
         self.symptoms = replace(self.symptoms, is_rebuilding=bool(begun), is_swapped=not waiting)
-        return {(each.host, each.where) for each in self.founders if each.name in waiting}
+        return {(member.host, member.where) for member in self.founders if member.name in waiting}
 
     def note_strangers(self) -> None:
         """Note unrelated clusters, and that the members whose addresses they have are not there."""
         self.strangers = strangers_among(self.diagnosis.evidence.copies)
         urls = self.rebuild.foreign_urls = self.peer_urls_of_strangers
-        gone = {x.name for x in self.members if not x.installed and urls.intersection(x.peer_urls)}
+        gone = {
+            member.name
+            for member in self.members
+            if not member.installed and urls.intersection(member.peer_urls)
+        }
         members = (
-            replace(each, works=False, is_unreachable=True) if each.name in gone else each
-            for each in self.symptoms.members
+            replace(member, works=False, is_unreachable=True) if member.name in gone else member
+            for member in self.symptoms.members
         )
         names = tuple(each.name for each in self.strangers)
         self.symptoms = replace(self.symptoms, members=tuple(members), strangers=names)
 
     def note_old_members(self) -> None:
-        """Describe only the copies, because the member list may be that of the old cluster."""
+        """Replace the symptoms by those of a rebuilt cluster whose old members have returned.
+
+        They describe only the copies of the data, because the member list may be that of the old
+        cluster.
+        """
         evidence = self.diagnosis.evidence
         copies = evidence.copies or answering_copies(evidence)
-        present = [each for each in copies if each.kind is not CopyKind.RETURNED]
-        members = [MemberSymptoms(x.name, Seat.OUT, is_superseded=True) for x in evidence.returned]
-        members += (MemberSymptoms(x.name, Seat.VOTER, works=bool(x.leader)) for x in present)
+        present = [copy for copy in copies if copy.kind is not CopyKind.RETURNED]
+        members = [
+            MemberSymptoms(member.name, Seat.OUT, is_superseded=True)
+            for member in evidence.returned
+        ]
+        members += (
+            MemberSymptoms(each.name, Seat.VOTER, works=bool(each.leader)) for each in present
+        )
         first = evidence.rebuilt.revision if evidence.rebuilt else 0
         returned = ReturnedCluster(
             runs=self.do_old_members_run,
-            serves=any(each.has_leader for each in evidence.returned),
+            serves=any(member.has_leader for member in evidence.returned),
             is_new_one_used=any((each.revision or 0) > first for each in present),
         )
         self.symptoms = ClusterSymptoms(
@@ -127,10 +154,17 @@ class ServiceMembers(ForeignMembers):
 
     @property
     def do_old_members_run(self) -> bool:
-        return any(x.runs and x.kind is CopyKind.RETURNED for x in self.diagnosis.evidence.copies)
+        """Tell whether a member runs with the data from before a rebuild."""
+        return any(
+            copy.runs and copy.kind is CopyKind.RETURNED for copy in self.diagnosis.evidence.copies
+        )
 
     def with_other_hosts(self, step: NextStep | None) -> NextStep | None:
-        """Before a question, a rebuild or giving up, try the hosts that the user has not named."""
+        """Replace a question, a rebuild or a task by a try of the hosts that the user has not
+        named.
+
+        That happens once, and only if the fault concerns the whole cluster.
+        """
         picture = self.picture
         is_local = isinstance(step, Repair) and step.means is Means.PLAN
         is_split = picture.histories or self.diagnosis.evidence.returned
@@ -138,43 +172,64 @@ class ServiceMembers(ForeignMembers):
         if step is None or is_local or not (concerns_all and self.may_look_further):
             return step
         is_stuck = isinstance(step, ManualTask) and not is_split
-        if is_stuck and any(each.failed and each.failed.faults for each in self.members):
+        if is_stuck and any(member.failed and member.failed.faults for member in self.members):
             return step  # its cause is here
         if not self.unnamed_hosts():
             return step
         return Repair.through(Means.MORE_HOSTS, step.cause, LOOK_FURTHER)
 
     def unnamed_hosts(self) -> list[str]:
+        """Return the SSH logins of the members' hosts that were not read, from their URLs."""
         evidence = self.diagnosis.evidence
         left_out = evidence.rebuilt.left_out if evidence.rebuilt else {}
-        urls = [each.peer_urls for each in self.members if not each.installed and each.peer_urls]
+        urls = [
+            member.peer_urls for member in self.members if not member.installed and member.peer_urls
+        ]
         urls += (
-            (left_out[x.name],) for x in evidence.returned if x.name in left_out and not x.place
+            (left_out[member.name],)
+            for member in evidence.returned
+            if member.name in left_out and not member.place
         )
         return logins_for(urls, self.cluster.config)
 
     def with_new_hosts(self, step: NextStep | None) -> NextStep | None:
-        """At last, install the members that a rebuild has left out. Only an adoption can."""
-        if isinstance(step, Repair | Question) or not (names := tuple(self.newcomers())):
+        """Return an adoption if no other repair is left, and left-out members are to get new hosts.
+
+        Only an adoption can install them. Otherwise return the step as it is.
+        """
+        if isinstance(step, Repair | Question):
+            return step
+        names = tuple(self.newcomers())
+        if not names:
             return step
         what = f"The cluster was rebuilt without {listed(names)}."
         return by_adoption(Finding.error("CLU-002", CLUSTER, what))
 
     def newcomers(self) -> dict[str, str]:
-        is_ready = self.picture.has_quorum and all(each.is_well for each in self.picture.members)
+        """Pair the members that a rebuild has left out with the hosts of --new-host, once all
+        others work.
+        """
+        is_ready = self.picture.has_quorum and all(
+            member.is_well for member in self.picture.members
+        )
         if not (self.new_hosts and is_ready and self.diagnosis.evidence.manager.can_be_adopted):
             return {}
-        records = filter(None, map(rebuild_record_of, self.founders))
-        missing = {name for x in records for name in x.left_out} - {x.name for x in self.members}
+        missing: set[str] = set()
+        for record in filter(None, map(rebuild_record_of, self.founders)):
+            missing.update(record.left_out)
+        missing -= {member.name for member in self.members}
         return dict(zip(sorted(missing), self.new_hosts, strict=False))
 
     def candidates_for(self, move: Move, picture: Picture) -> Iterator[NextStep]:
+        """Yield the repairs that could make this move. Services add rebuilds, and ending old
+        members.
+        """
         cause = cause_of(self.diagnosis, move)
         match move.cure:
             case Cure.FINISH_REBUILD:
                 yield Repair.through(Means.DATA, INTERRUPTED, "Finish it")
             case Cure.REBUILD if self.needs_adoption:
-                yield from self.adopting(cause)
+                yield from self.adoption_if_possible(cause)
             case Cure.REBUILD if self.has_hosts and not picture.is_rebuilding:
                 yield from self.obstacles(cause)
                 yield Repair.through(Means.DATA, cause, "Rebuild it from the data that is left")
@@ -194,10 +249,10 @@ class ServiceMembers(ForeignMembers):
         return self.has_files and bool(lacks_certificates) and not can_issue
 
     def obstacles(self, cause: Finding) -> Iterator[ManualTask]:
-        """Yield what a person must settle before any member is stopped."""
-        if any(each.unmounted for each in self.diagnosis.evidence.starts):
-            yield self.task(next((x for x in self.faults if x.rule == DISK_FAULT), cause))
-        if not all(each.manager.can_start for each in self.founders):
+        """Yield the tasks that a person must settle before a rebuild stops any member."""
+        if any(start.unmounted for start in self.diagnosis.evidence.starts):
+            yield self.task(next((each for each in self.faults if each.rule == DISK_FAULT), cause))
+        if not all(member.manager.can_start for member in self.founders):
             yield self.task(cause)
         for member in self.founders:
             if obstacle := why_not_rebuilt(member, self.founders):
@@ -205,31 +260,44 @@ class ServiceMembers(ForeignMembers):
                 yield ManualTask(cause, Remedy(what, "Then run this again."))
 
     def task(self, fault: Finding) -> ManualTask:
+        """Return the task for a fault, with the steps of a rebuild by hand if only a person starts
+        members.
+        """
         picture, evidence = self.picture, self.diagnosis.evidence
-        is_unmanaged = any(not each.manager.can_start for each in evidence.installed)
+        is_unmanaged = any(not member.manager.can_start for member in evidence.installed)
         has_other_cause = (
             picture.histories or may_recover(picture, self.symptoms) or fault.rule == NO_LOGIN
         )
         task = super().task(fault)
         sound = {
-            each.name for each in self.members if each.installed and each.picture.may_have_data
+            member.name
+            for member in self.members
+            if member.installed and member.picture.may_have_data
         }
-        is_enough = picture.has_quorum or picture.has_majority(lambda each: each.name in sound)
+        is_enough = picture.has_quorum or picture.has_majority(lambda member: member.name in sound)
         if is_enough or has_other_cause or not is_unmanaged:
             return task
         steps = steps_around_data_dir(self.members, evidence)
         return replace(task, remedy=Remedy(task.remedy, steps))
 
     def old_members(self) -> dict[str, InstalledMember]:
-        """Return those whose hosts were read, by the names of their copies."""
-        installed = {(each.host, each.where): each for each in self.cluster.config.installed}
-        found = (
-            (each.name, each.place and installed.get(each.place))
-            for each in self.diagnosis.evidence.returned
-        )
-        return {name: each for name, each in found if each and each.manager.can_start}
+        """Return the members from before a rebuild that can be stopped, by the names of their
+        copies.
+        """
+        installed = {
+            (member.host, member.where): member for member in self.cluster.config.installed
+        }
+        old = {}
+        for returned in self.diagnosis.evidence.returned:
+            member = installed.get(returned.place) if returned.place else None
+            if member and member.manager.can_start:
+                old[returned.name] = member
+        return old
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
+        """Make a repair: add hosts, adopt, end old members or rebuild. The base class makes the
+        rest.
+        """
         config = self.cluster.config
         if repair.means is Means.MORE_HOSTS:
             return await add_hosts(self.unnamed_hosts(), config, run)
@@ -243,9 +311,15 @@ class ServiceMembers(ForeignMembers):
             await self.rebuild_for(repair, run).carry_out(state)
 
     def rebuild_for(self, repair: Repair, run: RepairRun) -> ServiceRebuild:
-        edits = {x.name: own for x in self.founders if (own := edits_before_start(x))}
-        for each in edits.values():
-            run.user.tell(wording_of(each), "")
+        """Prepare the rebuild of these services, and announce the edits that they need before a
+        start.
+        """
+        edits = {}
+        for member in self.founders:
+            if needed := edits_before_start(member):
+                edits[member.name] = needed
+        for needed in edits.values():
+            run.user.tell(wording_of(needed), "")
         return ServiceRebuild(
             run,
             repair,
@@ -259,20 +333,31 @@ class ServiceMembers(ForeignMembers):
         )
 
     def end_of_old_members(self, run: RepairRun) -> OldMembers:
-        """They rejoin, unless only their manager adds members, or others have their names now."""
+        """Prepare the change that stops the members from before a rebuild, and sets their data
+        aside.
+
+        They rejoin later, unless only their manager adds members, or others have their names now.
+        """
         old, copies = self.old_members(), self.diagnosis.evidence.copies
-        taken = {x.name for each in copies if each.kind is CopyKind.MEMBER for x in each.members}
-        rejoining = [x for x in old if old[x].name not in taken and not old[x].manager.owns_members]
+        taken: set[str] = set()
+        for copy in copies:
+            if copy.kind is CopyKind.MEMBER:
+                taken.update(entry.name for entry in copy.members)
+        rejoining = [
+            name
+            for name, member in old.items()
+            if member.name not in taken and not member.manager.owns_members
+        ]
         return OldMembers(ServiceSupervisor(old), run, self.do_old_members_run, copies, rejoining)
 
 
 def why_not_rebuilt(member: InstalledMember, everyone: Sequence[InstalledMember]) -> str:
-    """Return the reason and its cure, or an empty text."""
+    """Return why this member cannot take part in a rebuild and what to do, or an empty text."""
     manager = member.manager
-    if twins := tuple(
-        x.machine.name for x in everyone if x.name == member.name and x is not member
-    ):
-        return f"the member on {listed(twins)} has the same name. Give each its own `name`, or name one host only once."
+    namesakes = [other for other in everyone if other.name == member.name and other is not member]
+    if namesakes:
+        hosts = tuple(other.machine.name for other in namesakes)
+        return f"the member on {listed(hosts)} has the same name. Give each its own `name`, or name one host only once."
     if member.is_data_guessed or member.shares_data:
         return f"its data directory is not certain. Give it its own `data-dir` in {member.where}."
     if not manager.allows_repair:

@@ -44,6 +44,11 @@ CONSENT = ("--delete-history",)
 
 
 def ways_to_free_space(cause: Finding, evidence: ClusterEvidence) -> Iterator[Repair | Question]:
+    """Yield the repairs for a full database, the mildest first.
+
+    They compact old history, ask to compact all of it, or ask to raise the quota. After a
+    measurement, only the one that helps is offered.
+    """
     forecast = evidence.space
     compactions = [forecast.choice] if forecast else [*Compaction]
     if Compaction.OLD_HISTORY in compactions:
@@ -60,36 +65,53 @@ def ways_to_free_space(cause: Finding, evidence: ClusterEvidence) -> Iterator[Re
 
 
 def can_be_measured(diagnosis: Diagnosis) -> bool:
-    is_full = any(each.rule in FULL and each.severity.is_bad for each in diagnosis.findings)
+    """Tell whether a database is full and all voters are up, so that its keys can be measured."""
+    is_full = any(
+        finding.rule in FULL and finding.severity.is_bad for finding in diagnosis.findings
+    )
     return is_full and diagnosis.quorum.is_complete
 
 
 async def with_space_forecast(
     diagnosis: Diagnosis, connection: ClusterConnection, run: RepairRun
 ) -> Diagnosis:
-    """Return the diagnosis as it is if no database is full, or if its keys cannot be read."""
-    if can_be_measured(diagnosis) and (fullest := fullest_member(diagnosis.evidence)):
-        with suppress(EtcdpilotError):
-            evidence = await measured(diagnosis.evidence, *fullest, connection.client(), run)
-            found = diagnosis.findings
-            findings = (explained(x, evidence, found) if x.rule in FULL else x for x in found)
-            return replace(diagnosis, evidence=evidence, findings=tuple(findings))
+    """Add to the diagnosis of a full database what fills it, and which compaction frees enough.
+
+    Return it unchanged if no database is full, or if its keys cannot be read.
+    """
+    fullest = fullest_member(diagnosis.evidence) if can_be_measured(diagnosis) else None
+    if fullest is None:
+        return diagnosis
+    with suppress(EtcdpilotError):
+        evidence = await evidence_with_forecast(
+            diagnosis.evidence, *fullest, connection.client(), run
+        )
+        findings = []
+        for finding in diagnosis.findings:
+            if finding.rule in FULL:
+                finding = with_usage(finding, evidence, diagnosis.findings)
+            findings.append(finding)
+        return replace(diagnosis, evidence=evidence, findings=tuple(findings))
     return diagnosis
 
 
 def fullest_member(evidence: ClusterEvidence) -> tuple[MemberStatus, int] | None:
-    """Return its status and its quota."""
+    """Return the status and the quota of the member that uses most of its quota, or None."""
     known = []
     for name, status in statuses_of(evidence).items():
-        if (quota := quota_of(name, status, evidence) or 0) > 0:
+        quota = quota_of(name, status, evidence) or 0
+        if quota > 0:
             known.append((status, quota))
     return max(known, key=lambda each: each[0].most_in_use / each[1], default=None)
 
 
-async def measured(
+async def evidence_with_forecast(
     evidence: ClusterEvidence, status: MemberStatus, quota: int, client: CoreClient, run: RepairRun
 ) -> ClusterEvidence:
-    """Estimate both sizes. Once this run has made a compaction, its real result counts instead."""
+    """Add an estimate of the database's size after a mild and after a complete compaction.
+
+    Once this run has made a compaction, its real result counts instead.
+    """
     from etcdpilot.observing.keys.compaction import estimate_compaction
     from etcdpilot.observing.keys.key_history import oldest_revision
 
@@ -104,7 +126,7 @@ async def measured(
         evidence = replace(evidence, contents=Known(contents))
         done = {each for each in tried if oldest >= run.full_at - each.value}
         after = sizes_after(status.most_in_use, contents, with_history, done, kept_from)
-    has_alarm = any(each.type is AlarmType.NOSPACE for each in active_alarms(evidence))
+    has_alarm = any(alarm.type is AlarmType.NOSPACE for alarm in active_alarms(evidence))
     forecast = SpaceForecast(quota, status.db_size, after, has_alarm, tried, CONSENT in run.options)
     return replace(evidence, space=forecast)
 
@@ -112,7 +134,11 @@ async def measured(
 def sizes_after(
     in_use: int, contents: Contents, with_history: int, done: set[Compaction], kept_from: int
 ) -> dict[Compaction, int]:
-    """Weigh the estimates against etcd's own figure, which also counts half-empty pages."""
+    """Return the expected size of the database in bytes after each kind of compaction.
+
+    The estimates are weighed against `in_use`, etcd's own figure, which also counts half-empty
+    pages. A compaction that is `done` frees nothing more.
+    """
     mild, whole = min(in_use, with_history), min(in_use, contents.live_bytes)
     has_history = has_much_history(contents, in_use)
     if done or (has_history and kept_from <= 1):  # no revision is left for the mild way
@@ -124,8 +150,12 @@ def sizes_after(
     return {Compaction.OLD_HISTORY: mild, Compaction.ALL_HISTORY: whole}
 
 
-def explained(finding: Finding, evidence: ClusterEvidence, found: tuple[Finding, ...]) -> Finding:
-    """Add what fills the database. If no compaction helps, advise what does."""
+def with_usage(
+    finding: Finding, evidence: ClusterEvidence, findings: tuple[Finding, ...]
+) -> Finding:
+    """Add to a finding about a full database what fills it. If no compaction helps, advise what
+    does.
+    """
     from etcdpilot.diagnosing.printed_steps import with_judged_steps
     from etcdpilot.diagnosing.quota import way_to_larger_quota
 
@@ -141,4 +171,4 @@ def explained(finding: Finding, evidence: ClusterEvidence, found: tuple[Finding,
     remedy = Remedy(
         way_to_larger_quota(evidence), way_to_fewer_keys(contents, left, forecast.quota)
     )
-    return with_judged_steps([replace(finding.instead(remedy), why=why), *found], evidence)[0]
+    return with_judged_steps([replace(finding.instead(remedy), why=why), *findings], evidence)[0]

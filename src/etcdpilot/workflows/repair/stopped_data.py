@@ -37,13 +37,18 @@ UNIT_STATE = 'systemctl is-active -- "$1" || :'
 
 @dataclass
 class StoppedByUser:
-    """Is the `MemberSupervisor` of `--data-dir`: it refuses where another would stop the member."""
+    """Is the `MemberSupervisor` of `repair --data-dir`, which only checks that the member is
+    stopped.
+    """
 
     data: MemberData
     installed: InstalledMember | None
     files: tuple[str, ...] | None = None  # at the first look
 
     async def stop(self, name: str) -> bool:
+        """Stop nothing, but raise Refused if etcd runs with this data, or something keeps starting
+        it.
+        """
         if any_has_deleted_data([self.data.place.data]):
             raise in_deleted_files(f"The etcd that runs with {self.data.place.data}").refusal.error
         with not_in_use(DataPlaces(Path(self.data.place.database), None)):
@@ -60,10 +65,14 @@ class StoppedByUser:
         return False
 
     async def start(self, name: str) -> None:
-        """The user does that."""
+        """Do nothing: the user starts this member."""
 
     async def is_restarted(self) -> bool:
-        """A crash loop holds no lock. But each start writes a test file into the directory."""
+        """Tell whether something keeps starting etcd with this data, such as a unit in a crash
+        loop.
+
+        A crash loop holds no lock. But each start writes a test file into the directory.
+        """
         member = self.installed
         if member and member.engine:
             return member.engine.is_up
@@ -72,7 +81,8 @@ class StoppedByUser:
         folder = Path(self.data.place.data)
         changed = folder.stat().st_mtime
         age = max(0, int(time.time() - changed))
-        for _ in range(QUIET_SECONDS - age if self.files is None else 0):
+        seconds_to_watch = QUIET_SECONDS - age if self.files is None else 0
+        for _ in range(seconds_to_watch):
             await asyncio.sleep(1)
             if folder.stat().st_mtime != changed:
                 return True
@@ -80,16 +90,23 @@ class StoppedByUser:
 
 
 async def has_active_unit(member: InstalledMember) -> bool:
+    """Tell whether systemd runs the member's unit, or is about to start or stop it."""
     state = await member.machine.run("asking systemd", UNIT_STATE, member.manager.unit)
     return state.strip() not in (b"inactive", b"failed", b"")
 
 
 async def repair_stopped(user: StoppedByUser, run: RepairRun, home: Path | None) -> tuple[str, ...]:
-    """Make the table's move unless it is the start. Return the members that are left out."""
+    """Rebuild a stopped member's data directory if it needs that, and name the members left out.
+
+    The rule table decides. If its move is a start, nothing is changed.
+    """
     name = user.data.place.name
 
     async def needs_rebuild(survivors: ForeignSurvivors) -> bool:
-        is_sound = any(not each.source.alarms for each in survivors.found) and not survivors.damage
+        """Tell whether the rule table would rebuild this one member, in place of starting it."""
+        is_sound = (
+            any(not survivor.source.alarms for survivor in survivors.found) and not survivors.damage
+        )
         member = MemberSymptoms(name, Seat.VOTER, is_spoiled=not is_sound)
         is_given_up = bool(run.backup) or REBUILD in run.options
         picture = classify(ClusterSymptoms((member,), has_quorum=False, is_given_up=is_given_up))
@@ -113,7 +130,10 @@ async def repair_stopped(user: StoppedByUser, run: RepairRun, home: Path | None)
 
 
 def way_in_directory(user: StoppedByUser, change: RebuildChange, copy: GivenUpCopy) -> WayBack:
-    """Name the copy by its path: no cluster is selected that would know its member."""
+    """Return the commands that go back to a given-up copy after `repair --data-dir`.
+
+    They name the copy by its path: no cluster is selected that would know its member.
+    """
     place, installed = user.data.place, user.installed
     copy = replace(copy, name=copy.name.removeprefix(f"{copy.member}:"))
     repair = Command("repair --data-dir {}", place.data, selects=False)
@@ -121,8 +141,10 @@ def way_in_directory(user: StoppedByUser, change: RebuildChange, copy: GivenUpCo
     stop = Remedy(
         instruct("Stop the member first.", Act.STOP), installed.manager.stop if installed else None
     )
-    staying = (each for each in change.stored if each.name not in change.left_out)
-    urls = [url for each in staying for url in each.client_urls if url.startswith("http://")]
+    urls: list[str] = []
+    for entry in change.stored:
+        if entry.name not in change.left_out:
+            urls += (url for url in entry.client_urls if url.startswith("http://"))
     # Without endpoints, a command finds the etcd of this machine, and its certificates.
     endpoints = "" if installed else ",".join(urls)
     return WayBack(copy, repair.plus("--rebuild --backup {}", copy.name), stop, endpoints)

@@ -54,27 +54,44 @@ INTERRUPTED = Finding("TOOL-001", Severity.ERROR, "cluster", "A repair was inter
 
 
 def faults_in(diagnosis: Diagnosis) -> list[Finding]:
-    """Return the errors that a repair may cure, or must wait for."""
+    """Return the errors of a diagnosis that a repair may cure, or must wait for."""
     return [
-        each for each in diagnosis.findings if each.severity.is_bad and not is_beside_members(each)
+        finding
+        for finding in diagnosis.findings
+        if finding.severity.is_bad and not is_beside_members(finding)
     ]
 
 
 def denials_in(diagnosis: Diagnosis) -> list[Finding]:
-    """Return the errors of members that work, such as a closed client port. A person cures them."""
-    return [each for each in diagnosis.findings if each.severity.is_bad and is_beside_members(each)]
+    """Return the errors that remain although members work, such as a closed client port.
+
+    A person cures them.
+    """
+    return [
+        finding
+        for finding in diagnosis.findings
+        if finding.severity.is_bad and is_beside_members(finding)
+    ]
 
 
 def is_beside_members(finding: Finding) -> bool:
+    """Tell whether a finding is about something else than a failing member, such as a client's
+    access.
+    """
     return finding.denies is not None or finding.where == ISSUED
 
 
 def cluster_symptoms(diagnosis: Diagnosis, members: Iterable[MemberSymptoms]) -> ClusterSymptoms:
-    faults, alarms = faults_in(diagnosis), {each.type for each in active_alarms(diagnosis.evidence)}
+    """Collect the symptoms of the whole cluster from a diagnosis: quorum, histories and alarms."""
+    faults = faults_in(diagnosis)
+    alarms = {alarm.type for alarm in active_alarms(diagnosis.evidence)}
+    histories = []
+    for history in sides_of(diagnosis.evidence):
+        histories.append(tuple(copy.name for copy in history))
     return ClusterSymptoms(
         tuple(members),
         diagnosis.quorum.holds,
-        histories=tuple(tuple(x.name for x in side) for side in sides_of(diagnosis.evidence)),
+        histories=tuple(histories),
         is_expired=any(map(is_blocking, faults)),
         is_full=AlarmType.NOSPACE in alarms,
         is_corrupt=AlarmType.CORRUPT in alarms,
@@ -85,9 +102,12 @@ def cluster_symptoms(diagnosis: Diagnosis, members: Iterable[MemberSymptoms]) ->
 def member_symptoms(
     member: MatchedMember, diagnosis: Diagnosis, attempts: Attempts
 ) -> MemberSymptoms:
+    """Collect the symptoms of one member from a diagnosis, and from this run's attempts."""
     name, failed, faults = member.name, member.failed, faults_in(diagnosis)
-    has_cause = any(name in x.where.split() and x.rule not in WITHOUT_CAUSE for x in faults)
-    copies = (each for each in diagnosis.evidence.copies if each.name == name)
+    has_cause = any(
+        name in each.where.split() and each.rule not in WITHOUT_CAUSE for each in faults
+    )
+    copies = (copy for copy in diagnosis.evidence.copies if copy.name == name)
     return MemberSymptoms(
         name,
         member.seat,
@@ -97,7 +117,7 @@ def member_symptoms(
         blocks_rejoin=bool(failed and blocks_rejoin(failed)),
         is_spoiled=bool(failed and failed.is_spoiled),
         is_empty=bool(failed and failed.is_empty),
-        is_contained=any(each.fate is Relation.CONTAINS for each in copies),
+        is_contained=any(copy.fate is Relation.CONTAINS for copy in copies),
         has_cause=has_cause or any(map(is_blocking, faults)),
         was_started=name in attempts.treated(Cure.START),
         was_removed=name in attempts.treated(Cure.REMOVE),
@@ -106,34 +126,55 @@ def member_symptoms(
 
 
 def blocks_rejoin(member: FailedMember) -> bool:
-    """Tell whether an empty member could not start on this host either."""
-    faults, seen = {each.fault for each in member.faults}, member.seen
-    lacks_room = StartFault.DISK_FULL in faults and is_full(seen)
-    return bool(lacks_room or seen.is_read_only or faults & {StartFault.PORT, StartFault.LOCKED})
+    """Tell whether an empty member could not start on this host either, as on a full disk."""
+    faults, evidence = {each.fault for each in member.faults}, member.seen
+    lacks_room = StartFault.DISK_FULL in faults and is_full(evidence)
+    return bool(
+        lacks_room or evidence.is_read_only or faults & {StartFault.PORT, StartFault.LOCKED}
+    )
 
 
 def unmounted_under_member(diagnosis: Diagnosis) -> Finding | None:
-    """No repair may trust what a member serves from below a mount point."""
-    is_any = any(x.works and x.seen.unmounted for x in failed_members(diagnosis.evidence))
-    return next((x for x in diagnosis.findings if is_any and x.rule == DISK_FAULT), None)
+    """Return the finding about an unmounted disk, if a member runs on the directory below it.
+
+    No repair may trust what such a member serves.
+    """
+    if not any(
+        member.works and member.seen.unmounted for member in failed_members(diagnosis.evidence)
+    ):
+        return None
+    return next((finding for finding in diagnosis.findings if finding.rule == DISK_FAULT), None)
 
 
 def cause_of(diagnosis: Diagnosis, move: Move) -> Finding:
-    """Return the finding that a move answers. Some members that do not vote have none."""
+    """Return the finding to show as the reason for a move.
+
+    Some members that do not vote have no finding, and get one here.
+    """
     faults = faults_in(diagnosis)
     rules = CAUSES.get(move.cure, ())
-    causes = [x for x in faults if x.rule in rules or (move.cure is Cure.RENEW and is_blocking(x))]
+    causes = [
+        each
+        for each in faults
+        if each.rule in rules or (move.cure is Cure.RENEW and is_blocking(each))
+    ]
     causes += (each for each in faults if each.where in move.members)
     if not diagnosis.quorum.holds or not move.members:
         causes += (*faults, *denials_in(diagnosis))
-    causes += (x for x in diagnosis.findings if x.where in move.members and x.rule in WITHOUT_CAUSE)
+    causes += (
+        finding
+        for finding in diagnosis.findings
+        if finding.where in move.members and finding.rule in WITHOUT_CAUSE
+    )
     absent = (
-        Finding.error("CLU-004", x, "The member does not vote.", "", "") for x in move.members
+        Finding.error("CLU-004", member, "The member does not vote.", "", "")
+        for member in move.members
     )
     return next(iter((*causes, *absent)), INTERRUPTED)
 
 
 def task_for(cause: Finding, error: EtcdpilotError) -> ManualTask:
+    """Turn the error that has stopped a repair into a task for a person, with its advice."""
     # The other way out of a changed signer is a rotation, which needs a healthy cluster.
     advice = SET_SIGNER_BACK if isinstance(error, SignerChanged) else error.advice
     return ManualTask(cause, Remedy(error.what, error.why, advice), dict(error.facts))

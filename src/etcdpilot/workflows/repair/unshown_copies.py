@@ -17,22 +17,30 @@ from etcdpilot.state.records import UNSHOWN_COPIES
 
 
 class UnshownCopies:
-    """Belongs to one way of selecting a cluster, because a rebuild changes the cluster's ID."""
+    """Keeps a note on this machine of the given-up copies whose way back was not shown yet.
+
+    It belongs to one way of selecting a cluster, because a rebuild changes the cluster's ID.
+    """
 
     def __init__(self, selection: str) -> None:
+        """Derive the folder of the note from the options that select the cluster."""
         digest = hashlib.sha256(selection.encode(errors="replace")).hexdigest()[:16]
         self.folder = state_home() / "unshown-repairs" / digest
 
     def read(self) -> tuple[GivenUpCopy, ...]:
+        """Return the copies that an earlier repair has noted, or none if that is unreadable."""
         with suppress(OSError, EtcdpilotError):
             return StateFolder(self.folder).read(UNSHOWN_COPIES)
         return ()
 
     def note(self, copies: Sequence[GivenUpCopy]) -> None:
-        """Write them if that is possible. A full or read-only home must not stop the repair."""
+        """Write the note of these copies, if possible. A full or read-only home must not stop the
+        repair.
+        """
         with suppress(OSError, EtcdpilotError):
             make_directory(self.folder)
             StateFolder(self.folder).note(UNSHOWN_COPIES, tuple(copies))
 
     def forget(self) -> None:
+        """Delete the note, once the way back has been shown."""
         shutil.rmtree(self.folder, ignore_errors=True)

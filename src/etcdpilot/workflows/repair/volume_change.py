@@ -35,7 +35,9 @@ NO_CLUSTER = external_cluster("etcd", ClientAccess(()), (RosterEntry("etcd", (),
 def context_for_files(
     state: LockedState, take: Callable[[ChangeVolumes], Awaitable[None]]
 ) -> ClusterContext:
-    """Return a context without endpoints, for steps that need no member."""
+    """Return a context without endpoints, for steps that change only files. `take` carries them
+    out.
+    """
     context = ClusterContext(NO_CLUSTER, state, hosts_of(NO_CLUSTER), ClusterConnection({}, None))
     context.external_identity = Identity(NO_CLUSTER.name, "", "", (), formed=True)
     context.change_volumes = take
@@ -43,6 +45,7 @@ def context_for_files(
 
 
 def plan_for_files(context: ClusterContext, steps: Sequence[ChangeVolumes]) -> Plan:
+    """Make a checked plan of steps that change only files, without observing any member."""
     unasked = Observation((), EtcdObservation(NOT_READ, ()), Membership())
     recorded, now = remember_identity(context.identity), context.clock.now()
     return plan_of(PlanningInput(NO_CLUSTER, unasked, recorded, now, {}), steps)
@@ -51,24 +54,35 @@ def plan_for_files(context: ClusterContext, steps: Sequence[ChangeVolumes]) -> P
 def volumes_locked(
     rebuild: Rebuild, home: Path | None, namespace: str = ""
 ) -> AbstractContextManager[LockedState]:
-    return places_locked((x.place for x in rebuild.members.values()), "repair", home, namespace)
+    """Lock the state directory on this machine that stands for the members of this rebuild."""
+    return places_locked(
+        (member.place for member in rebuild.members.values()), "repair", home, namespace
+    )
 
 
 def places_locked(
     places: Iterable[StartQuestion], doing: str, home: Path | None, namespace: str
 ) -> AbstractContextManager[LockedState]:
+    """Lock the state directory on this machine that stands for these data directories.
+
+    It is named after the first of their hosts, so that all commands on them take the same lock.
+    """
     host = min(each.host or "this machine" for each in places)
     state = StateFolder((home or state_home()) / "hosts" / namespace / host)
     return locked(state, doing, datetime.now(UTC))
 
 
 async def follow(context: LockedContext, planner: Planner, run: RepairRun, repair: Repair) -> None:
-    """A dry run only shows the plan."""
+    """Plan a repair with `planner`, ask, take its steps and journal them. A dry run only shows the
+    plan.
+    """
     change = run.as_repair(Change("repair", planner, goal=Goal.STOP), repair)
     dialog = run.dialog(saves=bool(context.connection.endpoints))
-    if not run.dry_run:
-        with recorded(context.state, change.title, context.clock.now) as record:
-            await run_external_stage(Stage(context, change, dialog, record, shows_empty=False))
-    elif not (plan := await plan_if_allowed(context, change)).changes_nothing:
-        dialog.show_plan(plan)
-        require_no_refusals(plan)
+    if run.dry_run:
+        plan = await plan_if_allowed(context, change)
+        if not plan.changes_nothing:
+            dialog.show_plan(plan)
+            require_no_refusals(plan)
+        return
+    with recorded(context.state, change.title, context.clock.now) as record:
+        await run_external_stage(Stage(context, change, dialog, record, shows_empty=False))

@@ -1,4 +1,4 @@
-"""Is the base of the platforms whose members are repaired on their volumes."""
+"""Holds what the repairs of containers and charts share: rejoins and rebuilds on volumes."""
 
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Iterator, Sequence
@@ -31,7 +31,9 @@ from etcdpilot.workflows.repair.volume_change import follow, volumes_locked
 
 
 class VolumeMembers(ForeignMembers, ABC):
-    """Adds the moves that need no file of a member but its data."""
+    """Is the base `RepairPlatform` for containers and charts, which are repaired in their data
+    only.
+    """
 
     rebuild: Rebuild
     namespace = ""  # of its lock
@@ -40,12 +42,21 @@ class VolumeMembers(ForeignMembers, ABC):
     examined: Sequence[StartEvidence] = ()  # the volumes that this look has read
 
     @abstractmethod
-    def ways_to_rejoin(self, repair: Repair, member: MemberPicture) -> Iterator[NextStep]: ...
+    def ways_to_rejoin(self, repair: Repair, member: MemberPicture) -> Iterator[NextStep]:
+        """Yield the repair that lets this member rejoin, a question before it, or nothing if it
+        cannot.
+        """
 
     @abstractmethod
-    def rejoin_of(self, name: str, client: CoreClient) -> VolumeRejoin: ...
+    def rejoin_of(self, name: str, client: CoreClient) -> VolumeRejoin:
+        """Return the object that carries out this member's rejoin. `client` leads to one that
+        works.
+        """
 
     def candidates_for(self, move: Move, picture: Picture) -> Iterator[NextStep]:
+        """Yield the repairs that could make this move: by edits first, then a rejoin or rebuild on
+        volumes.
+        """
         yield from super().candidates_for(move, picture)
         cause = cause_of(self.diagnosis, move)
         match move.cure:
@@ -56,39 +67,56 @@ class VolumeMembers(ForeignMembers, ABC):
             case Cure.REJOIN | Cure.REMOVE if not self.has_rival(picture):
                 member = picture.member(move.members[0])
                 if member.name not in self.attempts.treated(Cure.REJOIN):
-                    yield from self.ways_to_rejoin(
-                        Repair.through(Means.DATA, cause, f"Let {member.name} rejoin"), member
-                    )
+                    repair = Repair.through(Means.DATA, cause, f"Let {member.name} rejoin")
+                    yield from self.ways_to_rejoin(repair, member)
 
     def has_rival(self, picture: Picture) -> bool:
-        """Given-up members that serve are stopped only by a rebuild, which reads them again."""
-        return bool(picture.names(lambda x: x.data is Data.GIVEN_UP and x.name in self.answering))
+        """Tell whether a member whose data was given up still answers, which rules a rejoin out.
+
+        Only a rebuild stops such members, because it reads their data again.
+        """
+        return bool(
+            picture.names(
+                lambda member: member.data is Data.GIVEN_UP and member.name in self.answering
+            )
+        )
 
     def can_rebuild(self) -> bool:
-        """A rebuild keeps the peer URLs that are in the data."""
+        """Tell whether a rebuild can help. It cannot if the members have new addresses."""
         return not self.symptoms.has_moved
 
     def honour_choice(self, run: RepairRun) -> None:
-        """Never discard the member that --member names, unless the others have its writes."""
+        """Tell the classifier whose data --member keeps, and which copies the quorum may not
+        contain.
+
+        So that member is never discarded, unless the others have its writes.
+        """
         copies = (*self.diagnosis.evidence.copies, *self.volume_copies)
-        unproven = tuple(each.name for each in copies if each.fate is not Relation.CONTAINS)
+        unproven = tuple(copy.name for copy in copies if copy.fate is not Relation.CONTAINS)
         self.symptoms = replace(self.symptoms, named=run.named, unproven=unproven)
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
+        """Make a repair: on the volumes under their lock, or else as the base class does."""
         if repair.means is not Means.DATA:
             return await super().carry_out(repair, run)
         with self.lock() as state:
             await self.change_volumes(repair, run, state)
 
     def lock(self) -> AbstractContextManager[LockedState]:
+        """Return the lock on this machine that keeps a second repair away from these volumes."""
         return volumes_locked(self.rebuild, None, self.namespace)
 
     async def change_volumes(self, repair: Repair, run: RepairRun, state: LockedState) -> None:
+        """Let one member rejoin, or rebuild the cluster on the volumes of all."""
         if repair.move.cure in (Cure.REJOIN, Cure.REMOVE):
             return await self.rejoin(repair, run)
         is_needed = partial(self.needs_rebuild, run)
         # Without a leader nobody can log in, so a member that runs may show only its metrics.
-        awake = (x.name for x in self.diagnosis.evidence.members if isinstance(x.metrics, Known))
+        awake = (
+            member.name
+            for member in self.diagnosis.evidence.members
+            if isinstance(member.metrics, Known)
+        )
         running = (*self.answering, *awake)
         change = RebuildChange(run, repair, self.rebuild, is_needed, answering=running)
         change.examined = self.examined
@@ -98,23 +126,25 @@ class VolumeMembers(ForeignMembers, ABC):
     async def open_quorum(
         self, without: str = ""
     ) -> AsyncIterator[tuple[ClusterContext, CoreClient]]:
-        """Open the cluster that was diagnosed, and a member that worked in it."""
+        """Open the diagnosed cluster, with a client for a member that had a leader and is not
+        `without`.
+
+        Raise StalePlanError if another cluster answers now.
+        """
         async with open_external(self.cluster.config) as context:
             connection = context.connection
             copies = answering_copies(self.diagnosis.evidence)
             for copy in sorted(copies, key=lambda each: each.name in self.about_to_stop):
                 is_same = copy.leader and copy.cluster_id == context.identity.cluster_id
-                if (
-                    is_same
-                    and copy.name != without
-                    and (endpoint := connection.endpoints.get(copy.name))
-                ):
+                endpoint = connection.endpoints.get(copy.name)
+                if is_same and copy.name != without and endpoint:
                     self.serving = copy
                     yield context, connection.client().at(endpoint)
                     return
         raise StalePlanError("Another cluster answers now.", remedy="Run this command again.")
 
     async def rejoin(self, repair: Repair, run: RepairRun) -> None:
+        """Let the move's member rejoin, or remove it, under the locks. Report its old data."""
         name = repair.move.members[0]
         async with self.open_quorum(name) as (opened, client), AsyncExitStack() as held:
             rejoin = self.rejoin_of(name, client)

@@ -13,15 +13,25 @@ from etcdpilot.model.spec.managers import setting_aside
 
 
 def steps_around_data_dir(members: Sequence[MatchedMember], evidence: ClusterEvidence) -> Remedy:
-    """Return nothing unless the data of a member is known."""
-    read = [each for each in members if each.installed and not each.installed.is_data_guessed]
-    best = max(read, key=lambda each: progress_of(each, evidence)).installed if read else None
-    if best is None:
+    """Return the steps of a rebuild by hand: stop all, `repair --data-dir` on the best, rejoin the
+    rest.
+
+    Return nothing unless the data directory of a member is known.
+    """
+    read = [
+        member for member in members if member.installed and not member.installed.is_data_guessed
+    ]
+    if not read:
         return Remedy()
-    installed = [each.installed for each in members if each.installed]
+    best = max(read, key=lambda member: progress_of(member, evidence)).installed
+    assert best is not None
+    installed = [member.installed for member in members if member.installed]
     stops = (
-        Remedy(f"On {x.machine.name}, stop {x.name}:", x.manager.stop.doing(Act.STOP_ALL))
-        for x in installed
+        Remedy(
+            f"On {member.machine.name}, stop {member.name}:",
+            member.manager.stop.doing(Act.STOP_ALL),
+        )
+        for member in installed
     )
     repair = Command("repair --data-dir {} --rebuild", best.data, selects=False)
     steps = Remedy(
@@ -30,7 +40,7 @@ def steps_around_data_dir(members: Sequence[MatchedMember], evidence: ClusterEvi
         repair.option("--wal-dir", best.path("wal-dir")),
         f"Start {best.name}:",
         best.manager.start,
-        *(joining_again(each, evidence) for each in members if each.installed is not best),
+        *(joining_again(member, evidence) for member in members if member.installed is not best),
     )
     return Remedy(
         "Start the members that still have their data: that loses nothing. If too few have it, rebuild the cluster.",
@@ -39,15 +49,21 @@ def steps_around_data_dir(members: Sequence[MatchedMember], evidence: ClusterEvi
 
 
 def joining_again(member: MatchedMember, evidence: ClusterEvidence) -> Remedy:
-    """With its old data, a member would continue the old cluster."""
+    """Return the steps by which a person renames a member's data, and adds it to the new cluster.
+
+    With its old data, it would continue the old cluster.
+    """
     installed, renames = member.installed, []
     if installed and not installed.is_data_guessed:
         for folder in filter(None, (f"{installed.data}/member", installed.path("wal-dir"))):
             rename = setting_aside(folder, evidence.now)
             renames.append(Command.shell("test ! -e {} || {}", folder, rename.words))
-    entries = (x.entry for x in evidence.members if x.name == member.name and x.entry)
-    urls = [url for entry in entries for url in entry.peer_urls]
-    urls += installed.urls("initial-advertise-peer-urls") if installed else ()
+    urls: list[str] = []
+    for listed in evidence.members:
+        if listed.name == member.name and listed.entry:
+            urls += listed.entry.peer_urls
+    if installed:
+        urls += installed.urls("initial-advertise-peer-urls")
     there = installed.machine.name if installed else "its host"
     return Remedy(
         instruct(
@@ -62,8 +78,10 @@ def joining_again(member: MatchedMember, evidence: ClusterEvidence) -> Remedy:
 
 
 def progress_of(member: MatchedMember, evidence: ClusterEvidence) -> tuple[int, int]:
-    """Return the term and the index at which its log ends. The files of a running member are not
-    read, so one that does not answer counts as the newest."""
+    """Return the term and the index at which a member's log ends, for finding the newest data.
+
+    The files of a running member are not read, so one that does not answer counts as the newest.
+    """
     if status := statuses_of(evidence).get(member.name):
         return status.raft_term, status.raft_index
     if member.installed and member.installed.process:

@@ -131,7 +131,10 @@ async def test_a_later_plan_does_not_show_the_cause_and_loss_of_an_earlier_one(b
 
 @pytest.mark.parametrize(
     ("error", "result"),
-    [(None, "Repaired, with the loss"), (Refused("It has failed.", code="REF-002"), "It has failed.")],
+    [
+        (None, "Repaired, with the loss"),
+        (Refused("It has failed.", code="REF-002"), "It has failed."),
+    ],
 )
 async def test_the_result_comes_first_and_the_way_back_is_a_command(
     browser, cluster, error, result

@@ -99,7 +99,7 @@ async def test_a_snapshot_reaches_a_host_only_if_all_are_stopped(
 ):
     platform = servers(unit)
     monkeypatch.setattr(RebuildChange, "choose", AsyncMock())
-    platform.handed_over = AsyncMock(return_value=LeftUnhealthy("Restore it."))
+    platform.send_snapshot = AsyncMock(return_value=LeftUnhealthy("Restore it."))
     with suppress(Refused, LeftUnhealthy):
         await platform.carry_out(BUILD, unattended(dry_run=dry_run))
-    assert (RebuildChange.choose.called, platform.handed_over.called) == (is_read, is_sent)
+    assert (RebuildChange.choose.called, platform.send_snapshot.called) == (is_read, is_sent)

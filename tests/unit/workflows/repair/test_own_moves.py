@@ -287,7 +287,7 @@ def planner_for(cure, states, text):
 )
 def test_a_learner_with_sound_data_keeps_its_id(cure, states, text, leaves):
     planner = planner_for(cure, states, text)
-    assert bool(planner.leaving_id(planner.seen)) is leaves
+    assert bool(planner.leaving_id(planner.chosen_from)) is leaves
 
 
 def test_a_member_that_works_again_under_the_lock_is_not_removed():

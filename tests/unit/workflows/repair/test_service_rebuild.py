@@ -94,7 +94,7 @@ def as_installed(data):
 
 
 @pytest.fixture
-def change(data, probe, tmp_path):
+async def change(data, probe, tmp_path):
     """One of two members is left."""
     kubelet = Kubelet({"old": as_installed(data)})
     change = ServiceRebuild(
@@ -109,7 +109,8 @@ def change(data, probe, tmp_path):
     )
     change.work, change.locks, change.context = tmp_path / "work", AsyncMock(), Mock()
     change.wait_for_new_cluster = AsyncMock()
-    return change
+    yield change
+    await change.end_probing()  # or its watch would call the probe of a later test
 
 
 async def take_all(change, before_staging=lambda: None):
