@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.console.salvage import UNCHECKED
 from etcdpilot.model.losses import SHOWN_BACKUPS, CopyOrigin, LossCause, LossReport
 from etcdpilot.model.reports.survivors import Survivor, has_majority, loses_least, losses
+from etcdpilot.model.units import plural
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.backup.survivors import SurvivorCollector
@@ -43,6 +44,7 @@ class CopyTable:
     rows: tuple[CopyRow, ...]
     warnings: tuple[str, ...] = ()
     conclusion: str = ""  # about the writes that the used copy lacks
+    has_uncounted_loss: bool = False  # too few WALs are left to show all acknowledged writes
 
 
 def copy_table(collector: SurvivorCollector, used: Survivor | None) -> CopyTable:
@@ -59,6 +61,7 @@ def copy_table(collector: SurvivorCollector, used: Survivor | None) -> CopyTable
         tuple(replace(row, age=ages.get(row.name, "")) for row in rows),
         tuple(warnings_about(members, collector, used)),
         conclusion_about(used, collector) if used else "",
+        used is not None and lacks_majority(collector),
     )
 
 
@@ -87,10 +90,10 @@ def compared(member: Survivor, used: Survivor | None) -> str:
         return "has gaps"
     behind = used.source.revision - member.source.revision
     if behind >= 0:
-        return f"{behind} revisions behind"
+        return f"{plural(behind, 'revision')} behind"
     if loses_least((member, used)) is used:
         return "its newest writes were never acknowledged"
-    return f"{-behind} revisions ahead"  # the user has chosen with --member
+    return f"{plural(-behind, 'revision')} ahead"  # the user has chosen with --member
 
 
 def backup_rows(collector: SurvivorCollector, used: Survivor | None) -> list[CopyRow]:
@@ -107,7 +110,7 @@ def backup_rows(collector: SurvivorCollector, used: Survivor | None) -> list[Cop
             verdict = USED if used else ""
         else:
             behind = used.source.revision - (copy.revision or 0)
-            verdict = f"{abs(behind)} revisions {'behind' if behind >= 0 else 'ahead'}"
+            verdict = f"{plural(abs(behind), 'revision')} {'behind' if behind >= 0 else 'ahead'}"
         data = "sound" if copy.name in read else "not read"
         rows.append(CopyRow(copy.name, "stored", data, copy.revision, verdict))
     if rest := [copy.revision or 0 for copy in copies if copy not in shown]:
@@ -138,6 +141,12 @@ def warnings_about(
     if used is not None and used.name in collector.damage and not used.are_values_checked:
         notes.append(UNCHECKED)
     return notes
+
+
+def lacks_majority(collector: SurvivorCollector) -> bool:
+    """Tell whether the cluster has run, and the readable WALs are no majority of its voters'."""
+    logs = collector.written_logs() | collector.logs_left_out
+    return bool(collector.old.id) and not has_majority(logs, collector.old.voters)
 
 
 def conclusion_about(used: Survivor, collector: SurvivorCollector) -> str:

@@ -18,6 +18,10 @@ from tests.support.accessibility import shortcomings
 pytestmark = [pytest.mark.local, pytest.mark.timeout(600)]
 
 NAMES = [f"etcd-{number}" for number in range(5)]
+OVERFLOWING = """[document.documentElement, ...document.querySelectorAll(".table, .charts")]
+    .filter((each) => each.scrollWidth > each.clientWidth).map((each) => each.className)"""
+TOPS = """[...document.querySelectorAll("main [data-part]")]
+    .map((each) => [each.dataset.part, each.getBoundingClientRect().top])"""
 
 
 @pytest.fixture(scope="module")
@@ -62,6 +66,16 @@ def expect_first_screen(page: Any) -> None:
     assert page.evaluate("scrollY") == 0
 
 
+def expect_no_overflow(page: Any) -> dict[str, float]:
+    """Check the width of a phone, and return where each part of the page begins there."""
+    page.set_viewport_size({"width": 390, "height": 844})
+    try:
+        assert page.evaluate(OVERFLOWING) == []
+        return dict(page.evaluate(TOPS))
+    finally:
+        page.set_viewport_size({"width": 1440, "height": 900})
+
+
 def expect_health(page: Any) -> None:
     """The disk of a busy machine may deserve a warning."""
     expect_overview(page, "dev is healthy", r"Healthy|\d warnings?", {})
@@ -69,6 +83,9 @@ def expect_health(page: Any) -> None:
 
 def test_the_charts_of_all_members_show_their_values_to_the_pointer_and_the_keyboard(page: Any):
     expect_health(page)
+    expect(page.locator(".answers dd").first).to_contain_text("Yes: all 5 voters serve")
+    tops = expect_no_overflow(page)
+    assert tops["verdict"] < tops["members"] < tops["answers"] < tops["charts"]
     memory = page.get_by_role("img", name="Memory: max")
     expect(memory.locator(".curve")).to_have_count(5)
 
@@ -172,7 +189,8 @@ def approve_plans(page: Any) -> None:
         if back.count():
             break
         approve.click()
-    expect(page.locator("pre").last).to_contain_text("Repaired")
+    expect(page.get_by_role("status").first).to_contain_text("Repaired")
+    expect_no_overflow(page)
     back.click()
     expect_health(page)
 
@@ -185,7 +203,7 @@ def test_the_repair_button_ends_an_outage_and_asks_before_a_loss(server: Server,
     for name in NAMES[:3]:
         cluster.kill(name)
     shutil.rmtree(cluster.state / "members/etcd-0/data")
-    expect(page.locator(".verdict")).to_contain_text(re.compile("no quorum.*Cause:"))
+    expect(page.locator(".verdict")).to_contain_text("Cause: The data of etcd-0 is missing.")
     repair.click()
     page.get_by_role("button", name="Cancel").click()
     expect(page.locator("main")).to_contain_text("cancelled")
@@ -199,6 +217,9 @@ def test_the_repair_button_ends_an_outage_and_asks_before_a_loss(server: Server,
     repair.click()
     page.get_by_label("Type dev to confirm").fill("dev")
     assert not cluster.members()
+    expect(page.locator(".cause")).to_contain_text("and etcd-4 is missing.")
+    expect(page.get_by_role("table", name="Copies of the data")).to_contain_text("to be used")
+    expect_no_overflow(page)
     page.get_by_role("button", name="Accept, and show the plan").click()
     approve_plans(page)
     assert "the beginning" in cluster.run("kv", "get", "kept").out

@@ -61,7 +61,7 @@ def answers_view(cluster: WatchedCluster) -> Html:
 
 def answer_view(question: HealthQuestion, answer: HealthAnswer) -> Html:
     kind, word = REPLIES[answer.reply]
-    reply = label("warn" if answer.is_in_doubt else kind, word)
+    reply = label("warn" if answer.is_in_doubt else kind, f"{word}:")
     return tag(
         "div", tag("dt", QUESTIONS[question]), tag("dd", reply, " ", with_code(answer.reason))
     )

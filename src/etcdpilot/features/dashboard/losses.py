@@ -28,7 +28,8 @@ def copies_view(
         warnings += [tag("p", text) for text in (*compared.warnings, compared.conclusion) if text]
     if loss is not None:
         warnings += [list(paragraphs(text, cluster)) for text in loss.consequences()]
-    return joined(copies_table(compared, loss), notice("warn", warnings) if warnings else None)
+    blocks = [tag("div", warning, class_="consequence") for warning in warnings]
+    return joined(copies_table(compared, loss), notice("warn", blocks) if blocks else None)
 
 
 def copies_table(compared: CopyTable | None, loss: LossReport | None) -> Html | None:

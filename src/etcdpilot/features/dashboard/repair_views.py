@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from etcdpilot.console.copy_table import CopyTable
 from etcdpilot.console.restores import RESCUE_GAP
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.features.dashboard.causes import data_causes_view
@@ -72,6 +73,8 @@ def outcome_view(
         kind, sentence = "good", "Nothing needs a repair."
     elif losses or report.ways_back:
         kind, sentence = "warn", "Repaired, with the loss that you accepted."
+    elif any(compared.has_uncounted_loss for compared in log.of_type(CopyTable)):
+        kind, sentence = "warn", "Repaired, but writes may be lost."
     else:
         kind, sentence = "good", "Repaired."
     return tag(

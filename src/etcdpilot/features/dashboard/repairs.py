@@ -138,10 +138,18 @@ class PageRepair(RepairTerminal):
         self.introduce(question)
         answer = self.answer_to(question)
         assert answer is not None
+        if question.loss is not None and answer.consent.keeps:
+            self.show_loss(loss_of_choice(question.loss, answer.consent.keeps))
         return answer
 
     def dialog(self) -> PageDialog:
         return PageDialog(self)
+
+
+def loss_of_choice(loss: LossReport, kept: Collection[str]) -> LossReport:
+    """Narrow the comparison of several histories to the loss of keeping these members' data."""
+    keys = tuple(comparison for comparison in loss.keys if comparison.used.name in kept)
+    return replace(loss, used=keys[0].used.name, keys=keys) if keys else loss
 
 
 @dataclass

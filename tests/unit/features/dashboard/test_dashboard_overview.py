@@ -84,11 +84,11 @@ def answered(cluster, monkeypatch):
 async def test_each_of_the_five_questions_has_its_answer_and_the_reason(browser, answered):
     page = (await browser.get("/")).text
     assert texts(r"<dd>.*?</dd>", page) == [
-        "Yes all serve",
-        "No <b>etcd-1</b> refuses",
-        "Not checked a probe has failed",
-        "Not checked its files are unknown",
-        "Yes a backup is there",
+        "Yes: all serve",
+        "No: <b>etcd-1</b> refuses",
+        "Not checked: a probe has failed",
+        "Not checked: its files are unknown",
+        "Yes: a backup is there",
     ]
     assert len(set(texts(r"<dt>.*?</dt>", page))) == 5 and shortcomings(page) == []
 

@@ -18,11 +18,14 @@ from etcdpilot.features.dashboard.happenings import DEEDS, happenings
 from etcdpilot.features.dashboard.history_recorder import HistoryWriter
 from etcdpilot.features.dashboard.repair_log import Restored, StepResult
 from etcdpilot.model.advice import Remedy
+from etcdpilot.model.consent import Consent
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.key_counts import KeyCounts, PrefixCount
 from etcdpilot.model.losses import (
     CopyOrigin,
     DataTrouble,
+    KeyLoss,
     ListedCopy,
     LossCause,
     LossReport,
@@ -156,6 +159,31 @@ async def test_the_result_comes_first_and_the_way_back_is_a_command(
     assert_in_order(page, result, *tasks, f'data-copy="{escape(command)}"', *evidence)
     (way,) = json.loads((await browser.get(f"{PAGE}.json")).text)["way_back"]
     assert way["restore"]["line"] == command
+
+
+async def test_the_result_counts_the_lost_keys_of_the_history_that_was_given_up(
+    browser, cluster, monkeypatch
+):
+    one, other = (ListedCopy(name, CopyOrigin.MEMBER, 5) for name in ("etcd-0", "etcd-2"))
+    counts = KeyCounts((PrefixCount(MARKUP.encode(), 7, 0, 2),), 9, 4, 5, 5)
+    keys = (KeyLoss(one, other, counts.reversed()), KeyLoss(other, one, counts))
+    loss = LossReport(datetime.now(UTC), copies=(one, other), keys=keys)
+    repair = cluster.repair = repairs.PageRepair(cluster)
+    answer = Repair(CAUSE, Remedy("Keep it"), consent=Consent(keeps=("etcd-0", "etcd-1")))
+    monkeypatch.setattr(repair, "answer_to", lambda _: answer)
+    repair.ask(replace(QUESTION, loss=loss), ())
+    repair.run.report.changes, repair.doing = ["remove etcd-2"], ""
+    page = (await browser.get(PAGE)).text
+    assert_in_order(page, "continues with the data of etcd-0", "7 keys lost", "<table")
+    assert "2 keys lost" not in page
+
+
+@pytest.mark.parametrize("is_uncounted", [False, True])
+async def test_a_rebuild_from_a_minority_is_no_plain_success(browser, cluster, is_uncounted):
+    repair = cluster.repair = repairs.PageRepair(cluster)
+    repair.publish(replace(COMPARED, has_uncounted_loss=is_uncounted))
+    repair.run.report.changes, repair.doing = ["start etcd-0"], ""
+    assert ("writes may be lost" in (await browser.get(PAGE)).text) == is_uncounted
 
 
 async def test_no_answer_is_a_no(cluster, monkeypatch):
