@@ -5,9 +5,10 @@ from typing import Any
 
 import click
 
-from etcdpilot.console.habits import in_own_words
+from etcdpilot.console.habits import in_own_words, short_file_hint
 
 TYPED = "etcdpilot.typed"  # in `Context.meta`: the words after the name of the command
+FILE_HINT = "etcdpilot.file-hint"  # in `Context.meta`: what to add if those words are incomplete
 
 # What other programs call our commands. One with a space is complete; others are looked up.
 OTHER_NAMES = {
@@ -36,6 +37,15 @@ OF_AUTH = ("auth", "role", "user")  # `apply` would undo what `ctl` changes
 class SuggestingGroup(click.Group):
     """Suggests the right command if one was mistyped. Works with every release of click."""
 
+    def invoke(self, ctx: click.Context) -> Any:
+        """Run the subcommand. If -f has swallowed an argument or lacks one, say what -f means."""
+        try:
+            return super().invoke(ctx)
+        except (click.MissingParameter, click.BadOptionUsage) as error:
+            if not (hint := ctx.meta.get(FILE_HINT)):
+                raise
+            raise click.UsageError(f"{error.format_message()} {hint}", error.ctx) from None
+
     def resolve_command(
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
@@ -44,6 +54,7 @@ class SuggestingGroup(click.Group):
         if name in known or name.startswith("-") or ctx.resilient_parsing:
             resolved, command, typed = super().resolve_command(ctx, args)
             words = ctx.meta[TYPED] = in_own_words(command, typed) if command else typed
+            ctx.meta[FILE_HINT] = short_file_hint(command, words) if command else ""
             return resolved, command, list(words)
         from etcdpilot.clusterfile.report import did_you_mean
 

@@ -2,6 +2,7 @@
 
 import math
 import re
+from pathlib import Path
 
 import click
 
@@ -52,6 +53,16 @@ def in_own_words(command: click.Command, typed: list[str]) -> list[str]:
             is_host = any(each.name == "hosts" for each in command.params)
             words += split_hosts(word) if is_host else [word]
     return words + rest
+
+
+def short_file_hint(command: click.Command, words: list[str]) -> str:
+    """Explain -f to a user who may have meant --follow or --force. Otherwise return ""."""
+    options = {name for each in command.params for name in each.opts}
+    meant = next((name for name in ("--follow", "--force") if name in options), None)
+    if meant is None or "-f" not in words or "-f" not in options:
+        return ""
+    value = "".join(words[words.index("-f") + 1 :][:1])
+    return "" if Path(value).is_file() else f"-f names the cluster file. Did you mean {meant}?"
 
 
 def takes_hosts(option: click.Option) -> bool:

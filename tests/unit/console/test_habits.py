@@ -1,5 +1,6 @@
 """Options of etcdctl and kubectl, and the two forms of help."""
 
+import re
 import shlex
 
 import click
@@ -43,6 +44,24 @@ COMMANDS = {name: command for name, command, _ in every_command()}
 )
 def test_habits_become_our_options_and_values_stay(name, typed, meant):
     assert in_own_words(COMMANDS[name], typed.split()) == meant.split()
+
+
+@pytest.mark.parametrize(
+    ("typed", "meant"),
+    [
+        ("logs -f etcd-1", "--follow"),
+        ("logs etcd-1 -f", "--follow"),
+        ("pki client -f shop", "--force"),
+        ("logs -f cluster.yaml", None),
+        ("logs", None),
+    ],
+)
+def test_a_usage_error_explains_an_f_that_names_no_file(typed, meant, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "cluster.yaml").touch()
+    ended = CliRunner().invoke(main, typed.split())
+    assert ended.exit_code == 2
+    assert re.findall(r"Did you mean (--\w+)", ended.stderr) == ([meant] if meant else [])
 
 
 def test_the_short_help_names_every_option_of_its_own():
