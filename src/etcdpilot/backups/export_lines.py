@@ -16,6 +16,7 @@ An export of the v2 store has `"api": "v2"` in its head, and further kinds of li
 import base64
 import binascii
 import json
+from dataclasses import replace
 from typing import Any
 
 from etcdpilot.files.user_files import json_mistake
@@ -99,10 +100,13 @@ def read_line(text: str, number: int, source: str) -> Line:
         fields = json.loads(text)
         if not isinstance(fields, dict):
             raise ValueError("it is not a JSON object")
+        _require_own_format(fields, source)
         return _line(fields)
     except (ValueError, KeyError, TypeError, RecursionError, binascii.Error) as wrong:
         why = str(wrong) or type(wrong).__name__
-        if isinstance(wrong, json.JSONDecodeError):
+        if text.strip() in ("{", "["):
+            why = "It begins JSON of several lines, but an export has one object in each line."
+        elif isinstance(wrong, json.JSONDecodeError):
             why = f"Column {wrong.pos + 1}: {json_mistake(text, wrong.pos) or wrong.msg}."
         elif isinstance(wrong, RecursionError):
             why = "It is nested deeply, but an export has one flat object in each line."
@@ -111,6 +115,22 @@ def read_line(text: str, number: int, source: str) -> Line:
             why=why,
             remedy=Remedy("To export keys:", Command("kv export PREFIX > FILE")),
         ) from None
+
+
+def _require_own_format(fields: dict[str, object], source: str) -> None:
+    """Raise SpecError for the JSON with which etcd or etcdctl answers a read."""
+    is_of_v3 = isinstance(fields.get("header"), dict)
+    if is_of_v3 or {"action", "node"} <= fields.keys():
+        writer = "`etcdctl get -w json`" if is_of_v3 else "etcd's v2 API"
+        export = Command("kv export PREFIX").option("--api", None if is_of_v3 else "v2")
+        raise SpecError(
+            f"{source} is the output of {writer}, not a key export.",
+            why="Only the format of `kv export` is read, which also shows whether it is complete.",
+            remedy=Remedy(
+                "Export the keys from the cluster that has them:",
+                replace(export.plus("--endpoints URL > FILE"), selects=False),
+            ),
+        )
 
 
 def _line(fields: dict[str, object]) -> Line:

@@ -176,6 +176,10 @@ def test_an_export_that_was_cut_short_is_called_that(
     for text in (without_end, without_end + whole, whole + without_end):
         file.write_bytes(text)
         assert b"is incomplete" in run(etcd_cluster, "kv", "import", str(file), code=2).stderr
+    for text in (b"", b"\n", whole.splitlines(keepends=True)[0]):
+        file.write_bytes(text)
+        said = run(etcd_cluster, "kv", "import", str(file), code=2).stderr
+        assert b"No key was imported" in said and (b"is empty" in said) == (not text.strip())
     file.write_bytes(without_end)
     assert b"is incomplete" in run(etcd_cluster, "kv", "diff", "/e/", str(file), code=2).stderr
     delete_all_keys(etcd_cluster)

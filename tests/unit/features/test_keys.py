@@ -10,12 +10,13 @@ from typing import Any
 import pytest
 from click.testing import CliRunner
 
-from etcdpilot.backups.export_lines import End, Head, LeaseLine, Line, Pair
+from etcdpilot.backups.export_lines import End, Head, LeaseLine, Line, Pair, read_line
 from etcdpilot.cli.main import main
 from etcdpilot.etcd.errors import Denied, Failure
 from etcdpilot.etcd.txn import Get, Put
 from etcdpilot.features.keys.arguments import KeyCluster
 from etcdpilot.libs.key_value import KeyValue
+from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.answers import Header, RangeResult
 from etcdpilot.workflows.keys.writes import KeyImport
 
@@ -98,3 +99,31 @@ def test_another_cluster_is_not_read_from_the_recording_of_the_file_here(
     (tmp_path / "cluster.yaml").write_text(CliRunner().invoke(main, ["init", "192.0.2.1"]).stdout)
     ended = CliRunner().invoke(main, ["kv", "get", "/key", "--at", "10m", *option])
     assert "found through the cluster file" in str(ended.exception)
+
+
+@pytest.mark.parametrize("words", [("get", "/key", "--at", "1m"), ("export", "/", "--at", "1m")])
+def test_a_time_without_a_recording_leads_to_the_revisions_that_etcd_has(
+    words, tmp_path, monkeypatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    init = ["init", "192.0.2.1", "--etcd-version", "3.6.16"]
+    (tmp_path / "cluster.yaml").write_text(CliRunner().invoke(main, init).stdout)
+    error = CliRunner().invoke(main, ["kv", *words]).exception
+    assert "No changes" in error.what and "--revision" in str(error.advice)
+    assert error.advice.commands[0].verb == "kv history"
+
+
+@pytest.mark.parametrize(
+    ("line", "said"),
+    [
+        ('{"header":{"revision":2},"kvs":[{"key":"YQ==","value":"Yg=="}],"count":1}', "etcdctl"),
+        ('{"header":{"revision":2}}', "etcdctl"),
+        ('{"action":"get","node":{"dir":true}}', "v2 API"),
+        ("{", "JSON of several lines"),
+    ],
+)
+def test_the_json_of_other_programs_is_named_when_it_is_refused(line, said) -> None:
+    with pytest.raises(SpecError) as refused:
+        read_line(line, 1, "keys.json")
+    assert said in refused.value.summary
+    assert [each.verb for each in refused.value.advice.commands] == ["kv export"]

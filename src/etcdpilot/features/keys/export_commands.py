@@ -182,6 +182,9 @@ async def write_import(where: KeyCluster, source: str, begin: Callable[..., KeyI
             raise
         finally:
             counter.end()
+    if exports.gap and not done.keys:
+        again = Remedy("No key was imported. To export keys:", Command("kv export PREFIX > FILE"))
+        raise SpecError(exports.gap, remedy=again)
     if exports.gap:
         raise SpecError(
             exports.gap,

@@ -41,7 +41,9 @@ class Exports:
             self._keys = None
 
     def end(self) -> None:
-        if self._keys is not None or not self.starts:
+        if not self.starts:
+            self.gap = "The export is empty. The command that wrote it may have failed."
+        elif self._keys is not None:
             self._lacks("its last line is missing")
 
     def _lacks(self, reason: str) -> None:

@@ -25,6 +25,7 @@ from etcdpilot.features.keys.queries import (
     keys_in_etcd,
 )
 from etcdpilot.libs.values import dataclass
+from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.etcd.answers import Header, WatchEvent
 from etcdpilot.model.moments import PastMoment
@@ -32,6 +33,12 @@ from etcdpilot.model.moments import PastMoment
 if TYPE_CHECKING:
     from etcdpilot.etcd.client import CoreClient
     from etcdpilot.libs.snapshot.bbolt import BoltFile
+
+USE_REVISION = Remedy(
+    "Until it is compacted, etcd itself has the history, by revision and without times. Use "
+    "--revision REVISION in place of the time. To see the revisions of a key:",
+    Command("kv history KEY"),
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,6 +68,8 @@ class PastState:
 
     @asynccontextmanager
     async def database(self) -> AsyncIterator[BoltFile]:
+        from etcdpilot.backups.stream.moments import NotRecorded
+
         if self.moment is not None and self.where.call.external.is_named:
             raise SpecError(
                 "Recorded changes are found through the cluster file, not through --endpoints, --host or --pods.",
@@ -68,9 +77,14 @@ class PastState:
             )
         finder, backup = self.where.finder, self.backup or ""
         opening = snapshot_or_moment(finder, backup, self.moment, ignore_hash=self.ignore_hash)
-        async with opening as snapshot:
-            with opened_snapshot(snapshot) as database:
-                yield database
+        try:
+            async with opening as snapshot:
+                with opened_snapshot(snapshot) as database:
+                    yield database
+        except NotRecorded as error:
+            if self.moment is not None and not self.moment.revision:
+                error.advice = Remedy(USE_REVISION, error.advice)
+            raise
 
 
 def has_cluster_file(where: KeyCluster) -> bool:
