@@ -4,12 +4,14 @@ from typing import Any
 
 import click
 
+from etcdpilot.console.advice import warn
 from etcdpilot.console.groups import renamed_option
 from etcdpilot.console.options import SSH_LOGIN, etcd_image_option
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.spec.cluster import USUAL_NAME
+from etcdpilot.model.units import plural
 
 
 @click.command()
@@ -59,6 +61,8 @@ def init(
         release = completed(etcd_version) if etcd_version else str(NEWEST[0])
         text = pods_file(namespace, name=name, version=release, context=context, image=image)
         click.echo(text, nl=False)
+        if not etcd_version:
+            warn(*untested_release_warnings(NEWEST[0]))
         return
     if context or image:
         raise click.UsageError("--context and --etcd-image need --namespace.")
@@ -70,6 +74,35 @@ def init(
         version = str(there) if there.line == Version.parse(version).line else version
     text = init_file(hosts, name=name, version=version, etcd_dir=etcd_dir, **login)
     click.echo(text, nl=False)
+    warn(*size_warnings(len(hosts)))
+    if not (etcd_version or etcd_dir):
+        warn(*untested_release_warnings(Version.parse(version)))
+
+
+def size_warnings(members: int) -> list[str]:
+    """Warn of a cluster that tolerates no failure, or no more than a smaller one."""
+    if members < 3:
+        return [
+            f"With {plural(members, 'member')}, any failure stops the cluster. "
+            "With 3 hosts, one may fail."
+        ]
+    if members % 2 == 0:
+        failures = plural(members // 2 - 1, "failure")
+        return [f"{members} members tolerate {failures}, as {members - 1} do. Use an odd number."]
+    return []
+
+
+def untested_release_warnings(chosen: Version) -> list[str]:
+    """Say so if the release that `init` has chosen is newer than the tested one of its line."""
+    from etcdpilot.model.etcd.releases import TESTED
+
+    tested = TESTED.get(chosen.line)
+    if tested is None or chosen <= tested:
+        return []
+    return [
+        f"The cluster file uses etcd {chosen}, which has the newest fixes. etcdpilot was tested "
+        f"with {tested}. To use that, add: --etcd-version {tested}"
+    ]
 
 
 def release_for(etcd_dir: str) -> Version:

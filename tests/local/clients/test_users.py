@@ -64,6 +64,9 @@ async def test_an_interrupted_apply_is_finished_and_users_reach_only_their_keys(
     async with client(cluster, "web") as nobody:
         with pytest.raises(Denied):
             await nobody.kv.get("/orders/1")
+    issue = ("pki", "client", "shopp", "--out", "shopp")
+    assert "no user shopp. Did you mean shop?" in cluster.run(*issue).err
+    assert "no user" not in cluster.run(*issue, "--cn", "shop").err
 
 
 async def test_a_changed_password_replaces_the_old_one_and_is_never_shown(cluster: Cluster) -> None:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from etcdpilot.console.advice import say
+from etcdpilot.console.advice import say, warn
 from etcdpilot.console.documents import fields_of
 from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import DRY_RUN, FILE, OUTPUT, Invocation, shared
@@ -112,8 +112,24 @@ def client(
         options = replace(options, in_place=in_place)
     issued = certificates.issue_client(chosen, options)
     call.print_report(as_document(issued, options), as_text(issued, options, chosen.wanted))
+    warn(*unknown_user_warnings(issued.common_name, chosen.wanted))
     if warning := renewal_warning(chosen.wanted, chosen.state):
         say(warning, err=True)
+
+
+def unknown_user_warnings(common_name: str, wanted: ClusterSpec) -> list[str]:
+    """Warn if etcd will take the common name for a user that the cluster file does not have."""
+    from etcdpilot.clusterfile.report import did_you_mean
+    from etcdpilot.model.spec.users import ROOT
+
+    auth = wanted.auth
+    if auth is None or common_name in ("", ROOT) or auth.user(common_name):
+        return []
+    similar = did_you_mean(common_name, (user.name for user in auth.users))
+    return [
+        f"`auth.users` in the cluster file has no user {common_name}.{similar} With authentication "
+        "on, this certificate gives access to no key until you add that user."
+    ]
 
 
 def part(text: str) -> tuple[str, str]:

@@ -52,6 +52,9 @@ RECOMMENDED = {
     (3, 7): Version(3, 7, 4),
 }
 
+# The newest patch of each maintained line that the tests have run with.
+TESTED = {(3, 5): Version(3, 5, 35), (3, 6): Version(3, 6, 16), (3, 7): Version(3, 7, 3)}
+
 OLDEST_MAINTAINED: Line = min(RECOMMENDED.keys() - ENDED.keys())
 NEWEST_KNOWN = max(RECOMMENDED.values())
 
