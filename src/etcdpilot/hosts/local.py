@@ -50,6 +50,7 @@ STOP_SECONDS = 10.0
 LOG_LINES = 40
 LOG_BYTES = 1 << 18
 MARGINAL_BYTES = 65536
+IGNORE = ".gitignore"
 # Directories that this process has created, some of which the members share.
 MADE_FOR_LOCKS: set[Path] = set()
 
@@ -81,6 +82,7 @@ class LocalHost:
 
     async def write(self, files: Sequence[FileToWrite], *, user: str, data: str = "") -> None:
         try:
+            self._hide_from_git()
             for file in files:
                 make_directory(Path(file.path).parent)
                 write_private(Path(file.path), file.data, file.mode)
@@ -90,6 +92,17 @@ class LocalHost:
             raise self._failed(
                 f"{error.filename or self.home} could not be written", error
             ) from error
+
+    @property
+    def _has_own_folder(self) -> bool:
+        """Tell whether its home is the default one. Another may contain the user's files."""
+        return self.home.parts[-2:] == ("members", self.name)
+
+    def _hide_from_git(self) -> None:
+        """Keep the member's keys and data out of a repository that has the cluster file."""
+        if self._has_own_folder and not (self.home / IGNORE).exists():
+            make_directory(self.home)
+            write_private(self.home / IGNORE, b"*\n", 0o600)
 
     async def architecture(self) -> str:
         return PROCESSOR
@@ -113,6 +126,7 @@ class LocalHost:
         # child.
         command = 'exec /bin/sh "$0" >>"$1" 2>&1 </dev/null &'
         with self._blamed("etcd could not be started"):
+            self._hide_from_git()
             self.log.touch(mode=0o600)
             subprocess.run(
                 ["/bin/sh", "-c", command, str(self.script), str(self.log)],
@@ -155,6 +169,8 @@ class LocalHost:
             path.unlink(missing_ok=True)
         for folder in (*(path.parent for path in paths), self.home):
             with suppress(OSError):
+                if os.listdir(folder) == [IGNORE] and self._has_own_folder:
+                    (folder / IGNORE).unlink()
                 folder.rmdir()
 
     async def move_aside(self, path: str, stamp: str) -> str:
