@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -29,7 +29,7 @@ from etcdpilot.releases.local_binaries import named
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
-    from etcdpilot.model.plans.plans import Plan
+    from etcdpilot.model.plans.plans import Plan, Refusal
     from etcdpilot.workflows.change.interface import ChangeOutcome
 
 
@@ -197,9 +197,21 @@ class StartTerminal(Terminal):
                     click.echo(line)
 
 
+def with_next_step(refusal: Refusal) -> Refusal:
+    """Give a refusal one piece of advice: `repair`, in place of the commands that it would run."""
+    from etcdpilot.console.errors import add_next_step
+    from etcdpilot.model.next_step import is_by_hand, next_action
+
+    error = refusal.error
+    add_next_step(error, click.get_current_context().obj)
+    if error.next_step is not None and is_by_hand(error.next_step):
+        return replace(refusal, remedy="Next step: " + next_action(error.next_step))
+    return replace(refusal, remedy=error.advice)
+
+
 def what_next(chosen: SelectedCluster, outcome: ChangeOutcome) -> str:
     if outcome.remaining is not None and outcome.remaining.refusals:
-        return "\n".join(plans.refusal_lines(plans.advised_refusals(outcome.remaining)[0]))
+        return "\n".join(plans.refusal_lines(with_next_step(outcome.remaining.refusals[0])))
     if outcome.remaining is not None and outcome.remaining.steps:
         return f"The cluster file contains more changes. To see them and carry them out:  {as_called(Command('apply'))}"
     if outcome.status is not None and outcome.status.stopped:

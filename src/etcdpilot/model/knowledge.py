@@ -4,6 +4,7 @@
 """
 
 from collections.abc import Iterable
+from dataclasses import field
 from typing import Generic, TypeVar
 
 from etcdpilot.libs.values import dataclass
@@ -34,6 +35,8 @@ class Unknown:
     remedy: Advice = ""
     kind: NoAnswer | None = None  # if a member did not answer
     is_api_failure: bool = False  # Kubernetes has failed, which says nothing about a node
+    # The part of `why` that names no host, and so is equal for hosts with the same trouble.
+    cause: str = field(default="", compare=False)
 
 
 def known_values(facts: Iterable[tuple[Key, Known[T_co] | Absent | Unknown]]) -> dict[Key, T_co]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 import signal
 import socket
@@ -142,11 +143,11 @@ def test_files_that_are_not_etcds_in_a_data_directory_are_left_alone(folder: Fol
 
 def test_a_member_that_lost_its_data_is_not_started_and_the_next_step_is_repair(folder: Folder):
     folder.run("up")
-    os.kill(folder.members()["etcd-2"], signal.SIGKILL)
+    folder.run("down")
     shutil.rmtree(folder.path / ".etcdpilot" / "dev" / "members" / "etcd-2" / "data")
     told = folder.run("up", code=1).out
     assert "The data of etcd-2" in told and "is missing" in told
-    assert "etcdpilot member replace etcd-2" in told
+    assert re.findall(r"etcdpilot \w+", told) == ["etcdpilot repair"]
     assert told.split()[-2:] == ["etcdpilot", "repair"]
     assert "etcd-2" not in folder.members()
 

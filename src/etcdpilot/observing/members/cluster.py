@@ -81,6 +81,7 @@ async def look(
         return Known(await with_original_certificates(wanted, name, host, hosts))
     except HostFailed as error:
         why = " ".join(part for part in (error.what, error.why) if part)
-        return Unknown(why, error.advice, is_api_failure=isinstance(error, KubeFailed))
+        is_api_failure = isinstance(error, KubeFailed)
+        return Unknown(why, error.advice, is_api_failure=is_api_failure, cause=error.why)
     except ValueError as error:  # one bad host must not keep the others from being operated
         return Unknown(f"The answer of {name} ({member.host}) cannot be read: {error}.")

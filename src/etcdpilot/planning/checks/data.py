@@ -223,11 +223,12 @@ def place_warnings(inputs: PlanningInput) -> Iterator[Advice]:
         yield from platform_of(inputs.wanted).place_warnings(member, host)
 
 
-def lost_warnings(inputs: PlanningInput) -> Iterator[Advice]:
+def lost_warnings(inputs: PlanningInput, advice: Advice = USE_REPAIR) -> Iterator[Advice]:
     """About members that stay stopped while the others start."""
     for name, what in lost_data(inputs).items():
         if name in inputs.wanted.names and not inputs.observed.membership.quorum.holds:
-            yield f"The data of {name} is {what}, so it is not started. " + USE_REPAIR
+            warning = f"The data of {name} is {what}, so it is not started."
+            yield f"{warning} " + advice if advice else warning
 
 
 # Data that is in another directory than the cluster file says is moved before the member starts.

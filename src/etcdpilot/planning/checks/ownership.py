@@ -1,6 +1,6 @@
 """Checks that the hosts can be reached, and that they do not belong to another cluster."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct
@@ -21,16 +21,37 @@ from etcdpilot.platforms.registry import platform_of
 
 
 def unreachable_refusals(needed: frozenset[str], observed: Observation) -> Iterator[Refusal]:
-    """A first start needs all hosts, a change only those of its steps."""
-    for name, host in observed.hosts:
-        if name in needed and isinstance(host, Unknown):
+    """Refuse for the `needed` hosts that cannot be checked, once for each cause.
+
+    A first start needs all hosts, a change only those of its steps."""
+    for hosts in unreachable_by_cause(observed, needed):
+        names = tuple(hosts)
+        lines: list[Remedy] = []
+        for host in hosts.values():
             remedy = host.remedy or "Start the host, or correct its address in the cluster file."
-            yield Refusal(
-                f"The host of {name} cannot be checked.",
-                host.why,
-                Remedy(remedy, "Then repeat your command. Nothing was changed."),
-                "I18",
-            )
+            lines += map(Remedy, Remedy(remedy).lines())
+        yield Refusal(
+            f"The {'hosts' if names[1:] else 'host'} of {listed(names)} cannot be checked.",
+            shared_reason(hosts),
+            Remedy(*dict.fromkeys(lines), "Then repeat your command. Nothing was changed."),
+            "I18",
+        )
+
+
+def unreachable_by_cause(observed: Observation, names: Collection[str]) -> list[dict[str, Unknown]]:
+    """Group those of these hosts that cannot be checked by their cause, in the members' order."""
+    groups: dict[str, dict[str, Unknown]] = {}
+    for name, host in observed.hosts:
+        if name in names and isinstance(host, Unknown):
+            groups.setdefault(host.cause or name, {})[name] = host
+    return list(groups.values())
+
+
+def shared_reason(hosts: dict[str, Unknown]) -> str:
+    """Give the reason of the first host, and name the others, which have the same cause."""
+    first, *others = hosts
+    same = f" The same holds for {listed(tuple(others))}." if others else ""
+    return hosts[first].why + same
 
 
 def unreachable_host_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Refusal]:
@@ -41,10 +62,14 @@ def unreachable_host_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> I
 
 def unseen_warnings(inputs: PlanningInput) -> Iterator[str]:
     """Hosts that cannot be reached, but are not needed by a step."""
-    for name, why in inputs.observed.unreachable.items():
-        if name in inputs.wanted.names:
-            yield f"The {inputs.wanted.abilities.machine} of {name} cannot be checked, so the plan may be incomplete: {why}"
-        else:
+    for hosts in unreachable_by_cause(inputs.observed, inputs.wanted.names):
+        machines = inputs.wanted.abilities.machine + ("s" if len(hosts) > 1 else "")
+        yield (
+            f"The {machines} of {listed(tuple(hosts))} cannot be checked, so the plan may be "
+            f"incomplete: {shared_reason(hosts)}"
+        )
+    for name in inputs.observed.unreachable:
+        if name not in inputs.wanted.names:
             member, host = plain_name(name), inputs.wanted.machine(name).host
             yield (
                 f"The old host of {member} ({host}) cannot be reached. "

@@ -45,7 +45,8 @@ def start_plan(inputs: PlanningInput) -> Plan:
         *missing_release_refusals(inputs),
         *(untrusted_refusals(inputs) if any(step.signs for step in steps) else ()),
     )
-    return plan_of(inputs, steps, refusals, lost_warnings(inputs))
+    # What is to be done about them is known only once the others run.
+    return plan_of(inputs, steps, refusals, lost_warnings(inputs, advice=""))
 
 
 def member_start_plan(inputs: PlanningInput, names: tuple[str, ...]) -> Plan:
