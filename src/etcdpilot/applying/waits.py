@@ -85,7 +85,7 @@ async def waits_for_answers(
             finder.ask(silent)
             if finder.has_news():
                 lasting = [name for name in silent if name in finder.lasting]
-                if not explains(lasting, silent, context):
+                if not is_wait_hopeless(lasting, silent, context):
                     known_since = None
                 elif not known_since:
                     known_since = now
@@ -221,7 +221,7 @@ async def kept_out_causes(silent: list[str], context: StepContext) -> dict[str, 
     return causes
 
 
-def explains(lasting: list[str], silent: list[str], context: StepContext) -> bool:
+def is_wait_hopeless(lasting: list[str], silent: list[str], context: StepContext) -> bool:
     """Tell whether further waiting is useless, given the members with a `lasting` cause.
 
     It is if all silent members have one, or so many that there can be no quorum.

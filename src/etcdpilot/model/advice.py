@@ -485,6 +485,7 @@ class Remedy:
         return [tuple(filter(None, line)) for line in lines] if self.parts else []
 
     def __add__(self, other: Advice | Command) -> Remedy:
+        """Continue the last line with a text, a command or other advice."""
         if isinstance(other, Remedy):
             return Remedy(self.parts + other.parts, edits=self.edits + other.edits)
         return Remedy((*self.parts, other), edits=self.edits)
@@ -496,6 +497,7 @@ class Remedy:
         return bool(self.parts)
 
     def __eq__(self, other: object) -> bool:
+        """Compare with other advice by its parts, and with anything else by its text."""
         return self.parts == other.parts if isinstance(other, Remedy) else str(self) == other
 
     def __hash__(self) -> int:

@@ -12,7 +12,7 @@ from typing import Any, cast
 import pytest
 
 from etcdpilot.applying.services import start_all
-from etcdpilot.applying.waits import explains, waiting_for
+from etcdpilot.applying.waits import is_wait_hopeless, waiting_for
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.state.observation import EtcdObservation
 from etcdpilot.model.state.recorded_state import RecordedState
@@ -135,4 +135,4 @@ def test_while_members_cannot_start_it_is_said_how_many_have_come_up_and_what_ke
 def test_commands_do_not_wait_if_a_quorum_is_impossible(
     broken: list[str], silent: list[str], enough: bool
 ):
-    assert explains(broken, silent, cast(Any, context(formed=False))) is enough
+    assert is_wait_hopeless(broken, silent, cast(Any, context(formed=False))) is enough

@@ -21,7 +21,7 @@ from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.observing.members.membership import first_inquiry
 from etcdpilot.observing.members.signs import with_own_signs, with_reports
-from etcdpilot.planning.checks.proof import broken_promise
+from etcdpilot.planning.checks.proof import step_quorum_refusal
 from tests.unit.doctor_evidence import cluster_evidence
 
 ANSWER = MemberStatus(Header(1, 1, 1, 1), "3.5.30", 1, 1, 1, 1, 1, 1, False, ())
@@ -119,7 +119,7 @@ def test_members_that_were_not_reached_are_not_said_to_lack_a_leader():
 def refusal_of(step, **unusable):
     states = {"a": MemberState.VOTING} | dict.fromkeys(unusable, MemberState.DOWN)
     before = replace(Membership.from_states(states), standings=(*unusable.items(),), is_proven=True)
-    return broken_promise(PlannedStep(step, before, step.after(before)))
+    return step_quorum_refusal(PlannedStep(step, before, step.after(before)))
 
 
 def test_a_plan_does_not_count_on_members_that_it_cannot_ask():

@@ -318,7 +318,7 @@ def test_a_change_is_incomplete_while_a_stopped_member_is_on_an_unreachable_host
 def test_a_step_that_would_lose_quorum_is_refused_with_its_number():
     two_of_three = Membership.of(a=MemberState.VOTING, b=MemberState.VOTING, c=MemberState.DOWN)
     (step,) = proof.planned_steps((RestartMember("a", "it was requested"),), two_of_three)
-    refusal = proof.broken_promise(step)
+    refusal = proof.step_quorum_refusal(step)
     assert refusal.invariant == "I2" and "would lose its quorum" in refusal.what
     assert "1 of 3 voters answer, 2 are needed" in refusal.why
 

@@ -51,6 +51,7 @@ class RenewOnNodes(KeepsMembership, HasReason):
 
     @property
     def hosts(self) -> tuple[str, ...]:
+        """Name the members on whose nodes certificates are renewed."""
         return tuple(member for member, _ in self.files)
 
     @property

@@ -140,6 +140,7 @@ class HasReason(StepFacts):
 
     @property
     def reason(self) -> str:
+        """Return why the plan has this step."""
         return self.because
 
 
@@ -149,6 +150,7 @@ class KeepsMembership(StepFacts):
     __slots__ = ()
 
     def after(self, before: Membership) -> Membership:
+        """Predict the membership after the step, which is unchanged."""
         return before
 
 
@@ -160,6 +162,7 @@ class OfMember(StepFacts):
 
     @property
     def hosts(self) -> tuple[str, ...]:
+        """Name the one member whose host the step changes."""
         return (self.member,)
 
 
@@ -170,10 +173,12 @@ class OfMembers(StepFacts):
 
     @property
     @abstractmethod
-    def members(self) -> tuple[str, ...]: ...
+    def members(self) -> tuple[str, ...]:
+        """Name the members that the step acts on."""
 
     @property
     def hosts(self) -> tuple[str, ...]:
+        """Name the members whose hosts the step changes: all that it acts on."""
         return self.members
 
 
@@ -184,6 +189,24 @@ def affected(steps: Iterable[StepFacts], *effects: DataEffect) -> frozenset[str]
         for effect in effects:
             names.update(step.effects.get(effect, ()))
     return frozenset(names)
+
+
+def hosts_with_trait(steps: Iterable[StepFacts], traits: Trait) -> set[str]:
+    """Name the members whose hosts are changed by a step with any of these traits."""
+    names: set[str] = set()
+    for step in steps:
+        if step.traits & traits:
+            names.update(step.hosts)
+    return names
+
+
+def hosts_changed_by(steps: Iterable[StepFacts], kind: type[StepFacts]) -> set[str]:
+    """Name the members whose hosts are changed by a step of this class."""
+    names: set[str] = set()
+    for step in steps:
+        if isinstance(step, kind):
+            names.update(step.hosts)
+    return names
 
 
 def stopped(members: tuple[str, ...], before: Membership) -> Membership:

@@ -4,7 +4,7 @@ Each kind has its properties, the membership after it, the sentence that plans s
 `applying/` that carries it out, and a test.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import field, replace
 
 from etcdpilot.libs.values import dataclass
@@ -93,6 +93,7 @@ class WriteFiles(OfMembers, KeepsMembership, HasReason):
 
     @property
     def members(self) -> tuple[str, ...]:
+        """Name the members that get files."""
         return tuple(member for member, _ in self.files)
 
     @property
@@ -308,6 +309,7 @@ class RenameData(OfMembers, KeepsMembership):
 
     @property
     def members(self) -> tuple[str, ...]:
+        """Name the members whose data is renamed, each once."""
         return tuple(dict.fromkeys(member for member, _ in self.data))
 
     def __str__(self) -> str:
@@ -331,6 +333,7 @@ class FreeHosts(OfMembers, KeepsMembership):
 
     @property
     def members(self) -> tuple[str, ...]:
+        """Name the members whose files are removed."""
         return tuple(member for member, _ in self.files)
 
     def __str__(self) -> str:
@@ -473,6 +476,15 @@ def with_each_file(step: Step, change: Callable[[FileSpec], FileSpec]) -> Step:
     if not isinstance(step, WriteFiles):
         return step
     return replace(step, files=tuple((name, tuple(map(change, own))) for name, own in step.files))
+
+
+def certified_members(steps: Iterable[Step]) -> set[str]:
+    """Name the members that get a new certificate in one of these steps."""
+    names: set[str] = set()
+    for step in steps:
+        if isinstance(step, WriteFiles):
+            names |= step.certified
+    return names
 
 
 def changes_running_member(step: Step) -> bool:

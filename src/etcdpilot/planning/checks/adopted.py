@@ -1,10 +1,11 @@
-"""Members of an adopted cluster that still run as they were found.
+"""Checks the members of an adopted cluster that still run as they were found.
 
 `adopt` changes nothing on the hosts. A member keeps its unit, files and program until a change
 restarts it anyway. Then it gets those that etcdpilot writes, among them the marker.
 """
 
 from collections.abc import Iterator, Mapping
+from itertools import product
 
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.etcd.releases import fits_data
@@ -17,7 +18,7 @@ from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.steps.member_steps import RemoveMember
-from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.step_facts import Trait, hosts_changed_by, hosts_with_trait
 from etcdpilot.model.steps.steps import InstallBinaries, Step, WriteFiles
 from etcdpilot.platforms.ownership import has_adopted_data
 from etcdpilot.platforms.registry import platform_of
@@ -31,20 +32,20 @@ OF_ETCDPILOT = frozenset(
 
 
 def is_as_found(wanted: ClusterSpec, host: HostObservation) -> bool:
-    """Whether such a member still runs, or can start, without anything that etcdpilot writes."""
+    """Tell whether an adopted member still has its original service, and none of our files."""
     return is_untouched(wanted, host) and platform_of(wanted).has_service(host)
 
 
 def is_untouched(wanted: ClusterSpec, host: HostObservation) -> bool:
-    """Whether the host has the member's data, and nothing that etcdpilot has written."""
+    """Tell whether the host has an adopted member's data, and nothing that we have written."""
     if wanted.abilities.follows_manager:
         return True  # also after a restore
     return has_adopted_data(wanted, host) and isinstance(host.marker, Absent)
 
 
 def program_warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[str]:
-    """Name the members whose program is replaced, and is not known to be a binary of etcd."""
-    installed = {x for step in steps if isinstance(step, InstallBinaries) for x in step.members}
+    """Warn of adopted members whose program is replaced, but may be a script and not etcd."""
+    installed = hosts_changed_by(steps, InstallBinaries)
     for name, host in inputs.observed.reachable.items():
         if (
             name in installed
@@ -55,6 +56,7 @@ def program_warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator
 
 
 def not_taken_over(name: str, why: str) -> Refusal:
+    """Build the refusal for an adopted member that needs a restart to get our files first."""
     return Refusal(
         f"etcdpilot has not installed its own files for {name} yet.",
         why,
@@ -67,7 +69,7 @@ def not_taken_over(name: str, why: str) -> Refusal:
 
 
 def comparable(wanted: ClusterSpec, options: Mapping[str, str]) -> dict[str, str]:
-    """The options whose difference is a reason to restart such a member."""
+    """Keep only those etcd options whose difference is a reason to restart an adopted member."""
     ignored = OF_ETCDPILOT if wanted.tls.issuer.issues_here else OF_ETCDPILOT - CERTIFICATES
     if wanted.adopted is not None and not wanted.adopted.client_certificates:
         ignored |= {"trusted-ca-file", "peer-trusted-ca-file"}
@@ -84,8 +86,10 @@ CERTIFICATES = frozenset(name for name in OF_ETCDPILOT if name.endswith("-file")
 
 
 def expired_originals(inputs: PlanningInput, *purposes: Purpose) -> tuple[str, ...]:
-    """The members that still use a certificate with which they were adopted, although it has
-    expired."""
+    """Name the adopted members that still use an original certificate which has expired.
+
+    Only certificates with one of these `purposes` count.
+    """
     return tuple(
         name
         for name, host in inputs.observed.reachable.items()
@@ -98,7 +102,7 @@ def expired_originals(inputs: PlanningInput, *purposes: Purpose) -> tuple[str, .
 
 
 def cannot_start_as_found(inputs: PlanningInput, name: str) -> bool:
-    """Whether a member that is down needs the files of etcdpilot to come back."""
+    """Tell whether an adopted member that is down needs our files or binary to come back."""
     wanted, members = inputs.wanted, inputs.observed.membership
     if wanted.abilities.follows_manager or members.state_of(name) is not MemberState.DOWN:
         return False
@@ -112,12 +116,13 @@ def cannot_start_as_found(inputs: PlanningInput, name: str) -> bool:
 
 
 def has_wrong_binary(inputs: PlanningInput, name: str) -> bool:
+    """Tell whether an adopted member's own etcd cannot read its data, but the wanted one can."""
     data = dict(inputs.observed.stored).get(name)
-    return data is not None and must_give_way(inputs, name, data.own_release)
+    return data is not None and is_unfit_release(inputs, name, data.own_release)
 
 
-def must_give_way(inputs: PlanningInput, name: str, release: str) -> bool:
-    """Tell whether a member's data rejects this release, and is of that in the cluster file."""
+def is_unfit_release(inputs: PlanningInput, name: str, release: str) -> bool:
+    """Tell whether `release` cannot read a member's data, while the cluster file's release can."""
     data = dict(inputs.observed.stored).get(name)
     if data is None or fits_data(release, data.version):
         return False
@@ -125,8 +130,10 @@ def must_give_way(inputs: PlanningInput, name: str, release: str) -> bool:
 
 
 def has_missed_a_rescue(inputs: PlanningInput, name: str) -> bool:
-    """Whether the others work with certificates that it cannot connect to. Its host was missing
-    when they got them."""
+    """Tell whether an adopted member has missed `pki rescue`, and so cannot connect to its peers.
+
+    Its host was down when the others got new certificates.
+    """
     host, works = inputs.observed.reachable[name], inputs.observed.membership.quorum.holds
     if not (inputs.wanted.issues_certificates and works and isinstance(host.original, Known)):
         return False
@@ -136,15 +143,19 @@ def has_missed_a_rescue(inputs: PlanningInput, name: str) -> bool:
         if file.purpose is None and isinstance(file.content, Known)
     ]
     ours = ["".join(each.certificate.split()).encode() for each in inputs.recorded.authorities]
-    has_other_ca = bool(trusted and ours) and not any(x in y for x in ours for y in trusted)
+    trusts_ours = any(ca in bundle for ca, bundle in product(ours, trusted))
+    has_other_ca = bool(trusted and ours) and not trusts_ours
     return has_other_ca or name in expired_originals(inputs, Purpose.PEER)
 
 
 def expired_peer_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
-    """A member that restarts or joins could not connect to such peers, also with a new certificate
-    of its own. They may leave, and one may restart if it is the only one."""
+    """Refuse restarts and joins while adopted members have expired peer certificates.
+
+    No member could connect to such peers, even with a new certificate of its own. They may leave,
+    and one may restart if it is the only one.
+    """
     expired = expired_originals(inputs, Purpose.PEER) if inputs.wanted.issues_certificates else ()
-    if refusal := futile_start(inputs, steps, expired):
+    if refusal := futile_start_refusal(inputs, steps, expired):
         yield refusal
         return
     for step in steps:
@@ -162,15 +173,15 @@ def expired_peer_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Ite
             return
 
 
-def futile_start(
+def futile_start_refusal(
     inputs: PlanningInput, steps: tuple[Step, ...], expired: tuple[str, ...]
 ) -> Refusal | None:
-    """Without a quorum, a start would wait for members that cannot connect."""
+    """Refuse to start a cluster whose members cannot connect with `expired` peer certificates."""
     known = inputs.observed.membership
     if known.quorum.holds or len(known.voters) <= 1:
         return None
-    written = {name for step in steps if isinstance(step, WriteFiles) for name in step.hosts}
-    started = {name for step in steps if Trait.STARTS in step.traits for name in step.hosts}
+    written = hosts_changed_by(steps, WriteFiles)
+    started = hosts_with_trait(steps, Trait.STARTS)
     names = tuple(name for name in expired if name in started - written)
     if not names:
         return None
@@ -183,13 +194,14 @@ def futile_start(
 
 
 def renewing_originals(inputs: PlanningInput, names: tuple[str, ...]) -> Remedy:
+    """Advise how to renew the expired original certificates of these adopted members."""
     if any(inputs.wanted.member(name).is_static_pod for name in names):
         return Remedy("Let kubeadm renew their certificates. To see how:", Command("pki status"))
     return LOCKED_OUT.steps("Restart them together with new certificates")
 
 
 def static_pod_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
-    """Static pods beside services, during `migrate`. They can only leave."""
+    """Refuse to reconfigure or restart a static pod during `migrate`. It can only leave."""
     if inputs.wanted.abilities.follows_manager:
         return
     static_pods = {each.name for each in inputs.wanted.members if each.is_static_pod}
@@ -197,12 +209,13 @@ def static_pod_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Itera
         changed = static_pods & set(step.hosts)
         if changed and step.traits & (Trait.INSTALLS | Trait.RESTARTS):
             expired = expired_originals(inputs, Purpose.SERVER, Purpose.PEER)
+            remedy = Remedy("Move the cluster to other hosts:", Command("migrate --to HOST …"))
+            if static_pods.intersection(expired):
+                remedy = renewing_originals(inputs, expired)
             yield Refusal(
                 f"{listed(tuple(sorted(changed)))} cannot be changed by etcdpilot.",
                 "The kubelet starts this member as a static pod.",
-                renewing_originals(inputs, expired)
-                if static_pods.intersection(expired)
-                else Remedy("Move the cluster to other hosts:", Command("migrate --to HOST …")),
+                remedy,
                 "REF-009",
             )
             return

@@ -6,6 +6,7 @@ the file would take a change back. This also recognizes an old file with new edi
 
 import re
 from collections.abc import Iterable, Iterator
+from itertools import chain
 
 from etcdpilot.model.state.generations import AppliedFile, Authorship, SettingChange, Settings
 
@@ -20,17 +21,19 @@ RETENTION = re.compile(r"backup\.(stream\.)?keep\b")
 
 
 def differences(before: Settings, after: Settings) -> tuple[SettingChange, ...]:
+    """Return each setting whose value differs between two versions of a cluster file."""
     keys = dict.fromkeys((*before, *after))
-    found = (SettingChange(key, before.get(key), after.get(key)) for key in keys)
-    return tuple(each for each in found if each.before != each.after)
+    pairs = (SettingChange(key, before.get(key), after.get(key)) for key in keys)
+    return tuple(each for each in pairs if each.before != each.after)
 
 
 def essential(changes: Iterable[SettingChange]) -> list[SettingChange]:
+    """Drop the changes that say nothing about a file's age, such as those of SSH settings."""
     return [each for each in changes if not INCIDENTAL.fullmatch(each.key)]
 
 
 def applied_settings(applied: AppliedFile) -> Iterator[Settings]:
-    """The newest first."""
+    """Yield the settings of each remembered version of the applied file, the newest first."""
     settings = applied.settings
     yield settings
     for changes in reversed(applied.changes):
@@ -40,23 +43,31 @@ def applied_settings(applied: AppliedFile) -> Iterator[Settings]:
 
 
 def missing_edits(settings: Settings, applied: AppliedFile) -> tuple[SettingChange, ...]:
-    """What the file with these settings needs to take nothing back."""
-    origin = min(applied_settings(applied), key=lambda x: len(essential(differences(x, settings))))
+    """Return the applied changes that a file with these settings lacks, and so would revert."""
+
+    def distance(version: Settings) -> int:
+        """Count the essential settings in which an applied version differs from the file."""
+        return len(essential(differences(version, settings)))
+
+    origin = min(applied_settings(applied), key=distance)
     since = {each.key for each in differences(origin, applied.settings)}
     # An earlier retention deletes backups, so it counts even if the rest of the file is new.
-    of_retention = (x for changes in applied.changes for x in changes if RETENTION.match(x.key))
-    since |= {each.key for each in of_retention if settings.get(each.key) == each.before}
+    for change in chain.from_iterable(applied.changes):
+        if RETENTION.match(change.key) and settings.get(change.key) == change.before:
+            since.add(change.key)
     missing = tuple(each for each in differences(settings, applied.settings) if each.key in since)
     return missing if essential(missing) else ()
 
 
 def makes_edits(settings: Settings, edits: Iterable[SettingChange]) -> bool:
+    """Tell whether these settings already contain all essential `edits`."""
     return all(settings.get(each.key) == each.after for each in essential(edits))
 
 
 def after_applying(
     applied: AppliedFile | None, settings: Settings, digest: str, made: Authorship
 ) -> AppliedFile:
+    """Return the record of the applied file after these settings, with a bounded history."""
     if applied is None:
         return AppliedFile(made, digest, settings)
     new = differences(applied.settings, settings)
@@ -67,7 +78,7 @@ def after_applying(
 
 
 def edit_lines(edits: Iterable[SettingChange]) -> Iterator[str]:
-    """As in a diff."""
+    """Yield the changes of settings as `-` and `+` lines, as in a diff."""
     for each in edits:
         for sign, value in (("-", each.before), ("+", each.after)):
             if value is not None:

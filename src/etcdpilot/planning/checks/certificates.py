@@ -18,7 +18,10 @@ from etcdpilot.rendering.security import accepts_clients_as_peers
 
 
 def open_peer_refusals(wanted: ClusterSpec) -> Iterator[Refusal]:
-    """For a new cluster. An existing one only gets a warning."""
+    """Refuse a new cluster whose peer ports would accept any client's certificate.
+
+    An existing one only gets a warning.
+    """
     if (
         wanted.tls.issuer.creates_authorities
         and not wanted.tls.clients_may_be_peers
@@ -35,7 +38,7 @@ def open_peer_refusals(wanted: ClusterSpec) -> Iterator[Refusal]:
 
 
 def unaccepted_peer_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """Running members that accept only peers with a certain common name would reject a new one.
+    """Refuse a new member whose certificate's common name the running members would reject.
 
     This is so if a cluster with a single authority had one member until now.
     """
@@ -62,7 +65,7 @@ def unaccepted_peer_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 def authority_steps(
     inputs: PlanningInput,
 ) -> Iterator[CreateAuthorities | IssueOperatorCertificate]:
-    """Create missing authorities, and the client certificate of etcdpilot."""
+    """Yield the steps that set up the CAs, and etcdpilot's own client certificate, if needed."""
     wanted, recorded = inputs.wanted, inputs.recorded
     if wanted.encrypted and wanted.tls.issuer.copies_operator and not recorded.has_operator:
         yield CreateAuthorities(())
@@ -82,13 +85,14 @@ def authority_steps(
 
 
 def authority_names(wanted: ClusterSpec) -> tuple[str, ...]:
+    """Name the cluster's CAs: those for peers and for clients, or the single one."""
     return tuple(dict.fromkeys((peer_authority(wanted), client_authority(wanted))))
 
 
 def keys_to_seal(
     wanted: ClusterSpec, needed: Iterable[str], recorded: RecordedState
 ) -> tuple[str, ...]:
-    """The authorities whose keys must be encrypted, as the cluster file requires."""
+    """Name the CAs whose keys are not encrypted yet, although the cluster file asks for that."""
     if not wanted.tls.sealed or recorded.rotation is not None:
         return ()
     kept = [recorded.authority(name) for name in needed]
@@ -98,8 +102,7 @@ def keys_to_seal(
 
 
 def operator_due(inputs: PlanningInput) -> str:
-    """Why the client certificate of etcdpilot must be issued again, as a text; empty if it need
-    not."""
+    """Say why etcdpilot's own client certificate must be reissued, or return an empty text."""
     recorded = inputs.recorded
     name = client_authority(inputs.wanted)
     own, signer = recorded.operator, recorded.authority(name)
@@ -121,7 +124,7 @@ def operator_due(inputs: PlanningInput) -> str:
 
 
 def bundle_hash(authorities: tuple[str, ...], recorded: RecordedState) -> str:
-    """SHA-256 of the file with all trusted authorities."""
+    """Return the SHA-256 of the bundle with all trusted certificates of these CAs."""
     kept = [each.certificate for name in authorities for each in recorded.trusted(name)]
     return hashlib.sha256("".join(kept).encode()).hexdigest()
 
@@ -129,7 +132,7 @@ def bundle_hash(authorities: tuple[str, ...], recorded: RecordedState) -> str:
 def due(
     spec: CertificateSpec, observed: CertificateFacts | None, recorded: RecordedState, now: datetime
 ) -> str:
-    """Why a leaf must be issued again, as a text; empty if it need not."""
+    """Say why a leaf certificate must be reissued, or return an empty text."""
     authority = recorded.authority(spec.authority)
     if observed is None:
         return "it is missing"
@@ -149,11 +152,12 @@ def due(
 
 
 def is_running_out(observed: CertificateFacts, now: datetime) -> bool:
-    """Certificates are renewed when a third of their lifetime is left."""
+    """Tell whether less than a third of a certificate's lifetime is left, so it is renewed."""
     return observed.not_after - now < (observed.not_after - observed.not_before) / 3
 
 
 def ends(observed: CertificateFacts, now: datetime) -> str:
+    """Say when a certificate has expired, or in how many days it will."""
     if observed.not_after <= now:
         return f"it expired on {time_text(observed.not_after)}"
     return f"it expires in {observed.days_left(now)} days"

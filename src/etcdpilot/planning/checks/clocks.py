@@ -5,7 +5,7 @@ from datetime import UTC, datetime, timedelta
 
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.state.observation import Observation
-from etcdpilot.model.steps.steps import Step, WriteFiles
+from etcdpilot.model.steps.steps import Step, certified_members
 from etcdpilot.model.units import roughly, time_text
 
 # A certificate is valid from five minutes before it is issued (`pki.authority`). A clock may be so
@@ -18,16 +18,16 @@ def late_clock_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterato
 
     All members judge those of clients. There, a minority of wrong clocks stops no renewal.
     """
-    steps, shown = tuple(steps), dict(clocks(inputs.observed))
-    late = [name for name, clock in shown.items() if clock < inputs.now - TOLERANCE]
-    getting = {name for step in steps if isinstance(step, WriteFiles) for name in step.certified}
+    steps, host_clocks = tuple(steps), dict(clocks(inputs.observed))
+    late = [name for name, clock in host_clocks.items() if clock < inputs.now - TOLERANCE]
+    getting = certified_members(steps)
     rejecting = [name for name in late if name in getting]
-    if 2 * len(late) > len(shown) and any(step.signs for step in steps):
+    if 2 * len(late) > len(host_clocks) and any(step.signs for step in steps):
         rejecting = rejecting or late[:1]
     for name in rejecting:
         yield Refusal(
-            f"The clock of {name}'s host is {roughly(inputs.now - shown[name])} behind this machine's.",
-            f"It shows {time_text(shown[name])}. A certificate that is issued now would not be valid there yet, so every "
+            f"The clock of {name}'s host is {roughly(inputs.now - host_clocks[name])} behind this machine's.",
+            f"It shows {time_text(host_clocks[name])}. A certificate that is issued now would not be valid there yet, so every "
             "connection would be rejected. Nothing was changed.",
             f"Correct the wrong clock (timedatectl on {inputs.wanted.machine(name).host}, or on this machine), and run "
             "this again.",
@@ -47,7 +47,7 @@ def is_postdated(not_before: datetime, inputs: PlanningInput) -> bool:
 
 
 def late_clock_warnings(observed: Observation) -> Iterator[str]:
-    """Hosts whose own certificates are not valid by their clock."""
+    """Warn of each host by whose clock its own certificates are not valid."""
     for name, clock in clocks(observed):
         for path, facts in observed.reachable[name].certificates:
             if not facts.is_ca and not facts.not_before <= clock < facts.not_after:
@@ -58,7 +58,7 @@ def late_clock_warnings(observed: Observation) -> Iterator[str]:
 
 
 def clocks(observed: Observation) -> Iterator[tuple[str, datetime]]:
-    """Of all hosts that were reached."""
+    """Yield the time that each reachable host's clock shows, with its member's name."""
     for name, host in observed.reachable.items():
         if host.machine.clock:
             yield name, datetime.fromtimestamp(host.machine.clock, UTC)

@@ -24,9 +24,10 @@ from etcdpilot.platforms.registry import platform_of
 def data_refusals(
     inputs: PlanningInput, *, formed: bool, only_starting: bool = False
 ) -> Iterator[Refusal]:
-    """If the other members are a majority, they can start without one that has lost its data.
+    """Refuse a plan if a member's data is foreign, lost, or cannot be moved as the file asks.
 
-    `only_starting`: nothing else will be done, so the others always start. The recorded members may
+    If the other members are a majority, they can start without one that has lost its data. With
+    `only_starting`, nothing else will be done, so the others always start: the recorded members may
     be out of date, and a smaller cluster needs fewer of them.
     """
     wanted, observed = inputs.wanted, inputs.observed
@@ -38,11 +39,12 @@ def data_refusals(
     has_quorum = observed.membership.quorum.holds
     can_wait = (replacing or removing) if has_quorum else once_others_run(lost, observed).holds
     elsewhere = data_elsewhere(wanted, observed) if formed else {}
-    yield from occupied_directory_refusals(wanted, observed) if formed else ()
+    if formed:
+        yield from occupied_directory_refusals(wanted, observed)
     yield from data_move_refusals(inputs, elsewhere)
-    begun = tuple(each.name for each in wanted.members if began_otherwise(inputs, each.name))
+    begun = tuple(each.name for each in wanted.members if has_stale_first_start(inputs, each.name))
     if begun:
-        yield begins_again(begun, wanted)
+        yield stale_first_start_refusal(begun, wanted)
     for member, host in observed.with_hosts(wanted.members):
         if host.data.foreign:
             yield foreign(wanted, member)
@@ -57,18 +59,22 @@ def data_refusals(
 
 
 def set_aside(wanted: ClusterSpec, name: str, because: str) -> MoveDataAside:
+    """Return the step that renames this member's data directory."""
     platform = platform_of(wanted)
     place = platform.data_place(wanted.machine(name))
     return MoveDataAside(name, place, because, platform.wording)
 
 
 def ours(wanted: ClusterSpec, host: HostObservation) -> bool:
+    """Tell whether the host's marker file names this cluster."""
     return isinstance(host.marker, Known) and host.marker.value.cluster == wanted.name
 
 
-def began_otherwise(inputs: PlanningInput, name: str) -> bool:
-    """Whether its data is from an unfinished first start with other peer URLs, or another token.
-    etcd computes all IDs from them."""
+def has_stale_first_start(inputs: PlanningInput, name: str) -> bool:
+    """Tell whether a member's data is from an unfinished first start with other URLs or token.
+
+    etcd computes all IDs from the peer URLs and the token.
+    """
     host = inputs.observed.reachable.get(name)
     return (
         not inputs.has_formed
@@ -80,7 +86,8 @@ def began_otherwise(inputs: PlanningInput, name: str) -> bool:
     )
 
 
-def begins_again(names: tuple[str, ...], wanted: ClusterSpec) -> Refusal:
+def stale_first_start_refusal(names: tuple[str, ...], wanted: ClusterSpec) -> Refusal:
+    """Build the refusal for members whose data is from a first start with other settings."""
     has = "has" if len(names) == 1 else "have"
     return Refusal(
         f"{listed(names)} {has} data from an earlier first start, which had other peer URLs or another token.",
@@ -96,6 +103,7 @@ def begins_again(names: tuple[str, ...], wanted: ClusterSpec) -> Refusal:
 
 
 def foreign(wanted: ClusterSpec, member: MemberSpec) -> Refusal:
+    """Build the refusal for a data directory that has files which are not etcd's."""
     return Refusal(
         f"{platform_of(wanted).data_place(member)} of {member.name} contains files that do not belong to etcd.",
         "A data directory must only contain the data of one member.",
@@ -107,6 +115,7 @@ def foreign(wanted: ClusterSpec, member: MemberSpec) -> Refusal:
 
 
 def of_somebody(wanted: ClusterSpec, member: MemberSpec, host: HostObservation) -> Refusal:
+    """Build the refusal for a data directory that has the data of another cluster."""
     place = platform_of(wanted).observed_data_place(member, host)
     whose = f"Its cluster ID is {host.data.cluster_id}. " if host.data.cluster_id else ""
     return Refusal(
@@ -124,9 +133,12 @@ def of_somebody(wanted: ClusterSpec, member: MemberSpec, host: HostObservation) 
 
 
 def lost_data(inputs: PlanningInput) -> dict[str, str]:
-    """Members that are down because their data is missing, too old or not theirs, and which."""
+    """Return the members that are down without usable data, each with what is wrong with it.
+
+    The data is missing, too old, from before a restore, or that of another member.
+    """
     wanted, observed = inputs.wanted, inputs.observed
-    found = {}
+    problems = {}
     elsewhere = data_elsewhere(wanted, observed)
     for member in (*wanted.members, *wanted.former):
         host = observed.reachable.get(member.name)
@@ -134,25 +146,35 @@ def lost_data(inputs: PlanningInput) -> dict[str, str]:
         if host is None or not is_down or member.name in elsewhere:
             continue
         if host.data.cluster_id in inputs.recorded.former_ids:
-            found[member.name] = BEFORE
+            problems[member.name] = BEFORE
         elif owner := other_owner(inputs, member.name):
-            found[member.name] = f"that of {owner}"
+            problems[member.name] = f"that of {owner}"
         elif host.runs:
             continue
         elif not host.data.has_member:
-            found[member.name] = "missing"
+            problems[member.name] = "missing"
         elif host.data.last_index < expected_index(inputs, member.name):
-            found[member.name] = "older than when it was last observed"
-    return found
+            problems[member.name] = "older than when it was last observed"
+    return problems
 
 
 def missing_or_old_data(inputs: PlanningInput) -> dict[str, str]:
-    """Leave out the data of other members, of which a diagnosis has a finding of its own."""
-    return {name: x for name, x in lost_data(inputs).items() if not other_owner(inputs, name)}
+    """Return the members whose data is missing or too old, each with what is wrong with it.
+
+    Those with another member's data are left out, because a diagnosis has its own finding for that.
+    """
+    return {
+        name: problem
+        for name, problem in lost_data(inputs).items()
+        if not other_owner(inputs, name)
+    }
 
 
 def other_owner(inputs: PlanningInput, name: str) -> str:
-    """Name the member whose data was copied or moved here. A start would give its ID two votes."""
+    """Name the other member whose data lies on this member's host, or return an empty text.
+
+    A start with that data would give its ID two votes.
+    """
     ids, data = dict(inputs.recorded.member_ids), inputs.observed.reachable[name].data
     if name not in ids or data.cluster_id != inputs.recorded.cluster_id:
         return ""
@@ -163,13 +185,19 @@ def other_owner(inputs: PlanningInput, name: str) -> str:
 def crashing_members(inputs: PlanningInput) -> set[str]:
     """Name the voters of the cluster file that are down, although their service tries to start."""
     observed = inputs.observed
-    trying = {x for x, on in observed.reachable.items() if on.is_between_crashes or on.is_stranded}
+    trying = {
+        name
+        for name, host in observed.reachable.items()
+        if host.is_between_crashes or host.is_stranded
+    }
     return trying & inputs.wanted.names & observed.membership.unusable.keys()
 
 
 def expected_index(inputs: PlanningInput, name: str) -> int:
-    """The recorded position of its log; 0 if the record belongs to another member with this
-    name."""
+    """Return the raft index that this member's log is recorded to have reached, or 0.
+
+    A record of an earlier member with the same name does not count.
+    """
     host, run = inputs.observed.reachable[name], last_run_of(inputs, name)
     noted = host.marker.value.last_index if isinstance(host.marker, Known) else 0
     own = dict(inputs.recorded.member_ids).get(name, "")
@@ -177,7 +205,7 @@ def expected_index(inputs: PlanningInput, name: str) -> int:
 
 
 def once_others_run(lost: Collection[str], observed: Observation) -> Quorum:
-    """The quorum after starting all voters that have their data, and whose hosts can be reached."""
+    """Predict the quorum once all voters have started that are reachable, and not `lost`."""
     voters = observed.membership.voters
     running = [
         name
@@ -189,14 +217,17 @@ def once_others_run(lost: Collection[str], observed: Observation) -> Quorum:
 
 
 def can_start(name: str, observed: Observation) -> bool:
-    """Whether its host can be reached. A member that will leave must also have its data."""
+    """Tell whether this member's host is reachable. One that will leave must also have data."""
     host = observed.reachable.get(host_name(name, observed))
     return host is not None and (name in observed.reachable or host.data.has_member)
 
 
 def host_name(name: str, observed: Observation) -> str:
-    """The name under which its host was observed. A member that is replaced on the same host shares
-    it with its replacement, which can only join after it has left."""
+    """Return the member name under which this member's host was observed.
+
+    A member that is replaced on the same host shares it with its replacement, which can only join
+    after it has left.
+    """
     has_own_host = name in dict(observed.hosts) or plain_name(name) in observed.membership.voters
     return name if has_own_host else plain_name(name)
 
@@ -204,6 +235,7 @@ def host_name(name: str, observed: Observation) -> str:
 def lost_refusal(
     wanted: ClusterSpec, member: MemberSpec, what: str, observed: Observation
 ) -> Refusal:
+    """Build the refusal to start a member that has lost its data, with how to replace it."""
     remedy = Remedy(
         "Replace the member. It copies the data from the others:",
         Command("member replace {}", member.name),
@@ -219,12 +251,13 @@ def lost_refusal(
 
 
 def place_warnings(inputs: PlanningInput) -> Iterator[Advice]:
+    """Yield the platform's warnings about where each member keeps its data."""
     for member, host in inputs.observed.with_hosts(inputs.wanted.members):
         yield from platform_of(inputs.wanted).place_warnings(member, host)
 
 
 def lost_warnings(inputs: PlanningInput, advice: Advice = USE_REPAIR) -> Iterator[Advice]:
-    """About members that stay stopped while the others start."""
+    """Warn of members that have lost their data, and so stay stopped while the others start."""
     for name, what in lost_data(inputs).items():
         if name in inputs.wanted.names and not inputs.observed.membership.quorum.holds:
             warning = f"The data of {name} is {what}, so it is not started."
@@ -237,23 +270,23 @@ def lost_warnings(inputs: PlanningInput, advice: Advice = USE_REPAIR) -> Iterato
 
 
 def moved_data(wanted: ClusterSpec, observed: Observation) -> dict[str, str]:
-    """Members whose data is in another place than the cluster file says, and that place.
+    """Return the members whose data is not where the cluster file says, with its present place.
 
     A working learner counts, because it is promoted before it restarts. A stopped one rejoins.
     """
     platform, hosts = platform_of(wanted), observed.reachable
-    found = {}
+    places = {}
     for member in wanted.members:
         is_learning = observed.membership.state_of(member.name) is MemberState.LEARNING
         if member.name in hosts and (is_learning or member.name in observed.membership.voters):
             place = platform.present_data_place(member, hosts[member.name])
             if place not in ("", platform.data_place(member)):
-                found[member.name] = place
-    return found
+                places[member.name] = place
+    return places
 
 
 def data_elsewhere(wanted: ClusterSpec, observed: Observation) -> dict[str, str]:
-    """Those of them whose new place is free."""
+    """Return the members whose data must move to a new, free directory, with its present place."""
     moved = moved_data(wanted, observed).items()
     return {name: place for name, place in moved if not observed.reachable[name].data.has_member}
 
@@ -290,11 +323,18 @@ def of_other_clusters(inputs: PlanningInput) -> set[str]:
     """Name the hosts that record another cluster ID, such as that from before a restore."""
     markers = ((name, host.marker) for name, host in inputs.observed.reachable.items())
     ids = {name: each.value.cluster_id for name, each in markers if isinstance(each, Known)}
-    return {name for name, found in ids.items() if found and found != inputs.recorded.cluster_id}
+    return {
+        name
+        for name, cluster_id in ids.items()
+        if cluster_id and cluster_id != inputs.recorded.cluster_id
+    }
 
 
 def data_move_refusals(inputs: PlanningInput, elsewhere: dict[str, str]) -> Iterator[Refusal]:
-    """Move only the member's own data, and only under our unit, which guards the old directory."""
+    """Refuse to move data that is another cluster's, or whose member still has its original unit.
+
+    Only our unit guards against a start in the old directory.
+    """
     for name, place in elsewhere.items():
         if name in of_other_clusters(inputs):
             what = f"The data on the host of {name} cannot be moved: it is of another cluster."
@@ -316,7 +356,7 @@ def data_move_refusals(inputs: PlanningInput, elsewhere: dict[str, str]) -> Iter
 
 
 def occupied_directory_refusals(wanted: ClusterSpec, observed: Observation) -> Iterator[Refusal]:
-    """The new directory of a member already contains other data."""
+    """Refuse to move a member's data to a directory that already has other data."""
     for name, place in moved_data(wanted, observed).items():
         member, host = wanted.member(name), observed.reachable[name]
         wanted_place = platform_of(wanted).data_place(member)

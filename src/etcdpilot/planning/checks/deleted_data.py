@@ -10,11 +10,12 @@ from etcdpilot.platforms.registry import platform_of
 
 
 def with_deleted_data(inputs: PlanningInput) -> list[str]:
+    """Name the members that run on a deleted or moved database or WAL."""
     return [name for name, host in inputs.observed.reachable.items() if host.runs_on_deleted_data]
 
 
 def keeping_steps(inputs: PlanningInput, stopping: Sequence[str]) -> Iterator[KeepDeletedFiles]:
-    """Copy the data that would end with these members, because there is nothing to rename."""
+    """Yield a step that rescues the deleted, open files of each stopping member that has any."""
     for name in stopping:
         holder = inputs.observed.reachable[name].holder_of_deleted_data
         if holder is not None:
@@ -23,5 +24,6 @@ def keeping_steps(inputs: PlanningInput, stopping: Sequence[str]) -> Iterator[Ke
 
 
 def deleted_data_warnings(inputs: PlanningInput) -> Iterator[Remedy]:
+    """Warn not to restart the members that run on deleted files."""
     for name in with_deleted_data(inputs):
         yield Remedy(f"Do not restart {name}. {DELETED}", WAY_OUT)

@@ -17,8 +17,7 @@ INTERRUPTING = Trait.PAUSES_MEMBER | Trait.MAY_COST_QUORUM | Trait.INTERRUPTS_CL
 
 
 def with_failover_paused(inputs: PlanningInput, steps: Iterable[Step]) -> tuple[Step, ...]:
-    """The steps, with a pause before them if one of them stops a member, and the resumption at the
-    end.
+    """Wrap the steps in a pause and a resumption of Patroni's failover, if they interrupt etcd.
 
     Patroni keeps the pause in etcd. So it cannot pause while an alarm blocks writes, and the pause
     ends with the cluster, or when a backup replaces its data.
@@ -46,17 +45,17 @@ def with_failover_paused(inputs: PlanningInput, steps: Iterable[Step]) -> tuple[
 
 
 def restarts_in(steps: tuple[Step, ...], inputs: PlanningInput) -> dict[int, str]:
-    """The programs that restart and can be paused, by the places of their steps."""
+    """Return the consumers that restart and can be paused, by the index of their update step."""
     names = {each.title: each.name for each in inputs.wanted.consumers if each.pauses}
     return {
-        place: names[step.consumer]
-        for place, step in enumerate(steps)
+        index: names[step.consumer]
+        for index, step in enumerate(steps)
         if isinstance(step, UpdateConsumer) and step.restarts and step.consumer in names
     }
 
 
 def is_paused_by_us(program: str, inputs: PlanningInput) -> bool:
-    """The hosts know it even if the state directory was lost."""
+    """Tell whether etcdpilot has paused this consumer's failover, by the state or by its hosts."""
     from etcdpilot.rendering.failover_note import is_noted_as_paused
 
     hosts = (each for each in inputs.wanted.consumers if each.name == program)

@@ -30,35 +30,38 @@ from etcdpilot.rendering.options import initial_cluster, member_options
 class FilesOfHost(Protocol):
     """What was observed of files on a host."""
 
-    def file(self, path: str) -> FileObservation | None: ...
+    def file(self, path: str) -> FileObservation | None:
+        """Return what was observed of this file, or None if it is not there."""
 
-    def certificate(self, path: str) -> CertificateFacts | None: ...
+    def certificate(self, path: str) -> CertificateFacts | None:
+        """Return the parsed certificate at this path, or None if there is none."""
 
 
 def all_changes(inputs: PlanningInput, files: Files) -> Files:
-    """Files that differ, by member, for all hosts that can be reached."""
+    """Return for each reachable member those of these files that differ from its host's."""
     hosts = inputs.observed.reachable
-    found = {
-        name: differing(each, hosts[name], inputs.recorded, inputs.now)
-        for name, each in files.items()
+    changes = {
+        name: differing(wanted_files, hosts[name], inputs.recorded, inputs.now)
+        for name, wanted_files in files.items()
         if name in hosts
     }
-    return with_files(found)
+    return with_files(changes)
 
 
 def with_files(files: Files) -> Files:
-    """Without members that have none."""
+    """Drop the members whose list of files is empty."""
     return {name: each for name, each in files.items() if each}
 
 
 def without(files: Collection[FileSpec], others: Collection[FileSpec]) -> tuple[FileSpec, ...]:
+    """Return the `files` that are not among the `others`."""
     return tuple(file for file in files if file not in others)
 
 
 def differing(
     files: tuple[FileSpec, ...], host: FilesOfHost, recorded: RecordedState, now: datetime
 ) -> tuple[FileSpec, ...]:
-    """The files that must be written. A key and its certificate are always written together."""
+    """Return those files that must be written on this host. A key goes with its certificate."""
     renewed = {file.path for file in files if certificate_is_due(file, host, recorded, now)}
     renewed |= {
         file.content.certificate_path
@@ -69,6 +72,7 @@ def differing(
 
 
 def differs(file: FileSpec, host: FilesOfHost, recorded: RecordedState, renewed: set[str]) -> bool:
+    """Tell whether a wanted file differs from that on the host, or belongs to a `renewed` pair."""
     match file.content:
         case InstalledFile():
             return False
@@ -76,20 +80,20 @@ def differs(file: FileSpec, host: FilesOfHost, recorded: RecordedState, renewed:
             return file.path in renewed
         case LeafKey(certificate_path):
             return certificate_path in renewed
-    there = host.file(file.path)
-    if there is None or attributes_differ(file, there):
+    on_host = host.file(file.path)
+    if on_host is None or attributes_differ(file, on_host):
         return True
     match file.content:
         case Text(text) if is_marker(text):
-            return without_last_run(there.text) != text
-        case Text(text) if text == GUARD and there.sha256 == GUARD_SHA256:
+            return without_last_run(on_host.text) != text
+        case Text(text) if text == GUARD and on_host.sha256 == GUARD_SHA256:
             return False
         case Text() as text:
-            return there.sha256 != text.sha256
+            return on_host.sha256 != text.sha256
         case AuthorityBundle(authorities):
-            return there.sha256 != bundle_hash(authorities, recorded)
+            return on_host.sha256 != bundle_hash(authorities, recorded)
         case ProvidedFile() as given:
-            return not recorded.given.is_installed(given, there)
+            return not recorded.given.is_installed(given, on_host)
         case _:
             assert_never(file.content)
 
@@ -97,6 +101,7 @@ def differs(file: FileSpec, host: FilesOfHost, recorded: RecordedState, renewed:
 def certificate_is_due(
     file: FileSpec, host: FilesOfHost, recorded: RecordedState, now: datetime
 ) -> bool:
+    """Tell whether this file is a leaf certificate that must be issued again."""
     if not isinstance(file.content, LeafCertificate):
         return False
     return attributes_differ(file, host.file(file.path)) or bool(
@@ -105,23 +110,28 @@ def certificate_is_due(
 
 
 def key_is_wrong(file: FileSpec, key: LeafKey, host: FilesOfHost, recorded: RecordedState) -> bool:
-    """Whether the key is missing, readable by others, or does not match, as after an
-    interruption."""
-    there, leaf = host.file(file.path), host.certificate(key.certificate_path)
-    if attributes_differ(file, there) or there is None or leaf is None:
+    """Tell whether a private key is missing, has a wrong mode, or does not fit its certificate."""
+    on_host, leaf = host.file(file.path), host.certificate(key.certificate_path)
+    if attributes_differ(file, on_host) or on_host is None or leaf is None:
         return True
-    issued = dict(recorded.key_hashes).get(leaf.fingerprint, there.sha256)
-    return issued != there.sha256
+    issued = dict(recorded.key_hashes).get(leaf.fingerprint, on_host.sha256)
+    return issued != on_host.sha256
 
 
-def attributes_differ(file: FileSpec, there: FileObservation | None) -> bool:
-    """Local files have no wanted owner: they belong to the user who runs etcdpilot."""
+def attributes_differ(file: FileSpec, on_host: FileObservation | None) -> bool:
+    """Tell whether the file on the host is missing, or has another mode or owner than wanted.
+
+    Local files have no wanted owner: they belong to the user who runs etcdpilot.
+    """
     return (
-        there is None or there.mode != file.mode or bool(file.owner and there.owner != file.owner)
+        on_host is None
+        or on_host.mode != file.mode
+        or bool(file.owner and on_host.owner != file.owner)
     )
 
 
 def option_refusals(inputs: PlanningInput, *, formed: bool) -> Iterator[Refusal]:
+    """Yield the platform's refusals of the etcd options that each member would get."""
     wanted = inputs.wanted
     initial = initial_cluster(wanted, inputs.recorded, formed=formed)
     for member, host in inputs.observed.with_hosts(wanted.members):
@@ -130,10 +140,11 @@ def option_refusals(inputs: PlanningInput, *, formed: bool) -> Iterator[Refusal]
 
 
 def setting_lines(file: FileSpec) -> list[str]:
+    """Return the lines of a text file that are lasting settings, for a comparison."""
     return lasting_lines(file.content.text) if isinstance(file.content, Text) else []
 
 
 def lasting_lines(text: str) -> list[str]:
-    """Leave out what changes with the identity of the cluster, and with its member list."""
+    """Return a file's lines, without those that change with the cluster's ID or member list."""
     lines = [] if is_marker(text) else text.splitlines()
     return [each for each in lines if not re.search("initial.cluster", each, re.IGNORECASE)]

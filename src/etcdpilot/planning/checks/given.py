@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 
 from etcdpilot.libs.pem import mentions_key
 from etcdpilot.model.advice import Advice, Command, Remedy, mention
+from etcdpilot.model.codes.names import CERTIFICATE_EXPIRY
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
@@ -20,10 +21,10 @@ from etcdpilot.model.units import time_text
 from etcdpilot.planning.checks.signers import signer_refusals, signer_warnings
 
 UNTOUCHED = "Nothing was changed."
-EXPIRY = "TLS-001"
 
 
 def given_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    """Refuse user-provided CAs, signers or certificates with which the cluster would not work."""
     wanted, recorded = inputs.wanted, inputs.recorded
     given = wanted.tls.issuer.provided_files
     yield from signer_refusals(recorded)
@@ -52,8 +53,7 @@ def given_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 
 
 def installed_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """Certificates that somebody else should have put on a host, and that are missing or
-    expired."""
+    """Refuse if certificates that somebody else installs on the hosts are missing or expired."""
     own, observed = inputs.recorded.operator, inputs.observed
     if (
         inputs.wanted.tls.issuer.borrows_operator
@@ -87,7 +87,7 @@ def installed_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 
 
 def given_warnings(recorded: RecordedState) -> Iterator[Advice]:
-    """About problems that do not stop anything now."""
+    """Warn of flaws in user-provided certificates that do not stop anything now."""
     yield from signer_warnings(recorded)
     for finding in recorded.given.authorities:
         if not finding.stops and finding.severity is not Severity.INFO:
@@ -100,24 +100,27 @@ def given_warnings(recorded: RecordedState) -> Iterator[Advice]:
 
 
 def leaked_key_warnings(inputs: PlanningInput) -> Iterator[str]:
-    """Earlier releases copied a file with a certificate and its key as it was."""
+    """Warn of certificate files on hosts that also have a private key, which others may read.
+
+    Earlier releases copied a file with a certificate and its key as it was.
+    """
     for name, host in inputs.observed.reachable.items():
-        leaked = tuple(
-            file.path
-            for file in inputs.files.get(name, ())
-            if isinstance(file.content, ProvidedFile)
-            and not file.content.is_key
-            and (there := host.file(file.path))
-            and mentions_key(there.text.encode(errors="replace"))
-        )
+        leaked = []
+        for file in inputs.files.get(name, ()):
+            if not isinstance(file.content, ProvidedFile) or file.content.is_key:
+                continue
+            on_host = host.file(file.path)
+            if on_host and mentions_key(on_host.text.encode(errors="replace")):
+                leaked.append(file.path)
         if leaked:
             yield (
-                f"Other users of the host of {name} may have read a private key in {listed(leaked)}. `apply` removes it "
+                f"Other users of the host of {name} may have read a private key in {listed(tuple(leaked))}. `apply` removes it "
                 "from there. Replace that key and its certificate."
             )
 
 
 def nothing_imported() -> Refusal:
+    """Build the refusal for `certificates: requested` before any certificate was imported."""
     return Refusal(
         "There are no certificates yet.",
         "The cluster file contains `certificates: requested`, but no certificates were imported.",
@@ -131,22 +134,26 @@ def nothing_imported() -> Refusal:
 
 
 def stopping_findings(pair: GivenPair) -> list[Finding]:
+    """Return those problems of a certificate and its key that make them unusable."""
     return [finding for finding in pair.findings if finding.stops]
 
 
 def uncovered(pair: GivenPair) -> list[str]:
+    """Return the names and addresses that this certificate must cover, but does not."""
     covered = pair.facts.hosts if pair.facts else ()
     return [host for host in pair.hosts if host not in covered]
 
 
 def needs_requests(unusable: list[GivenPair], pairs: tuple[GivenPair, ...]) -> Refusal:
-    """One for all certificates, so that the CA is asked once, also for those that expire soon.
+    """Build one refusal that asks for new signing requests for all unusable certificates.
 
-    The request names the missing addresses: a refused command has not written them to the cluster
-    file.
+    It includes those that expire soon, so that the CA is asked only once. The request names the
+    missing addresses: a refused command has not written them to the cluster file.
     """
     missing = dict.fromkeys((pair.owner, host) for pair in unusable for host in uncovered(pair))
-    expiring = (pair for pair in pairs if any(each.rule == EXPIRY for each in pair.findings))
+    expiring = (
+        pair for pair in pairs if any(each.rule == CERTIFICATE_EXPIRY for each in pair.findings)
+    )
     owners = dict.fromkeys(pair.owner for pair in (*unusable, *expiring))
     request = Command(
         "pki request {}", [owner for owner in owners if owner not in dict(missing.keys())]
@@ -164,7 +171,7 @@ def needs_requests(unusable: list[GivenPair], pairs: tuple[GivenPair, ...]) -> R
 
 
 def refusal(pair: GivenPair, remedy: Advice, more: str = "") -> Refusal:
-    """With all problems of one certificate."""
+    """Build the refusal of one user-provided certificate, with all its problems."""
     first, *others = stopping_findings(pair)
     why = [
         first.why,
@@ -183,7 +190,10 @@ def refusal(pair: GivenPair, remedy: Advice, more: str = "") -> Refusal:
 
 
 def crossing(breaks: tuple[Finding, ...], given: GivenFiles, *, answers: bool) -> Refusal:
-    """If all authorities change at once, members cannot restart one by one, only all together."""
+    """Build the refusal for certificates of a new CA that the running members would not trust.
+
+    If all CAs change at once, members cannot restart one by one, only all together.
+    """
     reasons = "; ".join(f"{each.where} {each.what}" for each in breaks)
     if not answers:
         return Refusal(
@@ -196,19 +206,22 @@ def crossing(breaks: tuple[Finding, ...], given: GivenFiles, *, answers: bool) -
             ),
             "I13",
         )
+    remedy = (
+        f"Replace a CA in three steps, each followed by {mention('apply')}: first install a file with "
+        "the old and\nthe new CA; then the new certificates; then the new CA alone."
+    )
+    if secret_of(given.client_ca):
+        remedy = "Have all certificates issued by the new CA (`cmctl renew`), and add members only after they are installed."
     return Refusal(
         "Members would stop trusting each other while these certificates are installed.",
         f"{breaks[0].why} {reasons[0].upper()}{reasons[1:]}. {UNTOUCHED}",
-        "Have all certificates issued by the new CA (`cmctl renew`), and add members only after they are installed."
-        if secret_of(given.client_ca)
-        else f"Replace a CA in three steps, each followed by {mention('apply')}: first install a file with "
-        "the old and\nthe new CA; then the new certificates; then the new CA alone.",
+        remedy,
         "I13",
     )
 
 
 def subject(pair: GivenPair, finding: Finding) -> str:
-    """Such as `the peer certificate of etcd-0, pki/etcd-0.crt,`, or its key."""
+    """Name the file that a finding is about: `the peer certificate of etcd-0, pki/etcd-0.crt,`."""
     whose = f"{pair.purpose.value} certificate of {pair.owner}"
     if pair.owner == OPERATOR_PAIR:
         whose = "client certificate of etcdpilot"
@@ -218,11 +231,13 @@ def subject(pair: GivenPair, finding: Finding) -> str:
 
 
 def issue_again(pair: GivenPair) -> Advice:
+    """Advise to have this certificate issued again, for the names that it needs."""
     for_hosts = f" for {', '.join(pair.hosts)}" if pair.hosts else ""
     return f"Have it issued again{for_hosts}, with its key beside it, and run this again."
 
 
 def remedy_for_authority(given: GivenFiles) -> Advice:
+    """Advise how to supply the right CA, for the way in which the user provides certificates."""
     if given.imported:
         return Remedy("Import the CA that signed:", Command("pki import --ca CA.crt"))
     if secret_of(given.client_ca):
@@ -231,7 +246,7 @@ def remedy_for_authority(given: GivenFiles) -> Advice:
 
 
 def clock_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """A host refuses every handshake if a certificate is not valid by its clock."""
+    """Refuse user-provided certificates that are not valid by the clock of their host."""
     for pair in inputs.recorded.given.pairs:
         host = inputs.observed.reachable.get(pair.owner)
         if host is None or pair.facts is None or not host.machine.clock:
@@ -251,8 +266,10 @@ def clock_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 
 
 def kept_key_warnings(wanted: ClusterSpec, steps: tuple[Step, ...]) -> Iterator[str]:
-    """Say where CA keys remain that leave the state, or get a passphrase there."""
-    if any(isinstance(x, CreateAuthorities) and x.how in ("hand over", "seal") for x in steps):
+    """Warn that old copies of the state keep the CA keys that these steps remove or encrypt."""
+    if any(
+        isinstance(step, CreateAuthorities) and step.how in ("hand over", "seal") for step in steps
+    ):
         yield "Earlier exports and backups of the state keep the CA keys as they are now."
         if wanted.state is not None:
             yield "So do the kept versions of the shared state. To purge them, delete `versions/` beside state.age afterwards."

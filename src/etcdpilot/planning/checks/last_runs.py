@@ -19,22 +19,24 @@ from etcdpilot.model.spec.files import FileSpec
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import Observation
-from etcdpilot.planning.checks.adopted import has_wrong_binary, is_as_found, must_give_way
+from etcdpilot.planning.checks.adopted import has_wrong_binary, is_as_found, is_unfit_release
 from etcdpilot.platforms.member_files import wanted_files
 from etcdpilot.platforms.registry import platform_of
 
 
 def last_run_of(inputs: PlanningInput, name: str) -> LastRun | None:
-    """Return the recorded run. A release that the data rejects cannot have been its last one."""
+    """Return the etcd release with which this member last ran, or None if that is unknown.
+
+    If its data rejects the recorded release, the cluster file's is taken instead.
+    """
     run = recorded_run(inputs, name)
-    if run and inputs.wanted.version and must_give_way(inputs, name, str(run.release)):
+    if run and inputs.wanted.version and is_unfit_release(inputs, name, str(run.release)):
         return replace(run, release=inputs.wanted.version)
     return run
 
 
 def recorded_run(inputs: PlanningInput, name: str) -> LastRun | None:
-    """From the record on its host, the state directory, or the installed programs. None if
-    unknown."""
+    """Look up a member's last run: in its host's marker, the state, or its installed binary."""
     host = inputs.observed.reachable.get(name)
     if host and isinstance(host.marker, Known) and host.marker.value.last_run:
         return host.marker.value.last_run
@@ -46,7 +48,7 @@ def recorded_run(inputs: PlanningInput, name: str) -> LastRun | None:
 
 
 def running_releases(observed: Observation) -> dict[str, Version]:
-    """The releases of running members, also of those that still answer at an earlier address."""
+    """Return the etcd release of each member that answers, even at an earlier address."""
     running = {}
     for name, status in observed.etcd.answers.items():
         if status.version:
@@ -56,33 +58,32 @@ def running_releases(observed: Observation) -> dict[str, Version]:
 
 
 def releases(inputs: PlanningInput) -> dict[str, Version]:
-    """The known releases of all members, from their status or from records."""
-    found = running_releases(inputs.observed)
+    """Return each member's etcd release where it is known, from its status or from records."""
+    known = running_releases(inputs.observed)
     for name, state in inputs.observed.membership.states:
-        if name not in found and name in inputs.wanted.names and state is MemberState.DOWN:
+        if name not in known and name in inputs.wanted.names and state is MemberState.DOWN:
             run = last_run_of(inputs, name)
             if run is not None:
-                found[name] = run.release
-    return found
+                known[name] = run.release
+    return known
 
 
 def behind(inputs: PlanningInput) -> dict[str, LastRun]:
-    """Stopped members whose last release differs from the cluster file."""
+    """Return the last runs of the stopped members whose release differs from the cluster file."""
     wanted = inputs.wanted
-    found = {}
+    runs = {}
     for member, host in inputs.observed.with_hosts(wanted.members):
         is_down = inputs.observed.membership.state_of(member.name) is MemberState.DOWN
         if not is_down or is_as_found(wanted, host):
             continue
         run = last_run_of(inputs, member.name)
         if run is not None and wanted.version is not None and run.release != wanted.version:
-            found[member.name] = run
-    return found
+            runs[member.name] = run
+    return runs
 
 
 def as_it_was(wanted: ClusterSpec, name: str, run: LastRun) -> ClusterSpec:
-    """The cluster file for the last release of this member, with its programs and without options
-    that the release does not have."""
+    """Return the cluster spec with this member's last release, and only options that it has."""
     member = platform_of(wanted).as_last_run(wanted.member(name), run)
     before = replace(member, options=options_for(member, run.release))
     members = tuple(before if each.name == name else each for each in wanted.members)
@@ -90,12 +91,13 @@ def as_it_was(wanted: ClusterSpec, name: str, run: LastRun) -> ClusterSpec:
 
 
 def files_as_they_were(name: str, run: LastRun, inputs: PlanningInput) -> tuple[FileSpec, ...]:
-    """The files of a member for its last release."""
+    """Render the files with which a member can start once more with its last release."""
     before = as_it_was(inputs.wanted, name, run)
     return wanted_files(before, before.member(name), inputs.recorded)
 
 
 def options_for(member: MemberSpec, release: Version) -> tuple[tuple[str, str], ...]:
+    """Translate a member's etcd options for this release, and drop those that it lacks."""
     worded = translated(dict(member.options), release)
     return tuple(
         (name, value)
@@ -120,7 +122,7 @@ def overwritten_release_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 
 
 def missing_release_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """The directory with the last release of a local member may have been deleted."""
+    """Refuse if a stopped member must start with its last release, whose binary is gone."""
     if inputs.wanted.abilities.installs_binaries and not inputs.observed.membership.quorum.holds:
         yield from overwritten_release_refusals(inputs)
     if not inputs.wanted.abilities.runs_binaries_in_place:

@@ -19,8 +19,11 @@ from etcdpilot.planning.checks.proof import planned_steps
 
 
 def learner_support_refusals(inputs: PlanningInput, due: Sequence[Step]) -> Iterator[Refusal]:
-    """Every member applies the change of the member list, so all that stay until then count, not
-    only the one that receives the request. Members restart with a new release only afterwards."""
+    """Refuse to add a learner unless all voters are known to run etcd 3.4 or newer.
+
+    Every member applies the change of the member list, so all that stay until then count, not only
+    the one that receives the request. Members restart with a new release only afterwards.
+    """
     steps = tuple(planned_steps(due, inputs.observed.membership))
     adding = [each for each in steps if isinstance(each.step, AddLearner)]
     if not adding:
@@ -52,7 +55,7 @@ def learner_support_refusals(inputs: PlanningInput, due: Sequence[Step]) -> Iter
 
 
 def release_of(name: str, inputs: PlanningInput) -> Version | None:
-    """What the member reports, or what it ran last if it does not answer. None if unknown."""
+    """Return the etcd release that a member reports or last ran, or None if it is unknown."""
     entry = inputs.entries.get(name)
     for _, status in inputs.observed.etcd.statuses:
         if isinstance(status, Known) and entry is not None and status.value.member_id == entry.id:
@@ -69,6 +72,7 @@ def too_old(
     inputs: PlanningInput,
     steps: Sequence[PlannedStep],
 ) -> Refusal:
+    """Build the refusal to add members while the `old` ones run an etcd without learners."""
     oldest = min(old.values())
     names = tuple(plain_name(name) for name in old if old[name] == oldest)
     removed = {each.step.member for each in steps if isinstance(each.step, RemoveMember)}
@@ -93,7 +97,7 @@ def too_old(
 
 
 def gone_for_good(inputs: PlanningInput) -> tuple[str, ...]:
-    """Voters that are down, and that etcdpilot cannot start."""
+    """Name the voters that are down, and whose host or data is missing."""
     hosts = inputs.observed.reachable
     return tuple(
         name
@@ -105,12 +109,13 @@ def gone_for_good(inputs: PlanningInput) -> tuple[str, ...]:
 
 
 def upgrade_first(inputs: PlanningInput) -> UpgradeFirst | None:
-    """None if the cluster has learners, as far as is known."""
+    """Return how to upgrade a cluster whose etcd is too old for learners, or else None."""
     running = [status.version for status in inputs.observed.etcd.answers.values()]
     oldest = without_learners(running or [str(inputs.wanted.version)])
     return advice_for_release(oldest, inputs) if oldest else None
 
 
 def advice_for_release(oldest: Version, inputs: PlanningInput) -> UpgradeFirst:
+    """Gather what the advice to upgrade from this old release needs to know of the cluster."""
     advice = UpgradeFirst.of(inputs.wanted, oldest, gone_for_good(inputs))
     return replace(advice, members=inputs.observed.membership, entries=inputs.entries)

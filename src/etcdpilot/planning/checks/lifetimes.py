@@ -20,8 +20,8 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation, Observation
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.member_steps import RemoveMember
-from etcdpilot.model.steps.step_facts import Trait
-from etcdpilot.model.steps.steps import Step, WriteFiles
+from etcdpilot.model.steps.step_facts import Trait, hosts_with_trait
+from etcdpilot.model.steps.steps import Step, WriteFiles, certified_members
 from etcdpilot.planning.checks.adopted import expired_peer_refusals, is_untouched
 from etcdpilot.planning.checks.certificates import authority_names, ends, is_running_out
 from etcdpilot.planning.checks.clocks import TOLERANCE, clocks
@@ -35,7 +35,7 @@ EARLY = 365  # days
 
 
 def renewals_first(changes: Files, inputs: PlanningInput) -> tuple[Files, Files]:
-    """Separate renewals, which need no restart, from the other changes."""
+    """Split file changes into certificate renewals, which need no restart, and all the rest."""
     observed = inputs.observed
     renewed, rest = {}, {}
     for name, files in changes.items():
@@ -45,17 +45,19 @@ def renewals_first(changes: Files, inputs: PlanningInput) -> tuple[Files, Files]
 
 
 def reload_warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Advice]:
-    """For members that get a certificate without a restart, and would not notice it."""
-    renewed = {name for step in steps if isinstance(step, WriteFiles) for name in step.certified}
-    renewed -= {name for step in steps if Trait.STARTS in step.traits for name in step.hosts}
-    releases, reload = running_releases(inputs.observed), Capability.RELOAD_CERTIFICATES
+    """Warn if a member gets a certificate without a restart, but its etcd does not reload it."""
+    renewed = certified_members(steps) - hosts_with_trait(steps, Trait.STARTS)
+    releases = running_releases(inputs.observed)
+    reload = Capability.RELOAD_CERTIFICATES
     if any(reload.is_missing_in(releases[name]) for name in renewed & releases.keys()):
         yield f"{reload.lack}. Restart the members afterwards: " + Command("restart")
 
 
 def renewals_of_leaving(inputs: PlanningInput) -> Files:
-    """For voters that leave, and whose certificates do not last until then: after an interruption,
-    the quorum may need them for months."""
+    """Return the certificates to renew on leaving voters, where they are about to expire.
+
+    After an interruption, the quorum may need these voters for months.
+    """
     wanted, hosts = inputs.wanted, inputs.observed.reachable
     leaving = (inputs.observed.membership.voters - wanted.names) & hosts.keys()
     files = {
@@ -70,8 +72,10 @@ def renewals_of_leaving(inputs: PlanningInput) -> Files:
 def replaceable_files(
     files: tuple[FileSpec, ...], name: str, inputs: PlanningInput
 ) -> tuple[FileSpec, ...]:
-    """Certificates that can replace the present ones at once. One for another address is written
-    when its member restarts."""
+    """Pick the certificates and keys that can replace a member's present ones without a restart.
+
+    One for another address is written when its member restarts.
+    """
     host = inputs.observed.reachable[name]
     same = {file.path for file in files if can_replace(file, host, inputs.now)}
     return tuple(
@@ -83,17 +87,19 @@ def replaceable_files(
 
 
 def can_replace(file: FileSpec, host: HostObservation, now: datetime) -> bool:
-    """Whether it has the same names as the present certificate. One that is about to expire may
-    also get additional names."""
-    there = host.certificate(file.path)
-    if there is None or not isinstance(file.content, LeafCertificate):
+    """Tell whether a wanted certificate has the same names as the one on the host.
+
+    One that is about to expire may also get additional names.
+    """
+    present = host.certificate(file.path)
+    if present is None or not isinstance(file.content, LeafCertificate):
         return False
     spec = file.content.spec
-    if spec.common_name != there.common_name:
+    if spec.common_name != present.common_name:
         return False
-    if is_running_out(there, now):
-        return set(there.hosts) <= set(spec.hosts)
-    return set(there.hosts) == set(spec.hosts)
+    if is_running_out(present, now):
+        return set(present.hosts) <= set(spec.hosts)
+    return set(present.hosts) == set(spec.hosts)
 
 
 def with_present_names(file: FileSpec, host: HostObservation, recorded: RecordedState) -> FileSpec:
@@ -101,48 +107,54 @@ def with_present_names(file: FileSpec, host: HostObservation, recorded: Recorded
 
     Only a certificate that we have issued, with its key, counts: a host must not choose its names.
     """
-    there = host.certificate(file.path)
-    if there is None or not isinstance(file.content, LeafCertificate):
+    present = host.certificate(file.path)
+    if present is None or not isinstance(file.content, LeafCertificate):
         return file
-    key_hash = dict(recorded.key_hashes).get(there.fingerprint)
+    key_hash = dict(recorded.key_hashes).get(present.fingerprint)
     if not any(each.sha256 == key_hash for each in host.files):
         return file
-    if set(there.extended_usages) != set(file.content.spec.extended_usages):
+    if set(present.extended_usages) != set(file.content.spec.extended_usages):
         return file
     spec = replace(
         file.content.spec,
-        common_name=there.common_name,
-        dns_names=there.dns_names,
-        ip_addresses=there.ip_addresses,
+        common_name=present.common_name,
+        dns_names=present.dns_names,
+        ip_addresses=present.ip_addresses,
     )
     return replace(file, content=LeafCertificate(spec))
 
 
 def awaits_renewal(name: str, inputs: PlanningInput) -> bool:
-    """Tell whether a member that does not vote has certificates that near their end, on a host
-    that can take new ones. A wrong clock there must not stop the renewal of the others."""
+    """Tell whether a member's certificates near their end, and its host can take new ones.
+
+    A host whose clock is behind cannot, and must not stop the renewal of the others.
+    """
     host = inputs.observed.reachable.get(name)
     if host is None or name not in inputs.wanted.names:
         return False
     if dict(clocks(inputs.observed)).get(name, inputs.now) < inputs.now - TOLERANCE:
         return False
-    return any(is_running_out(x, inputs.now) for _, x in host.certificates if not x.is_ca)
+    return any(
+        is_running_out(facts, inputs.now) for _, facts in host.certificates if not facts.is_ca
+    )
 
 
 def is_voting(name: str, observed: Observation) -> bool:
+    """Tell whether this member votes, and its host is reachable."""
     return name in observed.reachable and observed.membership.state_of(name) is MemberState.VOTING
 
 
 def rotation_warnings(recorded: RecordedState) -> Iterator[Advice]:
-    """`apply` does not continue a rotation, so the user is reminded."""
+    """Remind the user of an unfinished CA rotation, which `apply` does not continue."""
     if recorded.rotation is not None:
         yield recorded.rotation.reminder
 
 
 def untrusted_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """Running members would not trust a new authority, so they would lose each other one by one.
+    """Refuse to create a CA that the running members would not trust.
 
-    This happens if its key was lost, or if `tls.authorities` was changed.
+    They would lose each other one by one. This happens if its key was lost, or if
+    `tls.authorities` was changed.
     """
     wanted = inputs.wanted
     if not wanted.issues_certificates:
@@ -179,9 +191,10 @@ def untrusted_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 
 
 def expiry_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Refusal]:
-    """A member that restarts needs new connections to its peers, so all certificates must be valid.
+    """Refuse restarts and changes of members while a voter's certificate is about to expire.
 
-    Those of members that have left by then do not matter.
+    A member that restarts needs new connections to its peers. Certificates that an earlier step
+    renews, and those of members that have left by then, do not matter.
     """
     steps = tuple(steps)
     yield from expired_peer_refusals(inputs, steps)
@@ -190,17 +203,14 @@ def expiry_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Re
     gone: set[str] = set()
     for step in steps:
         if isinstance(step, WriteFiles):
-            written |= {(member, file.path) for member, files in step.files for file in files}
+            for member, files in step.files:
+                written.update((member, file.path) for file in files)
         if Trait.MEETS_PEERS_AGAIN in step.traits:
             missed = leaving if isinstance(step, RemoveMember) else gone
-            ending = [
-                each
-                for each in ending_certificates(inputs.observed, inputs.now)
-                if each[:2] not in written and each[0] not in missed
-            ]
-            if ending:
-                yield about_to_end(step, *ending[0], inputs)
-                return
+            for member, path, facts in ending_certificates(inputs.observed, inputs.now):
+                if (member, path) not in written and member not in missed:
+                    yield expiring_certificate_refusal(step, member, path, facts, inputs)
+                    return
         if isinstance(step, RemoveMember):
             gone.add(step.member)
 
@@ -208,7 +218,7 @@ def expiry_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Re
 def ending_certificates(
     observed: Observation, now: datetime
 ) -> Iterator[tuple[str, str, CertificateFacts]]:
-    """Certificates of voters that have expired or are about to, with their member and path."""
+    """Yield the voters' certificates that have expired or are about to, with member and path."""
     for name, host in observed.reachable.items():
         if not is_voting(name, observed):
             continue
@@ -219,13 +229,14 @@ def ending_certificates(
 
 
 def is_ending(facts: CertificateFacts, now: datetime) -> bool:
-    """Whether it has expired, or may expire during a change."""
+    """Tell whether a certificate has expired, or may expire during a change."""
     return facts.not_after - now < SOON and is_running_out(facts, now)
 
 
-def about_to_end(
+def expiring_certificate_refusal(
     step: Step, member: str, path: str, facts: CertificateFacts, inputs: PlanningInput
 ) -> Refusal:
+    """Build the refusal of a step that an expired or expiring certificate makes unsafe."""
     remedy = BAD_CERTIFICATE.steps("Renew them first. This does not restart members")
     if not (inputs.wanted.tls.issuer.issues_here or inputs.wanted.tls.issuer.renews_on_hosts):
         remedy = DRIFT.steps("Replace them first. This does not restart members")
@@ -240,7 +251,7 @@ def about_to_end(
 
 
 def authority_warnings(recorded: RecordedState, now: datetime) -> Iterator[Advice]:
-    """A year before an authority expires, because a rotation takes time, also for clients."""
+    """Warn of each CA that expires within a year, because a rotation takes time."""
     for kept in recorded.authorities:
         days = kept.facts.days_left(now)
         if 0 <= days < EARLY:

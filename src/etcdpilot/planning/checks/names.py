@@ -1,5 +1,7 @@
-"""Checks the DNS records for a first start with DNS. etcd compares addresses and ports, not
-names."""
+"""Checks the DNS records for a first start with DNS discovery.
+
+etcd compares addresses and ports, not names.
+"""
 
 import ipaddress
 from collections.abc import Iterator
@@ -21,16 +23,17 @@ RECORDS = Remedy("To see the needed records:", Command("dns records"))
 
 
 def peers_in_dns(wanted: ClusterSpec, observed: NamesObservation) -> dict[str, SrvTarget]:
-    """The SRV record that etcd would use, by member."""
-    found = {
-        member.name: [target for target in observed.targets if leads_to(target, member, observed)]
-        for member in wanted.members
-    }
-    return {name: targets[0] for name, targets in found.items() if targets}
+    """Return the SRV record that etcd would use for each member that has one."""
+    records: dict[str, SrvTarget] = {}
+    for member in wanted.members:
+        targets = [target for target in observed.targets if leads_to(target, member, observed)]
+        if targets:
+            records[member.name] = targets[0]
+    return records
 
 
 def settled_names(wanted: ClusterSpec, observed: NamesObservation) -> ResolvedBootstrap:
-    """The peer URLs from DNS. Refused with all problems of the records."""
+    """Resolve each member's peer URL from DNS, or raise Refused with all errors in the records."""
     wrong = [each for each in name_findings(wanted, observed) if each.severity is Severity.ERROR]
     if wrong:
         raise Refused(
@@ -52,6 +55,7 @@ def settled_names(wanted: ClusterSpec, observed: NamesObservation) -> ResolvedBo
 
 
 def warnings_of_names(wanted: ClusterSpec, observed: NamesObservation) -> tuple[str, ...]:
+    """Return the warnings about the DNS records, as texts for a plan."""
     warnings = [
         f"{each.where}: {each.what}"
         for each in name_findings(wanted, observed)
@@ -65,19 +69,23 @@ def warnings_of_names(wanted: ClusterSpec, observed: NamesObservation) -> tuple[
 
 
 def leads_to(target: SrvTarget, member: MemberSpec, observed: NamesObservation) -> bool:
+    """Tell whether an SRV record points to this member's peer URL: host, port and scheme."""
     url = MemberUrl.parse(member.advertise_peer_urls[0])
     is_at_port = (url.scheme, url.port) == (target.scheme, target.port)
     return is_at_port and shares(target, member, observed)
 
 
 def name_findings(wanted: ClusterSpec, observed: NamesObservation) -> tuple[Finding, ...]:
-    """The most severe first. With an error, the cluster cannot start with DNS."""
+    """Run all checks of the DNS records, and return the findings, the most severe first.
+
+    With an error, the cluster cannot start with DNS.
+    """
     if observed.trouble:
         where = ", ".join(observed.resolvers) or "the resolver of this machine"
         return (
             error(where, f"{observed.trouble}", "Without an answer the records cannot be checked."),
         )
-    found = (
+    findings = (
         *missing(wanted, observed),
         *surplus(wanted, observed),
         *unresolvable(observed),
@@ -86,11 +94,12 @@ def name_findings(wanted: ClusterSpec, observed: NamesObservation) -> tuple[Find
         *pinned_effects(wanted, observed),
         *unasked(observed),
     )
-    return tuple(sorted(found, key=lambda each: each.severity.rank))
+    return tuple(sorted(findings, key=lambda each: each.severity.rank))
 
 
 def missing(wanted: ClusterSpec, observed: NamesObservation) -> Iterator[Finding]:
-    there = peers_in_dns(wanted, observed)
+    """Report members whose names do not resolve, or that no SRV record points to."""
+    records = peers_in_dns(wanted, observed)
     for member in wanted.members:
         url = member.advertise_peer_urls[0]
         if not observed.own.get(member.name):
@@ -99,7 +108,7 @@ def missing(wanted: ClusterSpec, observed: NamesObservation) -> Iterator[Finding
                 f"{MemberUrl.parse(url).host} does not resolve",
                 "The peer URL contains this name.",
             )
-        elif member.name not in there:
+        elif member.name not in records:
             yield error(
                 member.name,
                 f"no SRV record below {observed.domain} points to {url}{near(member, observed)}",
@@ -107,7 +116,7 @@ def missing(wanted: ClusterSpec, observed: NamesObservation) -> Iterator[Finding
 
 
 def near(member: MemberSpec, observed: NamesObservation) -> str:
-    """A similar record, with the right address but another port or scheme."""
+    """Mention an SRV record with this member's address but a wrong port or scheme, if any."""
     url = MemberUrl.parse(member.advertise_peer_urls[0])
     for target in observed.targets:
         if shares(target, member, observed):
@@ -117,12 +126,14 @@ def near(member: MemberSpec, observed: NamesObservation) -> str:
 
 
 def surplus(wanted: ClusterSpec, observed: NamesObservation) -> Iterator[Finding]:
-    """With an additional record, all members would wait for a missing one."""
+    """Report SRV records that belong to no member: all would wait for that missing peer."""
     used = [target.url for target in peers_in_dns(wanted, observed).values()]
     for target in observed.targets:
         if target.url in used:
             used.remove(target.url)
-        elif not any(shares(target, x, observed) for x in wanted.members):  # `near` reports those
+        elif not any(
+            shares(target, member, observed) for member in wanted.members
+        ):  # `near` reports those
             yield error(
                 target.name,
                 f"the record for {target.url} does not belong to a member in the cluster file",
@@ -130,6 +141,7 @@ def surplus(wanted: ClusterSpec, observed: NamesObservation) -> Iterator[Finding
 
 
 def shares(target: SrvTarget, member: MemberSpec, observed: NamesObservation) -> bool:
+    """Tell whether an SRV record has this member's host name, or one of its addresses."""
     host = MemberUrl.parse(member.advertise_peer_urls[0]).host.lower()
     return target.name == host or bool(
         set(target.addresses) & set(observed.own.get(member.name, ()))
@@ -137,44 +149,51 @@ def shares(target: SrvTarget, member: MemberSpec, observed: NamesObservation) ->
 
 
 def unresolvable(observed: NamesObservation) -> Iterator[Finding]:
+    """Report SRV targets that have no address."""
     for target in observed.targets:
         if not target.addresses:
             yield error(target.name, "it is the target of an SRV record, but has no address")
 
 
 def uneven(observed: NamesObservation) -> Iterator[Finding]:
-    """Each host uses the answer of its first DNS server, even if that has no records."""
-    for each in observed.otherwise:
-        who = f"the hosts of {listed(each.members)} use it"
-        if each.silent and each.alone:
+    """Report DNS servers of the hosts that are silent, or answer differently from the others.
+
+    Each host uses the answer of its first DNS server, even if that has no records.
+    """
+    for server in observed.otherwise:
+        who = f"the hosts of {listed(server.members)} use it"
+        if server.silent and server.alone:
             yield error(
-                each.resolver,
-                f"does not answer, and the hosts of {listed(each.alone)} have no other resolver",
+                server.resolver,
+                f"does not answer, and the hosts of {listed(server.alone)} have no other resolver",
             )
-        elif each.silent:
+        elif server.silent:
             yield warning(
-                each.resolver,
+                server.resolver,
                 f"does not answer, and {who}",
                 "They wait for it before they ask another resolver.",
             )
         else:
-            differences = [f"missing: {', '.join(each.lacks)}"] if each.lacks else []
-            differences += [f"additional: {', '.join(each.adds)}"] if each.adds else []
+            differences = [f"missing: {', '.join(server.lacks)}"] if server.lacks else []
+            differences += [f"additional: {', '.join(server.adds)}"] if server.adds else []
             yield error(
-                each.resolver,
+                server.resolver,
                 f"gives other answers than the other resolvers: {'; '.join(differences)}; {who}",
             )
 
 
 def unasked(observed: NamesObservation) -> Iterator[Finding]:
+    """Warn of hosts whose resolver cannot be checked from here."""
     for name in observed.unasked:
         what = "its resolver listens on loopback only, so it cannot be checked from here"
         yield warning(name, what, "Its answers may differ.")
 
 
 def reverse_effects(wanted: ClusterSpec, observed: NamesObservation) -> Iterator[Finding]:
-    """If a certificate contains only names, etcd compares them with the reverse DNS of the peer's
-    address."""
+    """Warn where the reverse DNS name of a member's address is not in its certificate.
+
+    If a certificate has only names, etcd compares them with the reverse DNS of the peer's address.
+    """
     if not wanted.encrypted:
         return
     for member in wanted.members:
@@ -192,6 +211,7 @@ def reverse_effects(wanted: ClusterSpec, observed: NamesObservation) -> Iterator
 
 
 def pinned_effects(wanted: ClusterSpec, observed: NamesObservation) -> Iterator[Finding]:
+    """Report lines in the hosts' /etc/hosts that override DNS for a member's name."""
     for name, lines in observed.pinned.items():
         others = [line for line in lines if not loopback(line)]
         wrong = [line for line in lines if loopback(line)]
@@ -210,29 +230,36 @@ def pinned_effects(wanted: ClusterSpec, observed: NamesObservation) -> Iterator[
 
 
 def certificate_findings(wanted: ClusterSpec, observed: Observation) -> tuple[Finding, ...]:
-    """Names that a start with DNS and `etcdctl --discovery-srv` need: the domain, and those of the
-    records."""
-    found = []
+    """Report installed certificates that lack DNS names which DNS discovery needs.
+
+    These are the domain and the names of the records, also for `etcdctl --discovery-srv`.
+    """
+    findings = []
     for member, host in observed.with_hosts(wanted.members):
         for file in leaf_files(wanted, member):
-            there = host.certificate(file.path)
-            if there is None or not isinstance(file.content, LeafCertificate):
+            installed = host.certificate(file.path)
+            if installed is None or not isinstance(file.content, LeafCertificate):
                 continue
-            lacking = [name for name in file.content.spec.dns_names if name not in there.dns_names]
+            lacking = [
+                name for name in file.content.spec.dns_names if name not in installed.dns_names
+            ]
             if lacking:
                 what = f"{file.path} does not cover {', '.join(lacking)}"
-                found.append(warning(member.name, what, f"{mention('apply')} issues a new one."))
-    return tuple(found)
+                findings.append(warning(member.name, what, f"{mention('apply')} issues a new one."))
+    return tuple(findings)
 
 
 def loopback(line: str) -> bool:
+    """Tell whether this line of /etc/hosts begins with a loopback address."""
     first = line.split()[0]
     return is_address(first) and ipaddress.ip_address(first).is_loopback
 
 
 def error(where: str, what: str, why: str = "") -> Finding:
+    """Build an error finding about the DNS records, with the command that prints the right ones."""
     return Finding.error("DNS-001", where, what, why, RECORDS)
 
 
 def warning(where: str, what: str, why: str) -> Finding:
+    """Build a warning finding about the DNS records."""
     return Finding.warning("DNS-002", where, what, why)

@@ -1,10 +1,12 @@
-"""Proves new services before members stop together. Unlike in a rolling change, no first member
-shows a mistake while the others still serve."""
+"""Tries new services before members stop together.
+
+Unlike in a rolling change, no first member shows a mistake while the others still serve.
+"""
 
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.spec.files import FileSpec
 from etcdpilot.model.steps.adoption_steps import TryServices
-from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.step_facts import Trait, hosts_with_trait
 from etcdpilot.model.steps.steps import Step, WriteFiles
 from etcdpilot.planning.checks.adopted import is_as_found
 from etcdpilot.planning.checks.data import data_elsewhere
@@ -14,19 +16,22 @@ from etcdpilot.rendering.process_options import options_in_force
 
 
 def with_services_tried(inputs: PlanningInput, steps: tuple[Step, ...]) -> tuple[Step, ...]:
-    """Begin with a trial if running members stop, and systemd then gets other settings."""
+    """Put a trial of the new units first, if running members stop together and then get them."""
     hosts = inputs.observed.reachable
     running = {name for name, host in hosts.items() if host.runs}
-    stops = (x for x in steps if Trait.MAY_COST_QUORUM in x.traits and running & set(x.hosts))
-    if (stop := next(stops, None)) is None:
+    stops = (step for step in steps if Trait.MAY_COST_QUORUM in step.traits)
+    stop = next((step for step in stops if running & set(step.hosts)), None)
+    if stop is None:
         return steps
     later = steps[steps.index(stop) :]
-    starting = {name for step in later if Trait.STARTS in step.traits for name in step.hosts}
-    written = (each for step in later if isinstance(step, WriteFiles) for each in step.files)
+    starting = hosts_with_trait(later, Trait.STARTS)
     changed: dict[str, list[str]] = {}  # several steps may write the files of one member
-    for name, files in written:
-        if name in starting and changes_service(inputs, name, files):
-            changed.setdefault(name, []).extend(file.path for file in files)
+    for step in later:
+        if not isinstance(step, WriteFiles):
+            continue
+        for name, files in step.files:
+            if name in starting and changes_service(inputs, name, files):
+                changed.setdefault(name, []).extend(file.path for file in files)
     if not changed:
         return steps
     replaces_data = Trait.ENDS_CLUSTER in stop.traits
@@ -37,11 +42,14 @@ def with_services_tried(inputs: PlanningInput, steps: tuple[Step, ...]) -> tuple
 
 
 def changes_service(inputs: PlanningInput, name: str, files: tuple[FileSpec, ...]) -> bool:
+    """Tell whether these files change the settings of a member that runs under our systemd unit."""
     unit = platform_of(inputs.wanted).unit_file(inputs.wanted.machine(name))
     host = inputs.observed.reachable[name]
     present = {each.path: lasting_lines(each.text) for each in host.files}
     has_unit = any(file.path == unit for file in inputs.files[name])
-    return has_unit and any(setting_lines(x) != present.get(x.path, []) for x in files)
+    return has_unit and any(
+        setting_lines(written) != present.get(written.path, []) for written in files
+    )
 
 
 def has_own_unit(inputs: PlanningInput, name: str) -> bool:

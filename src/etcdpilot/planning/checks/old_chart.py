@@ -11,14 +11,19 @@ from etcdpilot.model.state.old_chart import OLD
 
 
 def in_chart(command: Command, pods: PodsSpec | Kubectl, stateful_set: str) -> Command:
+    """Add to a command the options that select the pods of this StatefulSet."""
     command = command.plus("--pods {}/{}", pods.namespace, stateful_set)
     return command.option("--context", pods.context).option("--kubeconfig", pods.kubeconfig)
 
 
 def takeover_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """For `destroy`, with which people try to take the move back."""
+    """Refuse `destroy` during `migrate --pods`, while the old members need ours for a quorum."""
     wanted, listed = inputs.wanted, inputs.entries
-    old = [x.name for x in wanted.former if x.name.startswith(OLD) and x.name in listed]
+    old = [
+        member.name
+        for member in wanted.former
+        if member.name.startswith(OLD) and member.name in listed
+    ]
     ours = [as_hex(listed[name].id) for name in sorted(wanted.names & listed.keys())]
     if wanted.pods is None or not (old and ours and inputs.observed.membership.quorum.holds):
         return

@@ -1,4 +1,4 @@
-"""What a machine with an outdated state or cluster file is told."""
+"""Words the explanation for a machine whose state or cluster file is outdated."""
 
 from collections.abc import Sequence
 
@@ -23,7 +23,10 @@ HOW_TO_REACH = ("members", "tls", "auth", "hosts")
 def outdated_state(
     wanted: ClusterSpec, own: Generation | None, newest: Generation, differing: Sequence[str]
 ) -> Outdatedness:
-    """`differing`: the parts of the state that differ; empty if the change has not ended."""
+    """Explain that this state is older than the hosts' generation, and how to get the new one.
+
+    `differing` names the parts of the state that differ. It is empty if the change has not ended.
+    """
     has = f"generation {own.number}" if own else "an earlier one"
     if own is not None and own.number >= newest.number:
         has = "another one"
@@ -43,6 +46,7 @@ def outdated_state(
 
 
 def missing_passwords(wanted: ClusterSpec, newest: Generation) -> Outdatedness:
+    """Explain that this machine lacks the state with the users' passwords, and how to get it."""
     return Outdatedness(
         f"This machine lacks the state of {wanted.name}.",
         "It has the passwords of users, which cannot be read from the hosts. The hosts have "
@@ -54,6 +58,7 @@ def missing_passwords(wanted: ClusterSpec, newest: Generation) -> Outdatedness:
 
 
 def way_to_newer_state(wanted: ClusterSpec, newest: Generation) -> Remedy:
+    """Advise how to get the newest state from the machine that made it, or to take over."""
     host = newest.made.host
     from_backup = Remedy(
         "If that machine is lost, take over with the copy in the newest backup:",
@@ -70,7 +75,10 @@ def way_to_newer_state(wanted: ClusterSpec, newest: Generation) -> Remedy:
 
 
 def way_to_newer_version(newest: Generation) -> Remedy:
-    """The applied file shows whether the change can have been made without the store."""
+    """Advise how to bring a shared state in a store back to its newest version.
+
+    The applied file shows whether the change can have been made without the store.
+    """
     was_shared = newest.file is not None and "state.signed-by" in newest.file.settings
     unshared = (
         f"If {newest.made.host} made that change with a state directory of its own, run {mention('state export FILE')} "
@@ -92,6 +100,7 @@ def way_to_newer_version(newest: Generation) -> Remedy:
 def outdated_file(
     name: str, applied: AppliedFile, edits: Sequence[SettingChange], *, can_revert: bool = True
 ) -> Outdatedness:
+    """Explain that the cluster file would revert applied changes, and how to update it."""
     revert = Remedy(
         "If you want to revert these changes:",
         Command("plan --allow-revert"),
@@ -107,6 +116,7 @@ def outdated_file(
 
 
 def way_to_newer_file(name: str, edits: Sequence[SettingChange]) -> Remedy:
+    """Advise to pull the newer cluster file, or to make these edits by hand."""
     return Remedy(
         f"Get the newer file, for example with git pull. Or make this edit in {name}:",
         *(f"{INDENT}{line}" for line in edit_lines(edits)),

@@ -15,7 +15,7 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.step_facts import Trait
 from etcdpilot.model.steps.steps import Step
 from etcdpilot.planning.checks.adopted import is_untouched
-from etcdpilot.planning.checks.data import began_otherwise
+from etcdpilot.planning.checks.data import has_stale_first_start
 from etcdpilot.platforms.ownership import is_a_strangers
 from etcdpilot.platforms.registry import platform_of
 
@@ -55,13 +55,16 @@ def shared_reason(hosts: dict[str, Unknown]) -> str:
 
 
 def unreachable_host_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Refusal]:
-    on_hosts = (step for step in steps if Trait.ONLY_REQUESTS not in step.traits)
-    needed = frozenset(name for step in on_hosts for name in step.hosts)
-    return unreachable_refusals(needed, inputs.observed)
+    """Refuse a plan whose steps need a host that is unreachable."""
+    needed: set[str] = set()
+    for step in steps:
+        if Trait.ONLY_REQUESTS not in step.traits:
+            needed.update(step.hosts)
+    return unreachable_refusals(frozenset(needed), inputs.observed)
 
 
 def unseen_warnings(inputs: PlanningInput) -> Iterator[str]:
-    """Hosts that cannot be reached, but are not needed by a step."""
+    """Warn of the unreachable hosts. If a step needs one, the plan is refused instead."""
     for hosts in unreachable_by_cause(inputs.observed, inputs.wanted.names):
         machines = inputs.wanted.abilities.machine + ("s" if len(hosts) > 1 else "")
         yield (
@@ -78,7 +81,7 @@ def unseen_warnings(inputs: PlanningInput) -> Iterator[str]:
 
 
 def ownership_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """Hosts with another etcd, cluster or program that this cluster would disturb."""
+    """Refuse hosts that have another etcd, cluster or program which this cluster would disturb."""
     wanted = inputs.wanted
     platform, busy = platform_of(wanted), frozenset[str]()
     if occupation := platform.occupation(inputs):
@@ -91,7 +94,7 @@ def ownership_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
         if member.name in busy:
             continue
         if is_member_of_others(inputs, member, host):
-            yield member_of_others(inputs, member)
+            yield foreign_member_refusal(inputs, member)
         else:
             yield from of_another_cluster(wanted, member, host)
             yield from platform.start_refusals(inputs, member, host)
@@ -114,7 +117,10 @@ def is_member_of_others(inputs: PlanningInput, member: MemberSpec, host: HostObs
 
 
 def is_unknown_to_markers(inputs: PlanningInput, name: str) -> bool:
-    """Tell a stranger from an own voter that has lost its marker: the other hosts list that one."""
+    """Tell whether no host's marker file lists this voter, so that somebody else added it.
+
+    One of our voters that has lost its own marker is still listed on the other hosts.
+    """
     voters: dict[str, str] = {}
     for host in inputs.observed.reachable.values():
         if isinstance(host.marker, Known):
@@ -125,7 +131,8 @@ def is_unknown_to_markers(inputs: PlanningInput, name: str) -> bool:
     return name not in voters and as_hex(entry.id) not in voters.values()
 
 
-def member_of_others(inputs: PlanningInput, member: MemberSpec) -> Refusal:
+def foreign_member_refusal(inputs: PlanningInput, member: MemberSpec) -> Refusal:
+    """Build the refusal for a running member that etcdpilot has neither set up nor adopted."""
     role = "learner" if inputs.entries[member.name].is_learner else "voter"
     return Refusal(
         f"{member.name} is a {role} that etcdpilot did not set up.",
@@ -149,6 +156,7 @@ def member_of_others(inputs: PlanningInput, member: MemberSpec) -> Refusal:
 
 
 def unreadable_marker(wanted: ClusterSpec, member: MemberSpec, why: str) -> Refusal:
+    """Build the refusal for a host whose marker file, which names its cluster, is unreadable."""
     return Refusal(
         f"{platform_of(wanted).marker_place(member)} on {member.host} cannot be read.",
         why,
@@ -161,7 +169,7 @@ def unreadable_marker(wanted: ClusterSpec, member: MemberSpec, why: str) -> Refu
 def runs_for_another(
     wanted: ClusterSpec, member: MemberSpec, host: HostObservation, recorded: RecordedState
 ) -> bool:
-    """Whether another cluster uses the service with this member's name."""
+    """Tell whether this member's service on the host belongs to another cluster."""
     if isinstance(host.marker, Known):
         return host.marker.value.cluster != wanted.name
     return platform_of(wanted).has_foreign_service(member, host, recorded)
@@ -170,6 +178,7 @@ def runs_for_another(
 def of_another_cluster(
     wanted: ClusterSpec, member: MemberSpec, host: HostObservation
 ) -> Iterator[Refusal]:
+    """Refuse a host whose marker file names another cluster, or cannot be read."""
     match host.marker:
         case Unknown(why):
             yield unreadable_marker(wanted, member, why)
@@ -191,6 +200,7 @@ def of_another_cluster(
 
 
 def is_of_another_state(name: str, inputs: PlanningInput) -> bool:
+    """Tell whether a host has a cluster of our name that another state directory has created."""
     host = inputs.observed.reachable.get(name)
     # The token of an adopted cluster is in its file, so it does not show whose markers these are.
     is_unknown_here = inputs.wanted.adopted is not None and not inputs.recorded.formed
@@ -203,6 +213,7 @@ def is_of_another_state(name: str, inputs: PlanningInput) -> bool:
 
 
 def of_another_state(inputs: PlanningInput, names: tuple[str, ...]) -> Refusal:
+    """Build the refusal for hosts whose cluster was created with another state directory."""
     from etcdpilot.planning.checks.outdated import THIS_COPY
 
     wanted = inputs.wanted
@@ -216,7 +227,7 @@ def of_another_state(inputs: PlanningInput, names: tuple[str, ...]) -> Refusal:
     if not wanted.issues_certificates and wanted.abilities.records_generation:
         why = "The records of that cluster are in the other state directory."
         without = Remedy("If it is lost for good, take over without it:", THIS_COPY)
-        if way_to_free(inputs, names):  # that would bring a destroyed cluster back
+        if advice_to_free_hosts(inputs, names):  # that would bring a destroyed cluster back
             without = Remedy()
     if state_place := platform_of(wanted).state_place():
         return Refusal(
@@ -242,16 +253,19 @@ def of_another_state(inputs: PlanningInput, names: tuple[str, ...]) -> Refusal:
             Command("state import FILE"),
             from_backup if wanted.backup and wanted.backup.recovery_key else "",
             without,
-            way_to_free(inputs, names),
+            advice_to_free_hosts(inputs, names),
         ),
         "I1",
         members=names,
     )
 
 
-def way_to_free(inputs: PlanningInput, names: tuple[str, ...]) -> Advice:
-    """`destroy --lost` leaves hosts behind. Only suggested if they are too few for a quorum, and
-    the others are empty. Otherwise the cluster may work, with only its state directory missing."""
+def advice_to_free_hosts(inputs: PlanningInput, names: tuple[str, ...]) -> Advice:
+    """Advise how to free hosts that `destroy --lost` has left behind, or return an empty text.
+
+    That is suggested only if they are too few for a quorum, and the others are empty. Otherwise the
+    cluster may work, with only its state directory missing.
+    """
     wanted, hosts = inputs.wanted, inputs.observed.reachable
     others = wanted.names.difference(names)
     are_empty = all(name in hosts and not hosts[name].data.has_member for name in others)
@@ -267,7 +281,7 @@ def way_to_free(inputs: PlanningInput, names: tuple[str, ...]) -> Advice:
 def foreign_cluster_refusals(
     inputs: PlanningInput, steps: Sequence[Step] = ()
 ) -> Iterator[Refusal]:
-    """Members that belong to another cluster, which only its ID shows."""
+    """Refuse if a member answers with the ID of another cluster."""
     if steps and not (inputs.recorded.formed and inputs.recorded.cluster_id):
         return  # requests to a cluster need no state directory, and without it its ID is not known
     changed = (
@@ -277,7 +291,9 @@ def foreign_cluster_refusals(
     )
     for name, status in inputs.observed.etcd.answers.items():
         is_foreign = as_hex(status.cluster_id) != inputs.recorded.cluster_id
-        if is_foreign and not began_otherwise(inputs, name):  # `data_refusals` says what to do
+        if is_foreign and not has_stale_first_start(
+            inputs, name
+        ):  # `data_refusals` says what to do
             yield Refusal(
                 f"{name} belongs to another cluster.",
                 f"Its cluster ID is {as_hex(status.cluster_id)}. The ID of {inputs.wanted.name} is "

@@ -1,4 +1,4 @@
-"""Holds the steps by hand in refusals and warnings against the cluster that was observed."""
+"""Checks the manual steps in refusals and warnings against the cluster that was observed."""
 
 from dataclasses import replace
 
@@ -10,18 +10,26 @@ from etcdpilot.planning.checks.stops import deleted_files, deleted_volumes
 
 
 def with_judged_advice(plan: Plan, inputs: PlanningInput) -> Plan:
-    """A remedy is followed in place of the plan, and a warning after it."""
+    """Check each manual step that the plan's refusals and warnings advise for its safety.
+
+    A remedy is judged for the cluster as it is now, and a warning for the cluster after the plan.
+    """
     now = cluster_of(inputs)
     then = replace(now, members=plan.steps[-1].leaves) if plan.steps else now
     return replace(
         plan,
-        refusals=tuple(replace(x, remedy=judged_advice(x.remedy, now)) for x in plan.refusals),
+        refusals=tuple(
+            replace(refusal, remedy=judged_advice(refusal.remedy, now)) for refusal in plan.refusals
+        ),
         warnings=tuple(judged_advice(each, then) for each in plan.warnings),
     )
 
 
 def cluster_of(inputs: PlanningInput) -> AdvisedCluster:
-    """The copies are not compared yet: the gate does that only for a plan without refusals."""
+    """Summarize the observed cluster for judging manual steps: members, releases, fragile data.
+
+    The copies are not compared yet: the gate does that only for a plan without refusals.
+    """
     entries = inputs.entries
     perishable = (*deleted_files(inputs), *deleted_volumes(inputs))
     return AdvisedCluster(

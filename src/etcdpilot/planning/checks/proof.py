@@ -183,10 +183,10 @@ def planned_steps(steps: Iterable[Step], start: Membership) -> Iterator[PlannedS
 
 def quorum_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Refusal]:
     """Simulate the steps, and yield a refusal for each one that is unsafe for the quorum."""
-    return filter(None, map(broken_promise, planned_steps(steps, inputs.observed.membership)))
+    return filter(None, map(step_quorum_refusal, planned_steps(steps, inputs.observed.membership)))
 
 
-def broken_promise(planned: PlannedStep) -> Refusal | None:
+def step_quorum_refusal(planned: PlannedStep) -> Refusal | None:
     """Return the refusal of one step if it is unsafe for the quorum, or None.
 
     The proof counts only on members that are reached directly: only those are asked again before
@@ -194,7 +194,9 @@ def broken_promise(planned: PlannedStep) -> Refusal | None:
     """
     known = planned.relies_on
     reached = known.directly_reached
-    refusal = broken_by(PlannedStep(planned.step, reached, planned.leaves.directly_reached), known)
+    refusal = first_broken_rule(
+        PlannedStep(planned.step, reached, planned.leaves.directly_reached), known
+    )
     if not known.out_of_reach or not known.quorum.holds:
         return refusal
     if isinstance(planned.step, RemoveMember) and known.standing_of(planned.step.member).has_failed:
@@ -202,7 +204,7 @@ def broken_promise(planned: PlannedStep) -> Refusal | None:
     return refusal and out_of_reach(planned.step.title, known)
 
 
-def broken_by(planned: PlannedStep, known: Membership) -> Refusal | None:
+def first_broken_rule(planned: PlannedStep, known: Membership) -> Refusal | None:
     """Apply the rules for quorum and learners to one step, and return the first refusal, or None.
 
     `known` is the full membership, from which the messages say why members cannot be used.

@@ -20,7 +20,10 @@ def moved_members(inputs: PlanningInput) -> Iterator[str]:
 
 
 def new_address_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """Refuse a futile start. One member at its old address is enough for the others to call it."""
+    """Refuse a start in which all members have new addresses, and cannot find each other.
+
+    One member at its old address is enough for the others to call it.
+    """
     moved = tuple(moved_members(inputs))
     with_data = {name for name, host in inputs.observed.reachable.items() if host.data.has_member}
     if moved and with_data <= set(moved) and not inputs.observed.membership.quorum.holds:

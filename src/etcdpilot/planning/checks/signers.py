@@ -10,7 +10,10 @@ from etcdpilot.model.state.recorded_state import RecordedState
 
 
 def signer_refusals(recorded: RecordedState) -> Iterator[Refusal]:
-    """A signer that was already copied to the state directory does not need its files any more."""
+    """Refuse CAs in `tls.signer` that cannot sign, or one CA for both peers and clients.
+
+    A signer that was already copied to the state directory does not need its files any more.
+    """
     for name, observed in recorded.given.signers:
         if recorded.authority(name) is None:
             yield from unusable(observed)
@@ -25,6 +28,7 @@ def signer_refusals(recorded: RecordedState) -> Iterator[Refusal]:
 
 
 def unusable(observed: SignerObservation) -> Iterator[Refusal]:
+    """Yield a refusal with this signer's problems, if they keep it from signing."""
     if stopping := [finding for finding in observed.findings if finding.stops]:
         first, *others = stopping
         why = [first.why, *(f"It also {each.what}." for each in others), "Nothing was changed."]
@@ -37,17 +41,20 @@ def unusable(observed: SignerObservation) -> Iterator[Refusal]:
 
 
 def is_in_use(name: str, observed: SignerObservation, recorded: RecordedState) -> bool | None:
-    """None if the cluster has no such authority, or the signer cannot be read."""
+    """Tell whether a signer has the key of the cluster's CA of this name, or None if unknown."""
     kept = recorded.authority(name)
     return observed.facts.public_key == kept.facts.public_key if observed.facts and kept else None
 
 
 def signer_warnings(recorded: RecordedState) -> Iterator[Advice]:
+    """Warn of minor flaws of the signers, and of a signer that is not the CA in use."""
     for _, observed in recorded.given.signers:
         for finding in observed.findings:
             if not finding.stops:
                 yield f"The signer {finding.where} {finding.what}. {finding.why}"
-    others = [x for x, each in recorded.given.signers if is_in_use(x, each, recorded) is False]
+    others = [
+        name for name, each in recorded.given.signers if is_in_use(name, each, recorded) is False
+    ]
     if others and recorded.rotation is None:
         is_outside = any(each.is_outside for each in recorded.authorities if each.name in others)
         meanwhile = "No certificate can be issued" if is_outside else "The old one is used"
@@ -58,8 +65,10 @@ def signer_warnings(recorded: RecordedState) -> Iterator[Advice]:
 
 
 def no_other_signer(recorded: RecordedState) -> Refusal | None:
-    """A rotation needs other signers in the cluster file, which must be able to sign."""
-    for name, observed in recorded.given.signers if recorded.rotation is None else ():
+    """Refuse to begin a CA rotation unless `tls.signer` names new CAs that can sign."""
+    if recorded.rotation is not None:
+        return None
+    for name, observed in recorded.given.signers:
         if refusal := next(unusable(observed), None):
             return refusal
         if is_in_use(name, observed, recorded):
@@ -73,9 +82,13 @@ def no_other_signer(recorded: RecordedState) -> Refusal | None:
 
 
 def signers_to_take(wanted: ClusterSpec, recorded: RecordedState) -> Iterator[tuple[str, bool]]:
-    """Authorities whose signer has the same key, but a new certificate or another place for that
-    key. With each, whether its key leaves the state."""
-    for name, observed in recorded.given.signers if recorded.rotation is None else ():
+    """Yield the CAs whose signer has the same key, but a new certificate or place for that key.
+
+    Each comes with whether its key leaves the state.
+    """
+    if recorded.rotation is not None:
+        return
+    for name, observed in recorded.given.signers:
         kept, signer = recorded.authority(name), wanted.tls.issuer.signer_of(name)
         if kept and signer and observed.facts and is_in_use(name, observed, recorded):
             moves = kept.is_outside != (signer.command is not None)

@@ -15,7 +15,7 @@ from etcdpilot.rendering.certificate_files import peer_certificate
 
 
 def source_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """For a new cluster."""
+    """Refuse a new cluster in which a member's certificate lacks the address it connects from."""
     for member, missing, by_name in unnamed_sources(inputs):
         if not by_name:
             yield Refusal(
@@ -27,7 +27,7 @@ def source_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 
 
 def source_warnings(inputs: PlanningInput, *, formed: bool) -> Iterator[str]:
-    """For an existing cluster, which continues to work."""
+    """Warn of members whose certificates lack the address from which they connect to peers."""
     for member, missing, by_name in unnamed_sources(inputs):
         if not formed and not by_name:
             continue
@@ -43,7 +43,10 @@ def source_warnings(inputs: PlanningInput, *, formed: bool) -> Iterator[str]:
 
 
 def unnamed_sources(inputs: PlanningInput) -> Iterator[tuple[MemberSpec, str, bool]]:
-    """(member, address, whether a name in the certificate may be enough)."""
+    """Yield each member and source address that its peer certificate does not cover.
+
+    The third value says whether a DNS name in the certificate may be enough.
+    """
     wanted = inputs.wanted
     if not wanted.encrypted:
         return
@@ -57,7 +60,7 @@ def unnamed_sources(inputs: PlanningInput) -> Iterator[tuple[MemberSpec, str, bo
 def named(
     wanted: ClusterSpec, member: MemberSpec, recorded: RecordedState
 ) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """The names and the addresses in its peer certificate, as far as they are known."""
+    """Return the DNS names and the IP addresses in a member's peer certificate, if known."""
     if wanted.tls.issuer.issues_here:
         spec = peer_certificate(wanted, member)
         return spec.dns_names, spec.ip_addresses
@@ -68,12 +71,14 @@ def named(
 
 
 def if_behind_nat(member: MemberSpec, source: str) -> str:
+    """Return a hint to set `address` for a host behind NAT, if the member listens on `host`."""
     if MemberUrl.parse(member.listen_peer_urls[0]).host != member.host:
         return ""
     return f" If its host is behind NAT, and does not have {member.host}, set `address` to {source} instead."
 
 
 def remedy(wanted: ClusterSpec, missing: str) -> str:
+    """Advise how to get this missing address into a member's certificate."""
     if not wanted.tls.issuer.issues_here:
         return f"Have a new certificate issued that also covers {missing}."
     return f"Add extra-names: [{missing}] to the member in the cluster file."

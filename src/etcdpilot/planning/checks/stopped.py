@@ -8,19 +8,19 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.cluster import ClusterSpec
 from etcdpilot.model.state.observation import HostObservation
 from etcdpilot.model.steps.member_steps import AddLearner
-from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.step_facts import Trait, hosts_changed_by
 from etcdpilot.model.steps.steps import StartMembers, Step
 from etcdpilot.planning.checks.data import lost_data, once_others_run
 
 
 def is_started(wanted: ClusterSpec, host: HostObservation) -> bool:
-    """Whether it runs, or will without etcdpilot."""
+    """Tell whether a member's etcd has a process, or would start by itself at boot."""
     has_process = host.runs or host.is_starting or host.is_stopping
     return has_process or (wanted.abilities.starts_at_boot and host.is_enabled)
 
 
 def stopped_members(inputs: PlanningInput) -> tuple[str, ...]:
-    """Name those that are recorded as stopped, unless they were started in another way."""
+    """Name the members that `member stop` keeps down, unless they were started in another way."""
     down = inputs.wanted.names.intersection(inputs.observed.membership.unusable)
     hosts = inputs.observed.reachable
     started = {name for name, host in hosts.items() if is_started(inputs.wanted, host)}
@@ -28,22 +28,30 @@ def stopped_members(inputs: PlanningInput) -> tuple[str, ...]:
 
 
 def stopped_warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Remedy]:
+    """Remind the user of each member that stays stopped for maintenance."""
     for name in staying_down(inputs, steps):
         yield f"{name} stays stopped for maintenance, until: " + Command("member start {}", name)
 
 
 def staying_down(inputs: PlanningInput, steps: tuple[Step, ...]) -> tuple[str, ...]:
-    starting = {name for step in steps if isinstance(step, StartMembers) for name in step.members}
+    """Name the members that are stopped for maintenance, and that these steps do not start."""
+    starting = hosts_changed_by(steps, StartMembers)
     return tuple(name for name in stopped_members(inputs) if name not in starting)
 
 
 def stopped_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
-    """Refuse rolling changes, which would leave a stopped member behind, new members, which etcd
-    rejects, and starts that get no quorum without it. A restore or a rescue starts it, too."""
-    if not (stopped := staying_down(inputs, steps)):
+    """Refuse steps that need a member which is stopped for maintenance.
+
+    A rolling change would leave it behind, etcd rejects new members, and a start may get no quorum
+    without it. A restore or a rescue starts it, too.
+    """
+    stopped = staying_down(inputs, steps)
+    if not stopped:
         return
     lost = lost_data(inputs)
-    needing = [x for x in steps if Trait.PAUSES_MEMBER in x.traits or isinstance(x, AddLearner)]
+    needing = [
+        step for step in steps if Trait.PAUSES_MEMBER in step.traits or isinstance(step, AddLearner)
+    ]
     without_them = once_others_run({*lost, *stopped}, inputs.observed)
     if once_others_run(lost, inputs.observed).holds and not without_them.holds:
         needing += [step for step in steps if isinstance(step, StartMembers)]

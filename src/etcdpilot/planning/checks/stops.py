@@ -61,7 +61,7 @@ def deleted_volumes(inputs: PlanningInput) -> Iterator[PerishableData]:
             yield PerishableData(name, refusal)
 
 
-def fate_of(data: PerishableData, steps: Sequence[Step]) -> DataEffect | None:
+def first_decisive_effect(data: PerishableData, steps: Sequence[Step]) -> DataEffect | None:
     """Return the first effect among the steps that destroys or rescues this data, or None.
 
     Later steps meet other data.
@@ -85,7 +85,7 @@ def stop_refusals(
     """
     promoted = {step.member for step in steps if isinstance(step, PromoteLearner)}
     for data in perishable:
-        name, fate = data.member, fate_of(data, steps)
+        name, fate = data.member, first_decisive_effect(data, steps)
         votes = members.state_of(name) is MemberState.VOTING or name in promoted
         if data.is_in_process and members.quorum.holds and not votes:
             continue
@@ -99,7 +99,7 @@ def stop_refusals(
 def stop_warnings(steps: Sequence[Step], perishable: Iterable[PerishableData]) -> Iterator[str]:
     """Warn that no copy is kept, for each member with perishable data that stops for good."""
     for data in perishable:
-        if fate_of(data, steps) is DataEffect.DISMISSES:
+        if first_decisive_effect(data, steps) is DataEffect.DISMISSES:
             yield no_copy_warning(data.member)
 
 

@@ -10,7 +10,10 @@ FAILED_BEFORE = "I29"
 
 
 def suspect_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
-    """Refuse unless a rollback was interrupted: then the first step finishes it, and stops."""
+    """Refuse to give a working member a change with which etcd has crashed before.
+
+    An interrupted rollback is not refused: then the first step finishes it, and stops.
+    """
     rollout = inputs.recorded.rollout
     if rollout is None or rollout.current(inputs.wanted):
         return
@@ -20,6 +23,7 @@ def suspect_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator
 
 
 def suspect_restore_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
+    """Refuse a restore whose members would all get a change with which etcd has crashed before."""
     rollout = inputs.recorded.rollout
     if rollout and rollout.is_suspect(inputs.wanted):
         what = "All restored members would get a change that has failed before."

@@ -1,4 +1,4 @@
-"""What the operating system of a host must have, so that a member can be installed there."""
+"""Checks that the operating system of a host has what a member needs."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.observation import Machine
-from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.step_facts import Trait, hosts_changed_by, hosts_with_trait
 from etcdpilot.model.steps.steps import InstallBinaries, Step
 from etcdpilot.platforms.registry import platform_of
 
@@ -20,8 +20,9 @@ NEEDING = Trait.INSTALLS | Trait.STARTS | Trait.RESTARTS
 
 
 def system_refusals(inputs: PlanningInput, steps: Collection[Step]) -> Iterator[Refusal]:
-    changed = {name for step in steps if step.traits & NEEDING for name in step.hosts}
-    installs = {name for step in steps if isinstance(step, InstallBinaries) for name in step.hosts}
+    """Refuse steps on hosts with too old a systemd, missing tools, or a read-only install path."""
+    changed = hosts_with_trait(steps, NEEDING)
+    installs = hosts_changed_by(steps, InstallBinaries)
     yield from unfit_system_refusals(inputs, changed)
     for place, names in grouped(inputs, installs, lambda machine: machine.read_only):
         yield Refusal(
@@ -35,7 +36,10 @@ def system_refusals(inputs: PlanningInput, steps: Collection[Step]) -> Iterator[
 
 
 def unfit_system_refusals(inputs: PlanningInput, members: Collection[str]) -> Iterator[Refusal]:
+    """Refuse these members' hosts if their systemd is too old, or if tools are missing."""
+
     def too_old(machine: Machine) -> str:
+        """Return the machine's systemd version if it is too old, or else an empty text."""
         return str(machine.systemd) if 0 < machine.systemd < OLDEST_SYSTEMD else ""
 
     for version, names in grouped(inputs, members, too_old):
@@ -63,7 +67,10 @@ def unfit_system_refusals(inputs: PlanningInput, members: Collection[str]) -> It
 
 
 def sandbox_refusals(inputs: PlanningInput, members: Collection[str]) -> Iterator[Refusal]:
+    """Refuse sandboxed members on hosts whose systemd is too old for the sandbox."""
+
     def too_old(machine: Machine) -> str:
+        """Return the systemd version if it is too old only for the sandbox, or an empty text."""
         is_old = OLDEST_SYSTEMD <= machine.systemd < OLDEST_FOR_SANDBOX
         return str(machine.systemd) if is_old else ""
 
@@ -83,9 +90,9 @@ def sandbox_refusals(inputs: PlanningInput, members: Collection[str]) -> Iterato
 def grouped(
     inputs: PlanningInput, members: Collection[str], flaw_of: Callable[[Machine], str]
 ) -> Iterable[tuple[str, tuple[str, ...]]]:
-    """Each flaw, with those of the members whose machines have it."""
-    found: dict[str, tuple[str, ...]] = {}
+    """Group these members by the flaw that `flaw_of` finds in their machines."""
+    members_by_flaw: dict[str, tuple[str, ...]] = {}
     for name, host in inputs.observed.reachable.items():
         if name in members and (flaw := flaw_of(host.machine)):
-            found[flaw] = (*found.get(flaw, ()), name)
-    return found.items()
+            members_by_flaw[flaw] = (*members_by_flaw.get(flaw, ()), name)
+    return members_by_flaw.items()

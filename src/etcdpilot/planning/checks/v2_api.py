@@ -19,19 +19,22 @@ from etcdpilot.rendering.process_options import options_in_force
 
 
 def serving_v2(inputs: PlanningInput) -> tuple[str, ...]:
-    """By the options of their processes, or for stopped members by those in the cluster file."""
+    """Name the members that serve the v2 API, by their running or else their configured options."""
     now = releases(inputs)
-    found = []
+    serving = []
     for member in inputs.wanted.members:
         host = inputs.observed.reachable.get(member.name)
         options = options_in_force(host) if host and host.runs else dict(member.options)
         if serves_v2(options, now.get(member.name)):
-            found.append(member.name)
-    return tuple(found)
+            serving.append(member.name)
+    return tuple(serving)
 
 
 def v2_refusals(inputs: PlanningInput, target: Version) -> Iterator[Refusal]:
-    """The API is on by default up to 3.3, off by default in 3.4 and 3.5, and gone in 3.6."""
+    """Refuse an upgrade that would remove or silently turn off a v2 API which is in use.
+
+    The API is on by default up to 3.3, off by default in 3.4 and 3.5, and gone in 3.6.
+    """
     now, serving = releases(inputs), serving_v2(inputs)
     older = tuple(name for name in serving if name in now and now[name].line < REMOVED)
     if older and target.line >= REMOVED:

@@ -33,7 +33,7 @@ from etcdpilot.model.steps.release_steps import (
     EnableDowngrade,
     SaveRaftSnapshots,
 )
-from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.step_facts import Trait, hosts_with_trait
 from etcdpilot.model.steps.steps import InstallBinaries, SaveSnapshot, Step
 from etcdpilot.planning.checks.adopted import is_as_found
 from etcdpilot.planning.checks.last_runs import missing_release_refusals, releases
@@ -56,7 +56,10 @@ FIRST_WITH_DOWNGRADE = (3, 6)
 def install_steps(
     wanted: ClusterSpec, observed: Observation, had: dict[str, LastRun] | None = None
 ) -> Iterator[InstallBinaries]:
-    """Install the wanted release on hosts. `had`: members that start with their last release."""
+    """Yield the steps that install etcd on the hosts of stopped or new members that lack it.
+
+    Members in `had` get their last release, and all others the wanted one.
+    """
     if not wanted.abilities.installs_binaries or wanted.version is None:
         return
     lacking: dict[Version, list[str]] = {}
@@ -79,10 +82,10 @@ def install_steps(
 def preparing_steps(
     wanted: ClusterSpec, observed: Observation, reasons: dict[str, str], now: dict[str, Version]
 ) -> Iterator[Step]:
-    """Steps before the first member changes its release: a backup, and checks of the data.
+    """Yield the steps before the first member changes its release: a snapshot, and data checks.
 
-    `now`: the releases that the members run by then. Members that already have the new one, after
-    an interruption, are not checked again.
+    The members run the releases in `now` by then. Those that already have the new one, after an
+    interruption, are not checked again.
     """
     yield from cancelling_steps(wanted, observed, now)
     now = {name: version for name, version in now.items() if name in wanted.names}
@@ -122,8 +125,10 @@ def cancelling_steps(
 
 
 def version_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """Changes that etcd does not support, or that can lose data. Stopped members count with their
-    last release."""
+    """Refuse upgrades and downgrades that etcd does not support, or that can lose data.
+
+    Stopped members count with their last release.
+    """
     wanted, observed = inputs.wanted, inputs.observed
     yield from missing_release_refusals(inputs)
     now = releases(inputs)
@@ -154,14 +159,13 @@ def version_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 
 
 def processor_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
-    """etcd before 3.5 does not start on some processors without a variable."""
+    """Refuse an etcd before 3.5 on a processor on which it would not start without a variable."""
     from etcdpilot.platforms.processors import processor_refusal
 
     wanted = inputs.wanted
     if wanted.version is None or not wanted.abilities.installs_binaries:
         return
-    changing = (step for step in steps if step.traits & (Trait.INSTALLS | Trait.RESTARTS))
-    touched = {name for step in changing for name in step.hosts}
+    touched = hosts_with_trait(steps, Trait.INSTALLS | Trait.RESTARTS)
     for member, host in inputs.observed.with_hosts(wanted.members):
         if member.name in touched and (refusal := processor_refusal(wanted.version, member, host)):
             yield refusal
@@ -171,8 +175,10 @@ def processor_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterat
 def out_of_reach_refusals(
     wanted: ClusterSpec, observed: Observation, now: dict[str, Version], target: Version
 ) -> Iterator[Refusal]:
-    """The data of all members is checked or converted before the first one changes its minor
-    release."""
+    """Refuse to change the minor release while a member is down and its host is unreachable.
+
+    The data of all members is checked or converted before the first one changes.
+    """
     out_of_reach = tuple(
         each.name
         for each in wanted.members
@@ -193,7 +199,7 @@ def out_of_reach_refusals(
 def joining_refusals(
     wanted: ClusterSpec, observed: Observation, target: Version
 ) -> Iterator[Refusal]:
-    """No new member can start during a downgrade."""
+    """Refuse to add a member during a downgrade, when no new member can start."""
     waiting = (MemberState.ABSENT, MemberState.ADDED)
     for member in wanted.members:
         if observed.membership.state_of(member.name) not in waiting:
@@ -216,14 +222,14 @@ def joining_refusals(
 
 
 def command(wanted: ClusterSpec, release: Version) -> Advice:
-    """The command that upgrades to this release. For members on this machine, it finds etcd."""
+    """Return the `upgrade` command for this release as advice, with --etcd-dir if it needs that."""
     named = isinstance(wanted.source, Directory) and not wanted.abilities.runs_binaries_in_place
     directory = "--etcd-dir DIR" if named else ""
     return Remedy(Command("upgrade {}", release).plus(directory))
 
 
 def step_to(wanted: ClusterSpec, line: Line, change: str) -> Advice:
-    """The minor release that comes next. It is named only if it is known to exist."""
+    """Advise to upgrade or downgrade to this next minor release first, if one is known."""
     release = newest_of(line)
     if release is None:
         return f"{change} one minor release at a time. etcdpilot knows no release after {NEWEST_KNOWN}."
@@ -232,7 +238,7 @@ def step_to(wanted: ClusterSpec, line: Line, change: str) -> Advice:
 
 
 def needed_before_next(version: Version) -> Version | None:
-    """The later patch that must come before the next minor release, if any."""
+    """Return the later patch release that must come before the next minor one, or None."""
     needed, _ = LEAVE_FROM.get(version.line, (version, ""))
     return needed if version < needed else None
 
@@ -240,19 +246,23 @@ def needed_before_next(version: Version) -> Version | None:
 def releases_on_the_way(
     first: Version, target: Version, newest: Callable[[Line], Version | None] = newest_of
 ) -> tuple[Version, ...]:
-    """The releases that all members must run, one after the other, to get from `first` to
-    `target`, which is the last one. `newest`: the release to take of a line."""
-    way = []
+    """Return the releases that an upgrade from `first` must pass through, ending with `target`.
+
+    `newest` chooses the release to take of each minor line.
+    """
+    path = []
     while first.major == target.major and first.line < target.line:
         line = first.line if needed_before_next(first) else (first.major, first.minor + 1)
         following = newest(line) if line < target.line else None
         if following is None or following <= first:
             break
-        way.append(first := following)
-    return (*way, target)
+        path.append(following)
+        first = following
+    return (*path, target)
 
 
 def upgrade_refusals(wanted: ClusterSpec, target: Version, first: Version) -> Iterator[Refusal]:
+    """Refuse an upgrade that skips a minor release, or that needs a later patch release first."""
     if target.major != first.major or target.minor - first.minor > 1:
         yield Refusal(
             f"etcd {first} cannot be changed to {target} in one step.",
@@ -270,6 +280,7 @@ def upgrade_refusals(wanted: ClusterSpec, target: Version, first: Version) -> It
 
 
 def downgrade_refusals(wanted: ClusterSpec, target: Version, last: Version) -> Iterator[Refusal]:
+    """Refuse a downgrade from a release before 3.6, or over more than one minor release."""
     if last.line < FIRST_WITH_DOWNGRADE:
         yield Refusal(
             f"etcd {last} cannot be downgraded to {target}.",

@@ -111,7 +111,7 @@ def updates_due(inputs: PlanningInput) -> Iterator[UpdateConsumer]:
         if consumer.secret is not None and not observed.files:
             because = "it has no Secret yet"
         elif changes:
-            because = reason_of(consumer, observed, access)
+            because = settings_change_reason(consumer, observed, access)
         elif any(is_unreadable(file, observed) for file in files):
             because = f"its user {observed.reader} cannot read its key"
         elif files:
@@ -228,7 +228,9 @@ def new_settings(consumer: ConsumerSpec, template: str, text: str, access: Consu
     return with_settings(consumer.program, text, access)
 
 
-def reason_of(consumer: ConsumerSpec, observed: ConsumerObservation, access: ConsumerAccess) -> str:
+def settings_change_reason(
+    consumer: ConsumerSpec, observed: ConsumerObservation, access: ConsumerAccess
+) -> str:
     """Say why a consumer's settings change: only its URLs, or more."""
     present = read_settings(consumer.program, text_of_settings(consumer, observed) or "")
     if present is not None and means_the_same(present, replace(access, urls=present.urls)):

@@ -38,12 +38,12 @@ def file_changes(inputs: PlanningInput, steps: Iterable[Step]) -> tuple[FileChan
                 if host is None:
                     continue
                 for file in files:
-                    change = change_of(member, file, host, inputs.recorded, inputs.now)
+                    change = describe_file_change(member, file, host, inputs.recorded, inputs.now)
                     changes.setdefault((member, file.path), change)
     return tuple(changes.values())
 
 
-def change_of(
+def describe_file_change(
     member: str, file: FileSpec, host: HostObservation, recorded: RecordedState, now: datetime
 ) -> FileChange:
     """Describe how one wanted file differs from that on the host: in content, mode or owner."""

@@ -62,7 +62,7 @@ def repair_first(refused: Plan, inputs: PlanningInput) -> Plan:
     if not present:
         return refused
     first, *others = refused.refusals
-    remedy = Remedy(first.remedy, way_to_take_back(waiting, present, inputs))
+    remedy = Remedy(first.remedy, advice_to_revert(waiting, present, inputs))
     facts = first.facts | {"present": first.facts.get("present", {}) | present}
     return replace(refused, refusals=(replace(first, remedy=remedy, facts=facts), *others))
 
@@ -164,7 +164,7 @@ def members_to_repair(inputs: PlanningInput) -> tuple[str, ...]:
     return tuple(sorted({*lost, *absent}))
 
 
-def way_to_take_back(
+def advice_to_revert(
     waiting: tuple[str, ...], present: dict[str, str], inputs: PlanningInput
 ) -> Remedy:
     """Advise to revert these settings in the cluster file, until the `waiting` members are back."""

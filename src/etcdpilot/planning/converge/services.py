@@ -13,6 +13,7 @@ from etcdpilot.model.state.membership import MemberState
 from etcdpilot.model.state.observation import HostObservation, Observation
 from etcdpilot.model.steps.adoption_steps import MoveIntoService
 from etcdpilot.model.steps.member_steps import UpdateMember
+from etcdpilot.model.steps.step_facts import hosts_changed_by
 from etcdpilot.model.steps.steps import (
     EnableServices,
     InstallBinaries,
@@ -61,9 +62,7 @@ def installs_of_leaving(inputs: PlanningInput) -> Iterator[InstallBinaries]:
     """Reinstall the last release of a leaving member that must start, if it was replaced."""
     if not inputs.wanted.abilities.installs_binaries:
         return
-    starting: set[str] = set()
-    for step in start_steps(inputs):
-        starting.update(step.members)
+    starting = hosts_changed_by(start_steps(inputs), StartMembers)
     for name in sorted(starting - inputs.wanted.names):
         host = inputs.observed.reachable[name]
         run = last_run_of(inputs, name)

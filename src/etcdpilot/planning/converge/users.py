@@ -226,12 +226,12 @@ def unknown_password_refusals(
         yield Refusal(
             f"This machine does not have the password of {listed(tuple(map(quoted, names)))}.",
             f"{needs[names[0]]}. A new one would lock out the clients that use the present one.",
-            way_to_password(names),
+            advice_on_passwords(names),
             "REF-031",
         )
 
 
-def way_to_password(names: Sequence[str]) -> Remedy:
+def advice_on_passwords(names: Sequence[str]) -> Remedy:
     """Advise how to supply these users' present passwords, or to set new ones."""
     files = listed(tuple(f"passwords/{password_file_name(name)}" for name in names))
     return Remedy(
@@ -327,7 +327,7 @@ def user_warnings(inputs: PlanningInput, steps: Sequence[Step]) -> Iterator[Advi
         names = observed.unknown_passwords
         yield Remedy(
             f"The password of {listed(tuple(map(quoted, names)))} stays as it is. This machine does not have it.",
-            way_to_password(names),
+            advice_on_passwords(names),
         )
     if any(isinstance(step, EnableAuthentication) for step in steps):
         if not wanted.encrypted:

@@ -24,6 +24,7 @@ from etcdpilot.workflows.context.cluster_context import (
 
 
 def tell_on_stderr(text: str) -> None:
+    """Print a notice for the user on standard error."""
     print(text, file=sys.stderr)
 
 
@@ -35,7 +36,7 @@ async def at_work(context: ClusterContext, command: str) -> AsyncIterator[Locked
     """
     with locked(context.state, command, context.clock.now()) as state:
         async with hosts_locked(context, state) as locked_context:
-            keep_findings(locked_context)
+            write_pending_records(locked_context)
             yield locked_context
 
 
@@ -134,7 +135,7 @@ def command_without_hosts(context: ClusterContext, command: str) -> Command:
     return RECOVER
 
 
-def keep_findings(context: LockedContext) -> None:
+def write_pending_records(context: LockedContext) -> None:
     """Write the records that were only kept in memory, and journal a takeover of the lock.
 
     Call this only after the user has agreed.

@@ -82,7 +82,7 @@ async def through_gate(
         return held_back
     given_up = [each for each in copies if affected.gives_up(each)]
     context.given_up = tuple(given_up_beside(copies, given_up, consent.keeps))
-    plan = await with_unkept_named(plan, context)
+    plan = await with_deleted_files_warning(plan, context)
 
     # 2. A cluster that is down must not start beside its predecessor, or behind its backups.
     has_quorum = any(each.leader for each in copies)
@@ -107,7 +107,7 @@ async def through_gate(
     return checks.with_copies_kept(plan, affected, copies, consent)
 
 
-async def with_unkept_named(plan: Plan, context: ClusterContext) -> Plan:
+async def with_deleted_files_warning(plan: Plan, context: ClusterContext) -> Plan:
     """Warn if the plan gives up a member's data of which no copy can be kept.
 
     That is so if its files are deleted, and only the running process still has them open.
@@ -334,7 +334,7 @@ async def evidence_for_plan(
         names = members_to_read(affected, evidence, context, reads_volumes=reads_volumes)
         places = before_moves(inventory.places_of(names), steps)
         for place in silent(places, evidence):
-            probes.append(process_of(place, context))
+            probes.append(managed_process(place, context))
     else:
         for member in context.installed:
             if member.is_hidden:
@@ -392,7 +392,7 @@ def silent(places: Sequence[StartQuestion], evidence: ClusterEvidence) -> list[S
     return silent_places
 
 
-async def process_of(place: StartQuestion, context: ClusterContext) -> StartEvidence:
+async def managed_process(place: StartQuestion, context: ClusterContext) -> StartEvidence:
     """Ask the host of a cluster file's member whether its etcd runs. No data is read."""
     try:
         host = await driver_of(context.wanted, place.name, context.hosts).inspect()

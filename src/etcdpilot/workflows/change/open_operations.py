@@ -80,7 +80,7 @@ def forget_destruction(state: LockedState) -> None:
         state.close_operation(OperationKind.DESTROY)
 
 
-def open_described(context: LockedContext, command: str) -> None:
+def record_open_operations(context: LockedContext, command: str) -> None:
     """Record a first start or member replacements as open operations, before the first step."""
     arguments = ("apply",) if command == "repair" else tuple(command.split())
     if not context.identity.formed:
@@ -95,7 +95,7 @@ def open_described(context: LockedContext, command: str) -> None:
         context.state.open_operation(operation)
 
 
-def close_described(context: LockedContext, command: str, last: Plan) -> None:
+def close_finished_operations(context: LockedContext, command: str, last: Plan) -> None:
     """Close the open operations that a change has completed.
 
     A first start is complete once the cluster has formed, and a replacement once its member votes

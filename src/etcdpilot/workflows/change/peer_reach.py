@@ -69,7 +69,7 @@ async def with_peers_in_reach(plan: Plan, context: ClusterContext, later: Sequen
     restarted = restarted_members(steps)
     if plan.refusals or not (rejoining or restarted):
         return plan
-    ends = list(ends_of(plan, context))
+    ends = list(peer_ends(plan, context))
     peers = [end for end in ends if end.listens and end.name not in rejoining]
     for member in peers:
         if member.name not in restarted:
@@ -171,7 +171,7 @@ async def reply_refusal(member: PeerEnd, leader: PeerEnd) -> Refusal | None:
     )
 
 
-def ends_of(plan: Plan, context: ClusterContext) -> Iterator[PeerEnd]:
+def peer_ends(plan: Plan, context: ClusterContext) -> Iterator[PeerEnd]:
     """Yield each member with its peer URLs, its installation, and whether it listens now.
 
     A name that the files of two members have, as after a copy, finds no installation.

@@ -78,7 +78,7 @@ async def follow_plans(
             if attempt == attempts or is_saved_plan:
                 raise
     assert first is not None
-    open_operations.close_described(context, change.command, plan)
+    open_operations.close_finished_operations(context, change.command, plan)
     return first, plan
 
 
@@ -234,7 +234,7 @@ async def record_beginning(stage: Stage, generations: StageGenerations | None) -
     stage.change.record(stage.context)
     await record_given_up(stage.context)
     if stage.change.goal is Goal.MATCH_FILE:
-        open_operations.open_described(stage.context, stage.change.command)
+        open_operations.record_open_operations(stage.context, stage.change.command)
 
 
 async def follow_plan(

@@ -97,7 +97,7 @@ async def room_refusals(
     refusal = Refusal(
         f"There is not enough space for the new data of {listed(names)}.",
         "\n".join((*map(describe_shortage, short), reason)),
-        Remedy(*map(way_to_enlarge, short), *ways_to_free, "Then run this command again."),
+        Remedy(*map(advice_to_enlarge, short), *ways_to_free, "Then run this command again."),
         CODE,
         members=names,
         facts={"disks": list(map(shortage_document, short))},
@@ -116,7 +116,7 @@ def describe_shortage(shortage: Shortage) -> str:
     return f"{disk_name(disk)}: {size(shortage.needed)} are needed, {size(disk.free)} are free."
 
 
-def way_to_enlarge(shortage: Shortage) -> str:
+def advice_to_enlarge(shortage: Shortage) -> str:
     """Say how many MiB the user must free or add on this disk."""
     lacking = ((shortage.needed - shortage.disk.free) >> 20) + 1
     return f"Free or add {lacking} MiB in {disk_name(shortage.disk)}."
@@ -175,7 +175,7 @@ async def with_room_to_restore(plan: Plan, context: ClusterContext, source: Rest
         RoomDemand(name, filling, source.size, works(name, plan))
         for name, filling in fillings.items()
     ]
-    return replace(plan, refusals=await own_refusals(demands, context, source.name))
+    return replace(plan, refusals=await managed_room_refusals(demands, context, source.name))
 
 
 async def with_room_to_join(plan: Plan, context: ClusterContext, later: Sequence[str] = ()) -> Plan:
@@ -197,7 +197,7 @@ async def with_room_to_join(plan: Plan, context: ClusterContext, later: Sequence
     statuses = (await ask_only(context.connection, voting)).answers
     demands = [demand_to_join(name, plan, statuses) for name in sorted(names)]
     if context.wanted.has_hosts:
-        return replace(plan, refusals=await own_refusals(demands, context))
+        return replace(plan, refusals=await managed_room_refusals(demands, context))
     places = foreign_data(steps, context)
     requests = []
     for demand in demands:
@@ -240,7 +240,7 @@ def works(name: str, plan: Plan) -> bool:
     return MemberState.VOTING in (plan.start.state_of(name), plan.start.state_of(retired(name)))
 
 
-async def own_refusals(
+async def managed_room_refusals(
     demands: Sequence[RoomDemand], context: ClusterContext, source: str = ""
 ) -> tuple[Refusal, ...]:
     """Refuse if a cluster file's members lack the disk or volume space that is demanded."""

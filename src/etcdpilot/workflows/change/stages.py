@@ -12,7 +12,7 @@ from etcdpilot.model.next_step import RESTORES
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.spec.cluster import FileText
 from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember
-from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.step_facts import Trait, hosts_with_trait
 from etcdpilot.planning.commands.apply import unfinished
 from etcdpilot.planning.commands.up import is_housekeeping
 from etcdpilot.state.records import ROLLOUT
@@ -20,7 +20,7 @@ from etcdpilot.state.restores import last_restore
 from etcdpilot.state.stopped_members import forget_stops
 from etcdpilot.state.users import keep_root_password
 from etcdpilot.workflows.change import operations
-from etcdpilot.workflows.change.cluster_lock import keep_findings
+from etcdpilot.workflows.change.cluster_lock import write_pending_records
 from etcdpilot.workflows.change.edited_file import EditedFile, forget_replaced, replace_text
 from etcdpilot.workflows.change.final_checks import final_status
 from etcdpilot.workflows.change.generations import StageGenerations
@@ -75,7 +75,7 @@ async def run_external_stage(stage: Stage) -> ChangeOutcome:
         """Confirm the lock, and write the records that waited for the user's agreement."""
         if context.lock is not None and plan.steps:
             await context.lock.require()
-        keep_findings(context)
+        write_pending_records(context)
 
     async with ending_with_way_back(context, stage.change, stage.dialog):
         first, last = await follow_plans(stage, after_agreement)
@@ -138,15 +138,13 @@ async def write_agreed(context: LockedContext, file: EditedFile, plan: Plan) -> 
     for member in context.wanted.members:  # before the record, from which it would run later
         if retired(member.name) in removed.difference(plan.start.unusable):
             await driver_of(context.wanted, member.name, context.hosts).try_successor()
-    keep_findings(context)  # first: some of them cannot be found again with the edited file
+    write_pending_records(context)  # first: some of them cannot be found again with the edited file
     replace_text(file.path, file.on_disk, file.to_write(file.text))
     abandon_destruction(context, plan)
     # Before the start, so that a member which fails to start is repaired like any other.
-    meant_to_run = plan.start.voters.difference(plan.start.unusable)
-    for planned in plan.steps:
-        if Trait.STARTS in planned.step.traits:
-            meant_to_run = meant_to_run.union(planned.step.hosts)
-    forget_stops(context.state, meant_to_run)
+    working = plan.start.voters.difference(plan.start.unusable)
+    starting = hosts_with_trait((planned.step for planned in plan.steps), Trait.STARTS)
+    forget_stops(context.state, working | starting)
 
 
 async def finish_housekeeping(stage: Stage, first: Plan) -> Plan | None:

@@ -59,8 +59,8 @@ async def status_of_cluster(context: ClusterContext, *, with_hosts: bool = False
         answering_on_left_hosts(context),
     )
     status = replace(status, returned=(*status.returned, *elsewhere))
-    if with_hosts and (stopped := to_look_up(status, context)):
-        status = await with_hosts_of(stopped, status, context)
+    if with_hosts and (stopped := members_to_check_on_hosts(status, context)):
+        status = await with_host_checks(stopped, status, context)
     status = replace(with_quotas_of_file(status, context), backups=known_backups(context))
     stops = () if status.healthy else recorded_stops(context.state)
     status = replace(status, stopped=tuple(dict(stops)))
@@ -86,7 +86,7 @@ def with_quotas_of_file(status: Status, context: ClusterContext) -> Status:
     return replace(status, members=tuple(rows))
 
 
-def to_look_up(status: Status, context: ClusterContext) -> list[str]:
+def members_to_check_on_hosts(status: Status, context: ClusterContext) -> list[str]:
     """Name the silent members whose hosts are worth asking, because they answer at once."""
     if status.inquiry is None or not context.wanted.has_hosts:
         return []
@@ -99,7 +99,7 @@ def to_look_up(status: Status, context: ClusterContext) -> list[str]:
     ]
 
 
-async def with_hosts_of(names: list[str], status: Status, context: ClusterContext) -> Status:
+async def with_host_checks(names: list[str], status: Status, context: ClusterContext) -> Status:
     """Ask the hosts of these members whether etcd runs, and correct their states in the status."""
     from etcdpilot.observing.members.cluster import look
 

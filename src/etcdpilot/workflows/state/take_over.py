@@ -30,7 +30,7 @@ from etcdpilot.state.shared_problems import StateFault
 from etcdpilot.state.shared_store import RecordVault
 from etcdpilot.state.shelf import DirectoryShelf
 from etcdpilot.state.vault import BEGUN
-from etcdpilot.workflows.change.cluster_lock import hosts_locked, keep_findings
+from etcdpilot.workflows.change.cluster_lock import hosts_locked, write_pending_records
 from etcdpilot.workflows.change.generations import publish, supersede
 from etcdpilot.workflows.change.returned_members import HOST_SECONDS
 from etcdpilot.workflows.change.state_in_backups import renew_state_copy
@@ -152,7 +152,7 @@ async def claim(wanted: ClusterSpec, root: Path, tell: Callable[[Advice], None])
             supersede(state, await read_generations(opened.wanted, opened.hosts), clock.now())
             state.note(IMPORTING, None)
             async with hosts_locked(opened, state) as context:
-                keep_findings(context)
+                write_pending_records(context)
                 on_hosts = await read_generations(context.wanted, context.hosts)
                 await publish(context, supersede(state, on_hosts, clock.now()), on_hosts)
         if wanted.backup is not None and wanted.backup.recovery_key:

@@ -128,7 +128,7 @@ def test_members_must_answer_with_the_recorded_cluster_id(cluster_id, recorded, 
 )
 def test_only_hosts_that_cannot_have_a_quorum_are_offered_to_be_freed(names, others, is_advised):
     state = inputs(stopped(), *others, wanted=cluster(*map(member, range(1 + len(others)))))
-    assert bool(ownership.way_to_free(state, names)) == is_advised
+    assert bool(ownership.advice_to_free_hosts(state, names)) == is_advised
 
 
 @pytest.mark.parametrize(
@@ -532,7 +532,7 @@ def test_an_alarm_that_blocks_a_restart_names_its_cure(alarm, states, command):
 
 @pytest.mark.parametrize(("names", "subject"), [((A,), f"{A} has"), ((A, B), f"{A} and {B} have")])
 def test_all_members_with_data_of_another_first_start_are_named(names, subject):
-    assert data.begins_again(names, cluster()).what.startswith(subject)
+    assert data.stale_first_start_refusal(names, cluster()).what.startswith(subject)
 
 
 @pytest.mark.parametrize(

@@ -72,7 +72,7 @@ async def test_all_who_rejoin_need_room_before_the_first_removal(monkeypatch, is
     picture = Picture(tuple(MemberPicture(x, *spent) for x in "ab"), True, is_full=is_full)
     monkeypatch.setattr(room, "ask_only", AsyncMock(return_value=Mock(answers={})))
     refuse_all = AsyncMock(side_effect=lambda demands, _: tuple(x.member for x in demands))
-    monkeypatch.setattr(room, "own_refusals", refuse_all)
+    monkeypatch.setattr(room, "managed_room_refusals", refuse_all)
     plan = Plan("", Membership(), tuple(planned_steps([RemoveMember("a", "1", "")], Membership())))
     later = rejoining_after(Move(Cure.REMOVE, ("a",)), picture)
     assert (await room.with_room_to_join(plan, Mock(), later)).refusals == checked
