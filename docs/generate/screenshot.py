@@ -1,4 +1,5 @@
-"""Takes the picture of the dashboard: a real local cluster under load, with a killed follower.
+"""Takes the picture of the dashboard: a real local cluster under load, where a follower has lost
+its data.
 
 `python -m docs.generate.screenshot FILE.webp`. It takes three minutes, and needs Playwright and
 Chromium, which `make lab` installs.
@@ -7,6 +8,7 @@ Chromium, which `make lab` installs.
 from __future__ import annotations
 
 import base64
+import shutil
 import sys
 import tempfile
 import time
@@ -19,7 +21,7 @@ from lab.support.etcd_versions import all_versions
 from lab.support.local.changing import Cluster
 from lab.support.local.dashboard_server import Server
 
-WIDTH, HEIGHT = 1440, 880
+WIDTH, HEIGHT = 1440, 1020
 BEFORE_SECONDS, AFTER_SECONDS = 110, 40
 
 
@@ -36,7 +38,9 @@ def main(picture: Path) -> None:
             time.sleep(BEFORE_SECONDS / 2)
             cluster.run("backup", "save")
             time.sleep(BEFORE_SECONDS / 2)
-            cluster.kill(max(set(cluster.rows()) - {cluster.leader()}))
+            follower = max(set(cluster.rows()) - {cluster.leader()})
+            cluster.kill(follower)
+            shutil.rmtree(cluster.state / "members" / follower / "data")
             time.sleep(AFTER_SECONDS)
             photograph(chromium, server.new_link(), picture)
     finally:
@@ -52,6 +56,7 @@ def photograph(chromium: str, login_link: str, picture: Path) -> None:
         page = window.new_page(viewport={"width": WIDTH, "height": HEIGHT})
         page.goto(login_link)
         page.locator(".verdict .cause").wait_for(timeout=90_000)
+        page.locator(".answers small").wait_for(timeout=90_000)
         # WebP is much smaller than PNG, and only Chromium's own protocol offers it.
         session = page.context.new_cdp_session(page)
         taken = session.send("Page.captureScreenshot", {"format": "webp", "quality": 80})
