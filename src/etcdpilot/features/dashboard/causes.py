@@ -9,7 +9,13 @@ from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.diagnosing.lost_data import data_faults
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.pieces import with_code
-from etcdpilot.model.codes.names import MEMBER_LOST_DATA, NO_LEADER, NO_MEMBER_ANSWERS, NO_QUORUM
+from etcdpilot.model.codes.names import (
+    MEMBER_DOWN,
+    MEMBER_LOST_DATA,
+    NO_LEADER,
+    NO_MEMBER_ANSWERS,
+    NO_QUORUM,
+)
 from etcdpilot.model.sentences import listed
 
 if TYPE_CHECKING:
@@ -17,17 +23,18 @@ if TYPE_CHECKING:
     from etcdpilot.model.losses import LossCause
     from etcdpilot.model.reports.diagnosis import Diagnosis
 
-OUTAGES = (NO_QUORUM, NO_MEMBER_ANSWERS)
+# If the next step is about one of these, the faults of all members are the cause.
+OUTAGES = (NO_QUORUM, NO_MEMBER_ANSWERS, MEMBER_DOWN, MEMBER_LOST_DATA)
 
 
 def causes_view(diagnosis: Diagnosis) -> Html:
     """Show the cause behind the banner's verdict. Members with the same cause share a sentence."""
     step = diagnosis.next_step
     first = step.cause if step else diagnosis.findings[0]
-    data = data_faults(diagnosis.evidence) if first.rule in (*OUTAGES, MEMBER_LOST_DATA) else []
+    data = data_faults(diagnosis.evidence) if first.rule in OUTAGES else []
     explained = {cause.member for cause in data}
     faults = [fault for fault in faults_behind(first, diagnosis) if fault.where not in explained]
-    sentences = [*data_sentences(data), *fault_sentences(faults)] or [first.what]
+    sentences = [*data_sentences(data), *fault_sentences(faults)] or fault_sentences([first])
     return tag("p", tag("strong", "Cause: "), with_code(" ".join(sentences)), class_="cause")
 
 

@@ -73,6 +73,15 @@ async def test_the_banner_names_a_lost_quorum_once_and_then_its_cause(
     assert banner.count("quorum") == 1 and "1 of 3 voters answer, 2 needed" in banner
 
 
+def test_a_member_that_only_needs_a_start_does_not_hide_another_ones_lost_data(
+    cluster, monkeypatch
+):
+    monkeypatch.setattr(causes, "data_faults", lambda _: [LossCause("etcd-2", DataTrouble.MISSING)])
+    diagnose(cluster, down("etcd-1"), NO_QUORUM)
+    shown = causes.causes_view(cluster.diagnosis)
+    assert "The data of etcd-2 is missing. etcd-1: etcd does not run" in shown
+
+
 @pytest.fixture
 def answered(cluster, monkeypatch):
     health = HealthAnswers(dict(zip(HealthQuestion, ANSWERS, strict=True)), has_errors=False)
