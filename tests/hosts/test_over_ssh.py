@@ -69,6 +69,11 @@ def test_a_user_with_sudo_reaches_an_etcd_on_the_loopback_address(three_hosts, t
 
     said = site.run("status", *selecting([host], "clerk@"), code=5).stderr
     assert "clerk may not become root without a password" in said
+    (tmp_path / "own").mkdir()
+    own = Site(three_hosts, tmp_path / "own").init(options=("--ssh-user", "clerk"), bare=True)
+    refused = own.run("apply", "--yes", code=3)
+    said = " ".join((refused.stdout + refused.stderr).split())
+    assert said.count("may not become root") == 1 and "hosts of etcd-0, etcd-1 and etcd-2" in said
     said = site.run("doctor", *selecting([without_etcd]), code=2).stderr
     assert f"No etcd was found on {without_etcd.address}." in said
 

@@ -14,6 +14,7 @@ from etcdpilot.model.state.member_state import Standing, majority
 from etcdpilot.model.state.returned import BEFORE
 from etcdpilot.model.unreachable import NoAnswer
 from etcdpilot.planning.checks.data import lost_data
+from etcdpilot.planning.checks.ownership import shared_reason, unreachable_by_cause
 from etcdpilot.planning.checks.scattered import moved_members
 from etcdpilot.planning.checks.stops import deleted_volumes
 
@@ -128,18 +129,21 @@ def quorum_refusals(inputs: PlanningInput, verb: str, lost: tuple[str, ...]) -> 
     if observed.membership.quorum.holds or observed.membership.is_proven:
         yield still_has_quorum(inputs) if verb == RECOVER_DATA else nothing_to_recover(inputs)
         return
-    for name, why in observed.unreachable.items():
-        if name not in lost:
-            yield Refusal(
-                f"The {inputs.wanted.abilities.machine} of {name} cannot be reached: its member may still run, "
-                "or have newer data.",
-                why,
-                Remedy(
-                    f"Start the {inputs.wanted.abilities.machine}. If its machine is gone for good, pass --lost:",
-                    again(inputs, verb, lost),
-                ),
-                "I18",
-            )
+    machine = inputs.wanted.abilities.machine
+    for hosts in unreachable_by_cause(observed, observed.unreachable.keys() - lost):
+        machines, members = machine, "its member"
+        if len(hosts) > 1:
+            machines, members = f"{machine}s", "their members"
+        yield Refusal(
+            f"The {machines} of {listed(tuple(hosts))} cannot be reached: {members} may still run, "
+            "or have newer data.",
+            shared_reason(hosts),
+            Remedy(
+                f"Start the {machine}. If its machine is gone for good, pass --lost:",
+                again(inputs, verb, lost),
+            ),
+            "I18",
+        )
     yield from (each.refusal for each in deleted_volumes(inputs))  # no other pod can read them
     if not find_survivors(inputs, lost).members:
         gone = dict.fromkeys((*lost, *observed.unreachable))

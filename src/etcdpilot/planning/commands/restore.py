@@ -66,6 +66,7 @@ from etcdpilot.planning.checks.files import all_changes
 from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
 from etcdpilot.planning.checks.given import given_refusals
 from etcdpilot.planning.checks.learners import upgrade_first
+from etcdpilot.planning.checks.ownership import shared_reason, unreachable_by_cause
 from etcdpilot.planning.checks.scattered import moved_members
 from etcdpilot.planning.checks.suspects import suspect_restore_refusals
 from etcdpilot.planning.checks.v2_api import serving_v2
@@ -269,14 +270,14 @@ def outdated_recovery_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
 
 def running_member_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
     """Members on hosts that cannot be reached may still run, and continue the old cluster."""
-    silent = {
-        x: why for x, why in inputs.observed.unreachable.items() if x not in inputs.restore.lost
-    }
+    silent = [name for name in inputs.observed.unreachable if name not in inputs.restore.lost]
     gone = "its machine is" if len(silent) == 1 else f"the machines of {listed(tuple(silent))} are"
-    for name, why in silent.items():
+    machine = inputs.wanted.abilities.machine
+    for hosts in unreachable_by_cause(inputs.observed, silent):
+        whose = f"their {machine}s" if len(hosts) > 1 else f"its {machine}"
         yield Refusal(
-            f"{name} cannot be stopped, because its {inputs.wanted.abilities.machine} cannot be reached.",
-            f"{why}\nIf it still runs, the old cluster could continue next to the restored one.",
+            f"{listed(tuple(hosts))} cannot be stopped, because {whose} cannot be reached.",
+            f"{shared_reason(hosts)}\nIf it still runs, the old cluster could continue next to the restored one.",
             Remedy(
                 f"Start the {inputs.wanted.abilities.machine}. If {gone} gone for good, leave each lost "
                 "member out and replace it later:",

@@ -19,7 +19,11 @@ from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.model.steps.steps import FreeHosts, RenameData, Step, StopAndDisable, StopMembers
 from etcdpilot.planning.checks.adopted import is_untouched, not_taken_over
 from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
-from etcdpilot.planning.checks.ownership import unreadable_marker
+from etcdpilot.planning.checks.ownership import (
+    shared_reason,
+    unreachable_by_cause,
+    unreadable_marker,
+)
 from etcdpilot.planning.checks.stopped import is_started
 from etcdpilot.platforms.ownership import is_a_strangers
 from etcdpilot.platforms.registry import platform_of
@@ -218,9 +222,9 @@ def missing_member_refusals(inputs: PlanningInput, machines: list[MemberSpec]) -
 
 def not_reached(observed: Observation, gone: frozenset[str]) -> Iterator[str]:
     """Warn of each unreachable host that was not declared gone: nothing is changed there."""
-    for name, why in observed.unreachable.items():
-        if name not in gone:
-            yield f"The host of {name} cannot be reached, so nothing is changed there: {why}"
+    for hosts in unreachable_by_cause(observed, observed.unreachable.keys() - gone):
+        whose = f"{'hosts' if len(hosts) > 1 else 'host'} of {listed(tuple(hosts))}"
+        yield f"The {whose} cannot be reached, so nothing is changed there: {shared_reason(hosts)}"
 
 
 def ownership_warnings(inputs: PlanningInput, ours: list[MemberSpec]) -> Iterator[str]:
