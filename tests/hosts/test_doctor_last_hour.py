@@ -102,7 +102,7 @@ def test_a_changed_path_is_named_instead_of_the_disk(three_hosts, tmp_path):
     host.run("systemctl restart etcd", check=False)
     first = json.loads(site.run("doctor", "-o", "json", code=1).stdout)["findings"][0]
     assert first["what"].startswith("ETCD_DATA_DIR is /var/lib/etcd2 on its host, but the cluster")
-    assert f"What was wrong:\n  etcd-1: {first['what']}" in site.run("repair", "--yes").stdout
+    assert f"  etcd-1  {first['rule']}\n  {first['what']}" in site.run("repair", "--yes").stdout
 
 
 @only_long

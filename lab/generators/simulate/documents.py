@@ -89,7 +89,7 @@ def event_document(_printer, event):
     return json.loads(documents.event_line(event))
 
 
-def moves_document(repaired):
+def moves_document(repaired, _ending):
     return {"moves": [report.move_document(each) for each in repaired.moves]}
 
 

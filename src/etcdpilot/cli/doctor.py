@@ -60,16 +60,16 @@ def doctor(
             f"--watch and {'--deep' if deep else '--compare-data'} cannot be combined.",
             why="Each check would read all keys from every member.",
         )
-    look = find_diagnosis(call, compare_data=compare_data, deep=deep)
+    diagnose = find_diagnosis(call, compare_data=compare_data, deep=deep)
     if watch:
-        asyncio.run(texts.watch(look, as_json=call.wants_json))
-    found = asyncio.run(look(None))
+        asyncio.run(texts.watch(diagnose, as_json=call.wants_json))
+    diagnosis = asyncio.run(diagnose(None))
     if report is not None:
         from etcdpilot.console.diagnosis_report import write_report
 
-        write_report(found, report)
+        write_report(diagnosis, report)
     if call.wants_json:
-        click.echo(documents.dump(texts.diagnosis_document(found)))
+        click.echo(documents.dump(texts.diagnosis_document(diagnosis)))
     else:
-        say(texts.diagnosis_text(found))
-    sys.exit(1 if found.is_bad else 0)
+        say(texts.diagnosis_text(diagnosis))
+    sys.exit(1 if diagnosis.is_bad else 0)

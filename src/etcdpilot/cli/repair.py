@@ -1,8 +1,11 @@
 """`repair`: leads from a broken cluster to a healthy one."""
 
+from __future__ import annotations
+
 import time
 from contextlib import nullcontext
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 import click
 
@@ -12,11 +15,18 @@ from etcdpilot.console.options import TOOLS_IMAGE
 from etcdpilot.console.restores import LOST
 from etcdpilot.model.errors import EtcdpilotError
 
+if TYPE_CHECKING:
+    from etcdpilot.console.repair.terminal import RepairTerminal
+    from etcdpilot.model.next_step import Option
+    from etcdpilot.workflows.members.adoption_options import AdoptionOptions
+    from etcdpilot.workflows.repair.interface import RepairRun
+
 FOLDER = click.Path(exists=True, file_okay=False, resolve_path=True)
 PATH = click.Path(exists=True, resolve_path=True)
 
 
 def file_or_kept_copy(ctx: click.Context, option: click.Parameter, word: str | None) -> str | None:
+    """Check the value of --backup: a path must exist, unless it names a kept copy."""
     from etcdpilot.console.backup_stores import is_on_member
 
     return word if word is None or is_on_member(word) else str(PATH.convert(word, option, ctx))
@@ -25,6 +35,7 @@ def file_or_kept_copy(ctx: click.Context, option: click.Parameter, word: str | N
 @click.command()
 @invocation.shared(invocation.FILE, invocation.OUTPUT, invocation.YES, invocation.DIFF)
 @flag("--dry-run", help="Show the cause and the first plan. Change nothing.")
+@flag("--details", help="Print each step as it ends, and all tables in full.")
 @LOST
 @click.option(
     "--new-host", multiple=True, metavar="HOST…", help="Hosts for the members that are --lost."
@@ -52,6 +63,7 @@ def file_or_kept_copy(ctx: click.Context, option: click.Parameter, word: str | N
 def repair(
     call: invocation.Invocation,
     dry_run: bool,
+    details: bool,
     lost: tuple[str, ...],
     new_host: tuple[str, ...],
     member: str | None,
@@ -69,44 +81,70 @@ def repair(
     host, one of several histories, or a guess: these have their own options. Exits with 1 if a
     fault is left, and with 3 if an answer is missing."""
     began = time.monotonic()  # on a busy disk, these imports take seconds
-    from etcdpilot.console.documents import dump
-    from etcdpilot.console.repair.report import report_document, report_text
+    from etcdpilot.console.repair.screen import RepairScreen
     from etcdpilot.console.repair.terminal import RepairTerminal
     from etcdpilot.files.scratch import scratch_folder
-    from etcdpilot.workflows.members.adoption_options import AdoptionOptions
+    from etcdpilot.libs.request_log import is_tracing
     from etcdpilot.workflows.repair.interface import RepairRun
-    from etcdpilot.workflows.repair.loop import RepairLoop
 
     if wal_dir and not data_dir:
         raise click.UsageError("--wal-dir needs --data-dir.")
-    answers: list[tuple[str, ...]] = [("--lost", name) for name in lost]
-    answers += [("--new-host", host) for host in new_host]
-    answers += [("--member", member)] if member else []
-    answers += [("--" + name.replace("_", "-"),) for name, is_set in allowed.items() if is_set]
     call = replace(call, external=call.external.with_password())
-    user, password = call.external.login()
-    ssh = call.external.hosts
-    adoption = AdoptionOptions((), "", ssh.identity, ssh.accept_new, ca_key or "")
-    adoption = replace(adoption, user=user or "", password=password, etcd_dir=etcd_dir or "")
+    answers = answering_options(lost, new_host, member, allowed)
+    adoption = adoption_options(call, ca_key, etcd_dir)
+    screen = RepairScreen(shows_details=details or is_tracing())
+    terminal = RepairTerminal(
+        call, dry_run, screen=screen, data_dir=data_dir, wal_dir=wal_dir, tools_image=tools_image
+    )
     with scratch_folder() if dry_run else nullcontext() as scratch:
-        terminal = RepairTerminal(
-            call, dry_run, data_dir=data_dir, wal_dir=wal_dir, tools_image=tools_image
-        )
-        run = RepairRun(terminal, [*answers], adoption, backup, dry_run, scratch, tools_image)
+        run = RepairRun(terminal, answers, adoption, backup, dry_run, scratch, tools_image)
         report = run.report
         try:
-            with terminal.heartbeat.beating(began, err=call.wants_json), run.cleanup:
-                if data_dir:
-                    from etcdpilot.console.repair.data_directory import repair_directory
-
-                    repair_directory(call, run, data_dir, wal_dir, member)
-                else:
-                    RepairLoop(run).repair()
-        except EtcdpilotError as error:
-            if not (report.causes or report.given_up):
+            with screen.heartbeat.beating(began, err=call.wants_json), run.cleanup:
+                carry_out(run, terminal, member)
+        except BaseException as error:
+            if not (isinstance(error, EtcdpilotError) and (report.causes or report.given_up)):
+                terminal.show_interruption()
                 raise
             report.error = error
-    click.echo(dump(report_document(report)) if call.wants_json else report_text(report))
+    terminal.show_summary(report)
     report.note_shown()
     if report.error is not None:
         raise SystemExit(report.error.exit_code) if call.wants_json else report.error
+
+
+def answering_options(
+    lost: tuple[str, ...], new_hosts: tuple[str, ...], member: str | None, flags: dict[str, bool]
+) -> list[Option]:
+    """List the typed options that answer questions of `repair`, each with its value."""
+    options: list[Option] = [("--lost", name) for name in lost]
+    options += [("--new-host", host) for host in new_hosts]
+    if member:
+        options.append(("--member", member))
+    options += [("--" + name.replace("_", "-"),) for name, is_set in flags.items() if is_set]
+    return options
+
+
+def adoption_options(
+    call: invocation.Invocation, ca_key: str | None, etcd_dir: str | None
+) -> AdoptionOptions:
+    """Collect what the repair needs if it has to adopt the cluster: logins, CA key and binaries."""
+    from etcdpilot.workflows.members.adoption_options import AdoptionOptions
+
+    user, password = call.external.login()
+    ssh = call.external.hosts
+    options = AdoptionOptions((), "", ssh.identity, ssh.accept_new, ca_key or "")
+    return replace(options, user=user or "", password=password, etcd_dir=etcd_dir or "")
+
+
+def carry_out(run: RepairRun, terminal: RepairTerminal, member: str | None) -> None:
+    """Repair the data directory that --data-dir names, or else the selected cluster."""
+    from etcdpilot.workflows.repair.loop import RepairLoop
+
+    if not terminal.data_dir:
+        RepairLoop(run).repair()
+        return
+    from etcdpilot.console.repair.data_directory import repair_directory
+
+    start = repair_directory(terminal.call, run, terminal.data_dir, terminal.wal_dir, member)
+    run.report.afterwards.append(start)

@@ -23,15 +23,19 @@ FOR_PROGRAM = "prints JSON"  # in `Context.obj`
 
 
 def selection(call: dict[str, Any] | None = None) -> Selection:
-    """That of the running command, or of `call`, the object of its contexts."""
+    """Return the options with which the running command has selected its cluster.
+
+    After click's contexts have ended, pass their shared object as `call`.
+    """
     ctx = click.get_current_context(silent=True)
-    found: Selection = (call or (ctx and ctx.obj) or {}).get("selection", Selection())
+    shared = call or (ctx and ctx.obj) or {}
+    selected: Selection = shared.get("selection", Selection())
     is_packed = hasattr(sys, "frozen")  # the executable of a release is often not on PATH
-    return replace(found, program=sys.argv[0]) if is_packed else found
+    return replace(selected, program=sys.argv[0]) if is_packed else selected
 
 
 def select(cluster: Selection) -> None:
-    """From here on, the advice of the running command is about this cluster."""
+    """Make all further advice of the running command select this cluster."""
     ctx = click.get_current_context(silent=True)
     if ctx is not None and ctx.obj is not None:
         ctx.obj["selection"] = with_given(cluster, ctx)
@@ -45,45 +49,49 @@ def ssh_option() -> str:
 
 
 def repeat_only_options() -> None:
-    """For a command that selects no cluster, and whose advice has other arguments."""
+    """Let advice repeat the typed options, but no arguments and no selection of a cluster."""
     ctx = click.get_current_context()
     if ctx.obj is not None:
         ctx.obj["selection"] = replace(with_given(Selection(), ctx), arguments=())
 
 
 def with_given(cluster: Selection, ctx: click.Context) -> Selection:
-    """With the verb, the arguments and the options on the command line that advice may repeat."""
+    """Add to a selection the typed verb, arguments and options that advice may repeat."""
     arguments: list[str] = []
     options: list[tuple[str, str | None, bool]] = []
     typed, _, _ = ctx.command.make_parser(ctx).parse_args([*ctx.meta.get(TYPED, ())])
-    for each in ctx.command.params:
-        name, value = spelling_of(each), typed.get(each.name or "")
-        if each.name in SELECTING_HOSTS | SELECTING_PODS:
+    for parameter in filter(may_be_repeated, ctx.command.params):
+        name, value = spelling_of(parameter), typed.get(parameter.name or "")
+        if not isinstance(value, str | int | list | tuple):
             continue
-        if (
-            not isinstance(value, str | int | list | tuple)
-            or name in SELECTING | CONSENT | OF_THIS_RUN
-        ):
-            continue
-        values = [str(one) for one in (value if isinstance(value, list | tuple) else [value])]
-        if not isinstance(each, click.Option):
+        values = list(map(str, value)) if isinstance(value, list | tuple) else [str(value)]
+        if not isinstance(parameter, click.Option):
             arguments += values
-        elif each.is_flag:
-            options.append((name if value else (each.secondary_opts or [name])[0], None, False))
+        elif parameter.is_flag:
+            negation = next(iter(parameter.secondary_opts), name)
+            options.append((name if value else negation, None, False))
         else:
-            options += [(name, one, each.multiple) for one in values]
+            options += [(name, one, parameter.multiple) for one in values]
     verb = ctx.command_path.removeprefix(ctx.find_root().command_path).strip()
     return replace(cluster, verb=verb, arguments=tuple(arguments), options=tuple(options))
 
 
+def may_be_repeated(parameter: click.Parameter) -> bool:
+    """Tell whether advice may copy a parameter: it selects no cluster, and gives no consent."""
+    if parameter.name in SELECTING_HOSTS | SELECTING_PODS:
+        return False
+    return spelling_of(parameter) not in SELECTING | CONSENT | OF_THIS_RUN
+
+
 def shown(advice: Advice | Command) -> str:
+    """Render advice or a command as text, with the options that select the present cluster."""
     if isinstance(advice, Command):
         return advice.line(selection())
     return rendered(advice, selection())
 
 
 def as_called(command: Command) -> str:
-    """With the path of etcdpilot if the shell does not find it, as after `make up`."""
+    """Render a command, with the path of etcdpilot if that is not on PATH, as after `make up`."""
     import shutil  # most commands end without it
 
     called, program = Path(sys.argv[0]), selection().program
@@ -94,11 +102,12 @@ def as_called(command: Command) -> str:
 
 
 def say(advice: Advice, *, err: bool = False) -> None:
-    """On stderr, too, if stdout has JSON."""
+    """Print advice for the selected cluster: on stderr if `err` is set or stdout has JSON."""
     ctx = click.get_current_context(silent=True)
     click.echo(shown(advice), err=err or bool(ctx and ctx.obj and ctx.obj.get(FOR_PROGRAM)))
 
 
 def warn(*warnings: str) -> None:
+    """Print each warning on stderr, after an exclamation mark."""
     for warning in warnings:
         click.echo(clean(f"! {warning}"), err=True)

@@ -25,35 +25,37 @@ if TYPE_CHECKING:
 
 
 def change_cluster(
-    call: Invocation, chosen: SelectedCluster, change: Change, question: Question
+    call: Invocation, cluster: SelectedCluster, change: Change, question: Question
 ) -> ChangeOutcome:
     """Carry out a change after which the cluster matches its file, and print its new state."""
     from etcdpilot.workflows.change.execute import execute
     from etcdpilot.workflows.change.final_checks import require_complete
 
     def show(outcome: ChangeOutcome) -> None:
+        """Print the cluster's health after the change, and what a new cluster or URL needs next."""
         if not call.prints_text or not outcome.steps:
             return
         if outcome.status is not None:
             click.echo(status.summary(outcome.status))
         if outcome.edited:
-            click.echo(f"  {chosen.file} was updated")
+            click.echo(f"  {cluster.file} was updated")
         if outcome.first.start.quorum.voters == 0:
-            say(plans.built_text(outcome.wanted, chosen.places.whole))
+            say(plans.built_text(outcome.wanted, cluster.places.whole))
         elif not outcome.wanted.consumers and outcome.first.new_client_urls:
             say(plans.CLIENTS_NEED_URLS)
 
     terminal = Terminal(question, call.format)
-    outcome = asyncio.run(execute(chosen.file, chosen.state, change, terminal, show))
+    outcome = asyncio.run(execute(cluster.file, cluster.state, change, terminal, show))
     require_complete(outcome)
     return outcome
 
 
 def confirm_removals(named: tuple[str, ...], *, yes: bool) -> Question:
-    """Ask for confirmation. Voters are removed only if they were named."""
+    """Return the question of `apply`, which also refuses to remove a voter that is not `named`."""
     confirmed = confirm_steps(yes=yes)
 
     def ask(context: ClusterContext, plan: Plan) -> None:
+        """Refuse removals that the user has not named, and then ask about the plan."""
         require_named_removals(plan, named)
         confirmed(context, plan)
 
@@ -61,11 +63,11 @@ def confirm_removals(named: tuple[str, ...], *, yes: bool) -> Question:
 
 
 def maintain(
-    call: Invocation, chosen: AnyCluster, change: Change, nothing: str = "Nothing to do."
+    call: Invocation, cluster: AnyCluster, change: Change, nothing: str = "Nothing to do."
 ) -> None:
     """Carry out a change that is not in the cluster file, and show the cluster's health."""
     terminal = Terminal(confirm_steps(yes=call.yes), call.format, nothing)
-    outcome = asyncio.run(execute_on(chosen, change, terminal))
+    outcome = asyncio.run(execute_on(cluster, change, terminal))
     if call.prints_text and outcome.status is not None:
         click.echo(status.summary(outcome.status))
         newest = outcome.status.backups.newest if outcome.status.backups else None
@@ -74,12 +76,15 @@ def maintain(
 
 
 def format_for(call: Invocation) -> Format:
-    """For commands that print one JSON document at their end with `-o json`."""
+    """Return the format of progress for a command that ends with one JSON document.
+
+    With `-o json`, it prints no progress unless --events asks for it.
+    """
     return Format.NOTHING if call.wants_json and not call.events else call.format
 
 
 def show_dry_run(call: Invocation, ended: DryRunEnded) -> None:
-    """Exit with 3 if the plan would be refused."""
+    """Print the plan at which a dry run has ended. Exit with 3 if it would be refused."""
     text, plan = Remedy(ended.text, "Dry run: nothing was changed."), ended.plan
     if plan is None:
         call.print_result({"dry_run": True, "what": shown(ended.text)}, text)

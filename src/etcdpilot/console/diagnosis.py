@@ -1,9 +1,10 @@
 """Shows the findings of `doctor`, as text and as JSON."""
 
 import asyncio
+import re
 import sys
 from collections import Counter
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Any, NoReturn
 
@@ -22,11 +23,13 @@ from etcdpilot.console.text import clean, mark, more_about, wrapped
 from etcdpilot.diagnosing.log_events import side_notes
 from etcdpilot.diagnosing.questions import health_answers
 from etcdpilot.model.advice import Command, Remedy, rendered
+from etcdpilot.model.codes.names import NO_QUORUM
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.knowledge import Known
+from etcdpilot.model.next_step import REPAIR, USE_REPAIR, next_action
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.evidence import MemberEvidence
-from etcdpilot.model.reports.finding_groups import FindingGroup, folded, held_back
+from etcdpilot.model.reports.finding_groups import FindingGroup, folded, held_back, merged
 from etcdpilot.model.reports.health_answers import HealthAnswer, HealthAnswers, Overall, Reply
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.sentences import listed
@@ -35,6 +38,7 @@ from etcdpilot.model.units import plural, time_text
 EVENT_FIELDS = ("member", "entry", "meaning", "first", "last", "count", "episodes", "is_over")
 MOST_EVENTS = 5
 LOOK_UP = Command("explain MESSAGE", selects=False)
+GAP_OF_MEMBER = re.compile(r"(the [a-z ]+ of )([^ :]+)(: .*)")
 COLOURS = {
     Severity.CRITICAL: "red",
     Severity.ERROR: "red",
@@ -52,10 +56,12 @@ REPLIES = {Reply.YES: "yes", Reply.NO: "NO", Reply.NOT_CHECKED: "not checked"}
 
 
 def answers_of(diagnosis: Diagnosis) -> HealthAnswers:
+    """Answer the five questions of health from the evidence and the findings."""
     return health_answers(diagnosis.evidence, diagnosis.findings)
 
 
 def diagnosis_document(diagnosis: Diagnosis, cluster: Selection | None = None) -> dict[str, Any]:
+    """Return the JSON of `doctor`. Its commands select `cluster`, or else the present one."""
     return {
         "health": answers_document(answers_of(diagnosis)),
         "running_change": change_document(diagnosis.change),
@@ -69,6 +75,7 @@ def diagnosis_document(diagnosis: Diagnosis, cluster: Selection | None = None) -
 
 
 def answers_document(health: HealthAnswers) -> dict[str, Any]:
+    """Return the JSON of the verdict, and of the answers to the five questions of health."""
     questions = {
         question.value: {"answer": each.reply.value, "reason": each.reason, "rules": [*each.rules]}
         for question, each in health.answers.items()
@@ -77,53 +84,79 @@ def answers_document(health: HealthAnswers) -> dict[str, Any]:
 
 
 def paths_document(member: MemberEvidence) -> dict[str, Any]:
-    """null: it could not be asked."""
-    gateway = member.gateway.value if isinstance(member.gateway, Known) else None
+    """Return the JSON of the APIs that a member serves to clients. null: it could not be asked."""
+    gateway = v2 = None
+    if isinstance(member.gateway, Known):
+        answer = member.gateway.value
+        gateway = {"state": answer.state.value, "prefix": answer.prefix or None}
+    if isinstance(member.v2, Known):
+        v2 = member.v2.value.value
     return {
         "member": member.name,
         "grpc_url": member.url,
-        "gateway": gateway and {"state": gateway.state.value, "prefix": gateway.prefix or None},
-        "v2": member.v2.value.value if isinstance(member.v2, Known) else None,
+        "gateway": gateway,
+        "v2": v2,
         "failing_urls": [url for url, _ in member.addresses.blocked],
     }
 
 
 def diagnosis_text(diagnosis: Diagnosis) -> str:
+    """Return the screen of `doctor`: the verdict, the findings, and last the next step."""
     health = answers_of(diagnosis)
-    parts = [headline(diagnosis, health.overall), answers_text(health)]
     reminders = held_back(diagnosis.findings)
-    step = diagnosis.next_step
-    for group in folded([x for x in diagnosis.findings if x not in reminders]):
-        parts.append(group_text(group, diagnosis))
-    if reminders:
-        codes = ", ".join(dict.fromkeys(each.rule for each in reminders))
-        parts.append(f"Reminders that can wait until this is fixed: {codes}")
-    notes = side_notes(diagnosis.findings, diagnosis.evidence)
-    if lines := [wrapped("  ", clean(each)) for each in notes][:MOST_EVENTS]:
-        parts.append("\n".join(["Also in the logs of the last hour:", *lines]))
-    if deep := deep_checks(diagnosis):
-        parts.append(f"Also checked: {' and '.join(deep)}.")
-    if diagnosis.unchecked:
-        parts.append(
-            "\n".join(["Not checked:", *(f"  {clean(shown(e))}" for e in diagnosis.unchecked)])
-        )
-    if step:
-        parts += filter(None, (notes_text(step), next_step_text(step)))
-    if diagnosis.findings:
-        parts.append(more_about(tuple(dict.fromkeys(each.rule for each in diagnosis.findings))[:1]))
+    groups = folded([finding for finding in diagnosis.findings if finding not in reminders])
+    paragraphs = [headline(diagnosis, health.overall), answers_text(health)]
+    paragraphs += [group_text(group, diagnosis) for group in groups]
+    paragraphs.append("\n".join(footnote_lines(diagnosis, reminders)))
+    if step := diagnosis.next_step:
+        paragraphs += (notes_text(step), next_step_text(step))
     if not diagnosis.is_bad:
-        parts.append(shown("If a client still fails, look up its error: " + LOOK_UP))
-    return "\n\n".join(parts)
+        paragraphs.append(shown("If a client still fails, look up its error: " + LOOK_UP))
+    return "\n\n".join(filter(None, paragraphs))
+
+
+def footnote_lines(diagnosis: Diagnosis, reminders: Sequence[Finding]) -> Iterator[str]:
+    """Yield what follows the findings: reminders, events in the logs, and what was not checked."""
+    if reminders:
+        codes = ", ".join(dict.fromkeys(finding.rule for finding in reminders))
+        yield f"Reminders that can wait until this is fixed: {codes}"
+    if events := list(side_notes(diagnosis.findings, diagnosis.evidence))[:MOST_EVENTS]:
+        yield "Also in the logs of the last hour:"
+        yield from (wrapped("  ", clean(event)) for event in events)
+    if deep := deep_checks(diagnosis):
+        yield f"Also checked: {' and '.join(deep)}."
+    if diagnosis.unchecked:
+        yield "Not checked:"
+        yield from (f"  {gap}" for gap in folded_gaps(map(shown, diagnosis.unchecked)))
+    if diagnosis.findings:
+        yield more_about([diagnosis.findings[0].rule])
+
+
+def folded_gaps(gaps: Iterable[str]) -> list[str]:
+    """Say once what could not be checked on several members for the same reason."""
+    members_by_gap: dict[tuple[str, str], list[str]] = {}
+    for gap in map(clean, gaps):
+        match = GAP_OF_MEMBER.fullmatch(gap)
+        start, member, reason = match.groups() if match else (gap, "", "")
+        members_by_gap.setdefault((start, reason), []).append(member)
+    return [
+        start + listed(tuple(dict.fromkeys(members))) + reason
+        for (start, reason), members in members_by_gap.items()
+    ]
 
 
 def deep_checks(diagnosis: Diagnosis) -> list[str]:
-    """What `--deep` has added."""
-    write, contents = diagnosis.evidence.write, diagnosis.evidence.contents
-    found = ["a write"] if write is not None and write.checked else []
-    return [*found, "all keys"] if isinstance(contents, Known) else found
+    """Name the checks that `--deep` has added: a write, and reading all keys."""
+    write, checks = diagnosis.evidence.write, []
+    if write is not None and write.checked:
+        checks.append("a write")
+    if isinstance(diagnosis.evidence.contents, Known):
+        checks.append("all keys")
+    return checks
 
 
 def answers_text(health: HealthAnswers) -> str:
+    """Return the five questions of health with their answers, in two columns."""
     width = max(map(len, QUESTIONS.values()))
     return "\n".join(
         wrapped(f"  {QUESTIONS[question]:<{width}}  ", answer_text(answer))
@@ -132,10 +165,12 @@ def answers_text(health: HealthAnswers) -> str:
 
 
 def answer_text(answer: HealthAnswer) -> str:
+    """Word one answer to a question of health: yes, NO or not checked, and the reason."""
     return f"{REPLIES[answer.reply]}: {clean(answer.reason)}"
 
 
 def headline(diagnosis: Diagnosis, overall: Overall) -> str:
+    """Return the first line of `doctor`: a mark, the count of findings, and the quorum."""
     sign = mark(overall is Overall.HEALTHY)
     if overall is Overall.UNPROVEN:
         sign = click.style("?", fg="yellow")
@@ -148,33 +183,45 @@ def headline(diagnosis: Diagnosis, overall: Overall) -> str:
 
 
 def counted(diagnosis: Diagnosis) -> str:
-    """`1 critical finding, 2 warnings`, or that there is nothing."""
-    times = Counter(each.severity for each in diagnosis.findings)
+    """Count the findings by severity, as in "1 critical finding, 2 warnings"."""
+    times = Counter(finding.severity for finding in diagnosis.findings)
     words = {Severity.CRITICAL: "critical finding", Severity.INFO: "note"}
-    found = [plural(times[each], words.get(each, each.value)) for each in Severity if times[each]]
+    counts = [plural(times[each], words.get(each, each.value)) for each in Severity if times[each]]
     if answers_of(diagnosis).overall is Overall.UNPROVEN:
-        found.append("a check has failed")
-    return ", ".join(found) or "nothing is wrong"
+        counts.append("a check has failed")
+    return ", ".join(counts) or "nothing is wrong"
 
 
 def group_text(group: FindingGroup, diagnosis: Diagnosis) -> str:
-    first, alike = group.alike[0], group.alike
-    places = tuple(dict.fromkeys(each.subject for each in alike))
-    whats = list(dict.fromkeys(each.what for each in alike))
-    if len(whats) > 1 and len(places) > 1:
-        whats = [f"{each.where}: {each.what}" for each in alike]
-    step, manager = diagnosis.next_step, diagnosis.evidence.manager
-    remedy = Remedy(*dict.fromkeys(left_to_do(each, step, manager) for each in alike))
-    merged = replace(first, where=listed(places), what="\n".join(whats), remedy=remedy)
-    lines = [finding_text(replace(merged, container=""))]
-    for each in group.consequences:
-        lines.append(wrapped("  As a result: ", clean(f"{each.where}: {each.what} [{each.rule}]")))
-        if each.rule == "CLU-003" and (advice := left_to_do(each, step, manager)):
+    """Word one fault for all members that have it, followed by the findings that it causes."""
+    lines = [finding_text(replace(merged(group.alike), remedy=tasks_for(group.alike, diagnosis)))]
+    for effect in group.consequences:
+        text = clean(f"{effect.where}: {effect.what} [{effect.rule}]")
+        lines.append(wrapped("  As a result: ", text))
+        if effect.rule == NO_QUORUM and (advice := tasks_for([effect], diagnosis)):
             lines.append(wrapped("    ", advice))  # it may warn of a restart
     return "\n".join(dict.fromkeys(lines))
 
 
+def tasks_for(findings: Sequence[Finding], diagnosis: Diagnosis) -> Remedy:
+    """Join the remedies of findings, without what the next step at the end of the screen says."""
+    step, manager = diagnosis.next_step, diagnosis.evidence.manager
+    remedies = [left_to_do(finding, step, manager) for finding in findings]
+    if step is not None and REPAIR in next_action(step).commands:
+        remedies = [without_repair(each) for each in remedies if each != step.remedy]
+    return Remedy(*dict.fromkeys(remedies))
+
+
+def without_repair(remedy: Remedy) -> Remedy:
+    """Leave out the line that only says to run `repair`."""
+    (advice_to_repair,) = USE_REPAIR.lines()
+    return Remedy(
+        *(line for line in remedy.lines() if line != advice_to_repair), edits=remedy.edits
+    )
+
+
 def finding_text(finding: Finding) -> str:
+    """Word a finding: its severity, place and code, then what, why, and what to do."""
     label = click.style(finding.severity.value.upper(), fg=COLOURS[finding.severity], bold=True)
     lines = [
         f"{label}  {clean(finding.subject)}  {finding.rule}",
@@ -195,43 +242,53 @@ MOST_CHANGES = 12  # that stay on the screen
 
 
 async def watch(
-    look: Callable[[Diagnosis | None], Awaitable[Diagnosis]], *, as_json: bool
+    diagnose: Callable[[Diagnosis | None], Awaitable[Diagnosis]], *, as_json: bool
 ) -> NoReturn:
-    """Examine the cluster until Ctrl-C. A terminal shows the present findings; a pipe gets a line
-    for each change."""
+    """Diagnose the cluster again and again, until Ctrl-C.
+
+    A terminal shows the present findings. A pipe gets a line for each one that comes or goes.
+    """
     on_screen = sys.stdout.isatty() and not as_json
-    before: dict[str, Finding] | None = None
-    lines: list[str] = []
-    found: Diagnosis | None = None
+    recent_changes: list[str] = []
+    diagnosis = await diagnose(None)
+    before = diagnosis.findings if on_screen else ()  # a screen shows all of them anyway
     while True:
-        found = await look(found)
-        now = {identity(finding): finding for finding in found.findings}
-        if before is None and on_screen:
-            before = now  # all of them are on the screen
-        known = before or {}
-        changes = [(each, "appeared") for key, each in now.items() if key not in known]
-        changes += [(each, "gone") for key, each in known.items() if key not in now]
-        texts = [change_text(each, event, found, as_json=as_json) for each, event in changes]
+        changes = [
+            change_text(finding, event, diagnosis, as_json=as_json)
+            for finding, event in changes_between(before, diagnosis.findings)
+        ]
         if on_screen:
-            lines = [*lines, *texts][-MOST_CHANGES:]
+            recent_changes = [*recent_changes, *changes][-MOST_CHANGES:]
             click.clear()
-            click.echo(diagnosis_text(found))
-            click.echo("\n".join(["", "Changes:", *lines]) if lines else "")
+            click.echo(diagnosis_text(diagnosis))
+            click.echo("\n".join(["", "Changes:", *recent_changes]) if recent_changes else "")
         else:
-            for each in texts:
-                click.echo(each)
-        before = now
+            for change in changes:
+                click.echo(change)
+        before = diagnosis.findings
         await asyncio.sleep(PAUSE_SECONDS)
+        diagnosis = await diagnose(diagnosis)
+
+
+def changes_between(before: Iterable[Finding], now: Iterable[Finding]) -> list[tuple[Finding, str]]:
+    """List the findings that have appeared, and then those that are gone, each with that word."""
+    old = {identity(finding): finding for finding in before}
+    new = {identity(finding): finding for finding in now}
+    changes = [(finding, "appeared") for key, finding in new.items() if key not in old]
+    return changes + [(finding, "gone") for key, finding in old.items() if key not in new]
 
 
 def identity(finding: Finding) -> str:
-    """What makes a finding the same as an earlier one. If it is about several members, their names
-    do not count."""
+    """Return a key that is the same for one finding in successive diagnoses.
+
+    If the finding is about several members, their names do not count.
+    """
     return finding.rule if " and " in finding.where else f"{finding.rule} {finding.where}"
 
 
-def change_text(finding: Finding, event: str, found: Diagnosis, *, as_json: bool) -> str:
-    at = found.evidence.now
+def change_text(finding: Finding, event: str, diagnosis: Diagnosis, *, as_json: bool) -> str:
+    """Return the line of `doctor --watch` for a finding that has appeared or is gone."""
+    at = diagnosis.evidence.now
     if as_json:
         return line({"at": at, "event": event, "finding": finding_document(finding)})
     words = f"{finding.severity.value} {finding.rule} {finding.subject}: {finding.what}"

@@ -49,6 +49,7 @@ def write_report(diagnosis: Diagnosis, path: Path) -> None:
 
 
 def markdown_report(diagnosis: Diagnosis) -> str:
+    """Return a diagnosis as Markdown: the verdict, the findings, the members and the gaps."""
     evidence = diagnosis.evidence
     parts = [f"# {title(evidence)}", f"{counted(diagnosis)}; {quorum_text(diagnosis.quorum)}"]
     parts.append("\n".join(f"- {each}" for each in answer_lines(diagnosis)))
@@ -57,7 +58,8 @@ def markdown_report(diagnosis: Diagnosis) -> str:
         parts += [text for text in (finding.what, finding.why) if text]
         if finding.remedy:
             parts.append(f"**What to do:** {shown(finding.remedy)}")
-    rows = [HEADS, ("---",) * len(HEADS), *(cells(each, evidence) for each in evidence.members)]
+    rows = [HEADS, ("---",) * len(HEADS)]
+    rows += [member_cells(member, evidence) for member in evidence.members]
     parts += ["## Members", "\n".join(f"| {' | '.join(row)} |" for row in rows)]
     if diagnosis.unchecked:
         parts += ["## Not checked", "\n".join(f"- {shown(each)}" for each in diagnosis.unchecked)]
@@ -66,29 +68,33 @@ def markdown_report(diagnosis: Diagnosis) -> str:
 
 
 def answer_lines(diagnosis: Diagnosis) -> list[str]:
+    """Return each of the five questions of health with its answer, as one line."""
     answers = answers_of(diagnosis).answers
     return [f"{QUESTIONS[question]} {answer_text(each)}" for question, each in answers.items()]
 
 
 def without_links(text: str) -> str:
-    """Disable HTML and links. Parts of the text come from members and hosts, and a ticket must not
-    load pictures or show links from there."""
+    """Disable HTML and links in Markdown.
+
+    Parts of the text come from members and hosts, and a ticket must not load pictures or show links
+    from there.
+    """
     return text.replace("<", "&lt;").replace("](", "] (")
 
 
 def html_report(diagnosis: Diagnosis) -> str:
+    """Return a diagnosis as one page of HTML that loads nothing else."""
     evidence = diagnosis.evidence
-    rows = "".join(
-        f"<tr>{''.join(f'<td>{escape(clean(cell))}</td>' for cell in cells(each, evidence))}</tr>"
-        for each in evidence.members
-    )
+    head = "".join(f"<th>{each}</th>" for each in HEADS)
+    rows = "".join(html_row(member_cells(member, evidence)) for member in evidence.members)
+    answers = "".join(f"<li>{escape(each)}</li>" for each in answer_lines(diagnosis))
     parts = [
         f"<h1>{escape(clean(title(evidence)))}</h1>",
         f"<p>{escape(counted(diagnosis))}; {escape(quorum_text(diagnosis.quorum))}</p>",
-        f"<ul>{''.join(f'<li>{escape(each)}</li>' for each in answer_lines(diagnosis))}</ul>",
+        f"<ul>{answers}</ul>",
         *(html_finding(each) for each in diagnosis.findings),
         "<h2>Members</h2>",
-        f"<table><tr>{''.join(f'<th>{head}</th>' for head in HEADS)}</tr>{rows}</table>",
+        f"<table><tr>{head}</tr>{rows}</table>",
     ]
     if diagnosis.unchecked:
         listed = "".join(f"<li>{marked_up(each)}</li>" for each in diagnosis.unchecked)
@@ -102,7 +108,12 @@ def html_report(diagnosis: Diagnosis) -> str:
     )
 
 
+def html_row(cells: tuple[str, ...]) -> str:
+    return "<tr>" + "".join(f"<td>{escape(clean(cell))}</td>" for cell in cells) + "</tr>"
+
+
 def html_finding(finding: Finding) -> str:
+    """Return a finding as a section of HTML, whose class is its severity."""
     severity = finding.severity.value
     paragraphs = [finding.what, finding.why]
     text = "".join(f"<p>{marked_up(each)}</p>" for each in paragraphs if each)
@@ -115,9 +126,10 @@ def html_finding(finding: Finding) -> str:
 
 
 def marked_up(advice: Advice) -> str:
-    """HTML that shows commands and text in backticks as code."""
+    """Return advice as escaped HTML, with commands and text in backticks as code."""
 
     def html(part: Part) -> str:
+        """Escape one part of a line, and mark it as code if it is a command or in backticks."""
         if isinstance(part, Command):
             return f"<code>{escape(shown(part))}</code>"
         return re.sub(r"`([^`]+)`", r"<code>\1</code>", escape(clean(part)))
@@ -129,18 +141,22 @@ def marked_up(advice: Advice) -> str:
 
 
 def title(evidence: ClusterEvidence) -> str:
+    """Return the title of the report, which names the cluster."""
     return f"etcd cluster {evidence.name}"
 
 
 def heading(finding: Finding) -> str:
+    """Return the heading of a finding: its severity, place and code."""
     return f"{finding.severity.value.capitalize()}: {finding.where} ({finding.rule})"
 
 
 def origin(evidence: ClusterEvidence) -> str:
+    """Say which release of etcdpilot has made the report, and when."""
     return f"Made by etcdpilot doctor {__version__} on {time_text(evidence.now)}."
 
 
-def cells(member: MemberEvidence, evidence: ClusterEvidence) -> tuple[str, ...]:
+def member_cells(member: MemberEvidence, evidence: ClusterEvidence) -> tuple[str, ...]:
+    """Return the row of a member for the table, in the order of HEADS."""
     if not isinstance(member.status, Known):
         return (member.name, standing(member, evidence).word, "", "", "", "", member.url)
     status = member.status.value

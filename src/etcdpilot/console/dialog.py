@@ -31,7 +31,10 @@ Question = Callable[["ClusterContext", "Plan"], None]
 
 @dataclass
 class Terminal:
-    """The dialog of a command. `question` decides whether the user agrees to a plan."""
+    """Is the dialog of a change on the command line: prints its plan and steps, and asks.
+
+    `question` decides whether the user agrees to a plan.
+    """
 
     is_asking: ClassVar[bool] = False
     question: Question
@@ -42,6 +45,7 @@ class Terminal:
     progress: plans.ProgressPrinter = field(default_factory=plans.ProgressPrinter)
 
     def show_plan(self, plan: Plan) -> None:
+        """Print a plan as text or as a line of JSON, depending on the output format."""
         if self.skip_empty and plan.changes_nothing and self.format is Format.TEXT:
             return
         with ignoring_closed_output():
@@ -51,14 +55,17 @@ class Terminal:
                 say(text)
 
     def text_of(self, plan: Plan) -> str:
+        """Word a plan, or return the command's own text if the plan has no steps."""
         if plan.changes_nothing and self.nothing:
             return "\n".join([*plans.warning_lines(plan), self.nothing])
         return plans.agreement_text(plan, details=self.details)
 
     async def ask(self, context: ClusterContext, plan: Plan) -> None:
+        """Return if the user agrees to the plan, and raise Refused otherwise."""
         await wait_for_answer(lambda: self.question(context, plan))
 
     def show_event(self, event: Event) -> None:
+        """Print an event of the running plan as progress or as a line of JSON."""
         with ignoring_closed_output():
             if self.format is Format.EVENTS:
                 click.echo(documents.event_line(event))
@@ -66,7 +73,7 @@ class Terminal:
                 self.progress.show(event)
 
     def show_way_back(self, ways: Sequence[WayBack]) -> None:
-        """Print it when the command has printed all else but its error."""
+        """Print the commands that bring back given-up writes, after all output but an error."""
         from etcdpilot.console.way_back import way_back_document, way_back_text
 
         text = "\n" + way_back_text(ways)
@@ -81,19 +88,25 @@ class Terminal:
         click.get_current_context().find_root().call_on_close(show)
 
     def conclude(self, unhealthy: ClusterFailed | None) -> None:
-        """`cli.main` raises it when the command has done and printed everything else."""
+        """End a stage of the change, and remember the error if it has left the cluster unhealthy.
+
+        `cli.main` raises that when the command has done and printed everything else.
+        """
         click.get_current_context().obj["unhealthy"] = unhealthy
         self.progress = plans.ProgressPrinter()  # the plan of a further stage replaces no other
 
 
 async def wait_for_answer(question: Callable[[], None]) -> None:
-    """Ask while the lock on the hosts is renewed."""
+    """Ask a blocking question in a thread, so that the lock on the hosts is renewed meanwhile."""
     await ask_in_own_thread(question)
 
 
 @contextmanager
 def prompting() -> Iterator[None]:
-    """The mark stays if there is no answer: Ctrl-C ends the program, which then says so."""
+    """Mark that a prompt waits for the user while the block runs.
+
+    The mark stays if there is no answer: Ctrl-C ends the program, which then says so.
+    """
     was_asking, Terminal.is_asking = Terminal.is_asking, True
     yield
     Terminal.is_asking = was_asking
@@ -127,6 +140,7 @@ def confirm(question: str) -> None:
 
 
 def ask(question: str) -> bool:
+    """Prompt for yes or no on stderr, and return True for yes. The default is no."""
     with prompting():
         agreed: bool = click.prompt(
             f"{question} [y/N]", default="n", show_default=False, err=True, value_proc=yes_or_no
@@ -135,7 +149,7 @@ def ask(question: str) -> bool:
 
 
 def yes_or_no(answer: str) -> bool:
-    """Raises BadParameter for another answer. Then click shows the message and asks again."""
+    """Parse an answer of yes or no. Raise BadParameter for another, so that click asks again."""
     words = {"y": True, "yes": True, "n": False, "no": False}
     if (word := answer.strip().lower()) not in words:
         raise click.BadParameter("Type y for yes, or n for no.")
@@ -143,7 +157,10 @@ def yes_or_no(answer: str) -> bool:
 
 
 def whereabouts(context: ClusterContext) -> str:
-    """For a question. The current context of kubectl may be another than the user thinks."""
+    """Name the Kubernetes context for a question, or return "" for other platforms.
+
+    The current context of kubectl may be another than the user thinks.
+    """
     if (pods := context.wanted.pods) is None:
         return ""
     from etcdpilot.hosts.cluster_hosts import kube_of
@@ -153,25 +170,29 @@ def whereabouts(context: ClusterContext) -> str:
 
 
 def confirm_steps(*, yes: bool, first: Callable[[], str] = str) -> Question:
-    """The question that most commands ask. `first`: another question before it."""
+    """Return the usual question, which asks whether to carry out a plan unless `yes` is set.
+
+    `first` gives a text that stands before it.
+    """
 
     def ask(context: ClusterContext, plan: Plan) -> None:
+        """Ask whether to carry out the plan, and raise Refused unless the answer is yes."""
         if yes:
             return
         steps = "this step" if len(plan.steps) == 1 else f"these {len(plan.steps)} steps"
-        what = (
-            f"Carry out {steps} on {context.wanted.name}{whereabouts(context)}?"
-            if plan.steps
-            else "Change the cluster file?"
-        )
+        what = "Change the cluster file?"
+        if plan.steps:
+            what = f"Carry out {steps} on {context.wanted.name}{whereabouts(context)}?"
         confirm(f"{first()} {what}".strip())
 
     return ask
 
 
 def require_named_removals(plan: Plan, named: Collection[str]) -> None:
-    """Refused if a voter would leave that was not `named`, because its line can be missing from the
-    cluster file by mistake."""
+    """Raise Refused if the plan removes a voter that the user has not named.
+
+    Its line can be missing from the cluster file by mistake.
+    """
     from etcdpilot.planning.commands.apply import voters_given_up
 
     unnamed = [name for name in voters_given_up(plan) if name not in named]
@@ -195,8 +216,11 @@ def confirm_name(
     why: str,
     host: str = "",
 ) -> None:
-    """Have the user name the cluster, or the `host` if only that is changed, with --yes-i-mean or
-    by typing it; otherwise raise Refused with the texts `refused` and `why`."""
+    """Have the user confirm with the cluster's name, typed or passed as --yes-i-mean (`meant`).
+
+    If only one `host` is changed, its address confirms. Otherwise raise Refused with the texts
+    `refused` and `why`.
+    """
     name, what = context.wanted.name, "the name of the cluster"
     if host:
         name, what = host, "the address of the host"

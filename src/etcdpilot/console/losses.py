@@ -1,36 +1,51 @@
 """Shows what a question about a loss rests on, as text and as JSON."""
 
+from collections.abc import Iterable
 from typing import Any
 
 from etcdpilot.console.text import clean, columns, indented, wrapped
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.advice_json import remedy_fields
 from etcdpilot.model.key_counts import KeyCounts
-from etcdpilot.model.losses import COPY_COLUMNS, KeyLoss, ListedCopy, LossReport
+from etcdpilot.model.losses import COPY_COLUMNS, KeyLoss, ListedCopy, LossCause, LossReport
 from etcdpilot.model.selection import Selection
 from etcdpilot.model.units import plural
 
 
-def cause_lines(loss: LossReport) -> list[str]:
-    return [wrapped("! ", Remedy(each.sentence)) for each in loss.causes]
+def cause_lines(causes: Iterable[LossCause]) -> list[str]:
+    """Say for each member why its data cannot be used."""
+    return [wrapped("! ", Remedy(cause.sentence)) for cause in causes]
+
+
+def copies_text(loss: LossReport) -> str:
+    """Return the table of the copies of the data, with their ages and revisions."""
+    return columns(COPY_COLUMNS, map(loss.row_of, loss.shown_copies))
+
+
+def consequence_texts(loss: LossReport, cluster: Selection | None = None) -> list[str]:
+    """Return one paragraph for each consequence, such as the keys that would be lost."""
+    texts = []
+    for paragraph in loss.consequences():
+        first, *others = Remedy(paragraph).lines()
+        lines = indented("! ", Remedy(first), cluster=cluster)
+        lines += indented("  ", Remedy(*others), cluster=cluster)
+        texts.append("\n".join(lines))
+    return texts
 
 
 def loss_text(loss: LossReport, cluster: Selection | None = None) -> str:
+    """Describe a loss in full: its causes, the table of the copies, and its consequences."""
     blocks = []
     if not loss.follows_table:
-        blocks.append("\n".join(cause_lines(loss)))
+        blocks.append("\n".join(cause_lines(loss.causes)))
         if loss.copies:
-            blocks.append(columns(COPY_COLUMNS, map(loss.row_of, loss.shown_copies)))
-    lines = []
-    for paragraph in loss.consequences():
-        first, *others = Remedy(paragraph).lines()
-        lines += indented("! ", Remedy(first), cluster=cluster)
-        lines += indented("  ", Remedy(*others), cluster=cluster)
-    blocks.append("\n".join(lines))
-    return "\n".join(f"{each}\n" for each in blocks if each)
+            blocks.append(copies_text(loss))
+    blocks.append("\n".join(consequence_texts(loss, cluster)))
+    return "\n".join(f"{block}\n" for block in blocks if block)
 
 
 def summary_text(counts: KeyCounts, first: str, second: str) -> str:
+    """Compare the keys of two copies, named `first` and `second`, in a table by prefix."""
     lines = [
         f"A: {clean(first)}, {plural(counts.keys_before, 'key')} at revision {counts.revision_before}",
         f"B: {clean(second)}, {plural(counts.keys_after, 'key')} at revision {counts.revision_after}",
@@ -44,45 +59,55 @@ def summary_text(counts: KeyCounts, first: str, second: str) -> str:
 
 
 def loss_document(loss: LossReport, cluster: Selection) -> dict[str, Any]:
-    def of_command(command: Command | None) -> Any:
-        return remedy_fields(Remedy(command), cluster)["commands"][0] if command else None
-
-    def of_copy(copy: ListedCopy) -> dict[str, Any]:
-        age = max(0, round((loss.now - copy.time).total_seconds())) if copy.time else None
-        return {
-            "name": copy.name,
-            "kind": copy.origin.value,
-            "revision": copy.revision,
-            "time": copy.time.isoformat() if copy.time else None,
-            "age_seconds": 0 if copy.runs else age,
-            "keys": copy.keys,
-            "use": of_command(loss.offers.get(copy.name)),
-        }
-
-    def of_keys(keys: KeyLoss) -> dict[str, Any]:
-        return {
-            "given_up": keys.given_up.name,
-            "used": keys.used.name,
-            "counts": keys.counts.document() if keys.counts else None,
-            "not_counted": keys.why_not or None,
-            "compare": of_command(keys.command),
-        }
-
-    causes = [
-        {
-            "member": each.member,
-            "data": each.trouble.value,
-            "host": each.host or None,
-            "path": each.path or None,
-            "detail": each.detail or None,
-        }
-        for each in loss.causes
-    ]
+    """Return the JSON of a loss: its causes, the copies, and the comparisons of their keys."""
     return {
-        "causes": causes,
-        "copies": [of_copy(each) for each in loss.copies],
+        "causes": [cause_document(cause) for cause in loss.causes],
+        "copies": [copy_document(copy, loss, cluster) for copy in loss.copies],
         "unexamined": dict(loss.unexamined),
         "used": loss.used or None,
-        "comparisons": [of_keys(each) for each in loss.keys],
+        "comparisons": [comparison_document(keys, cluster) for keys in loss.keys],
         "accepting_writes": list(loss.open_ended),
     }
+
+
+def cause_document(cause: LossCause) -> dict[str, Any]:
+    """Return the JSON of why the data of one member cannot be used."""
+    return {
+        "member": cause.member,
+        "data": cause.trouble.value,
+        "host": cause.host or None,
+        "path": cause.path or None,
+        "detail": cause.detail or None,
+    }
+
+
+def copy_document(copy: ListedCopy, loss: LossReport, cluster: Selection) -> dict[str, Any]:
+    """Return the JSON of one copy of the data, with the command that uses it if that is offered."""
+    time = age = None
+    if copy.time:
+        time, age = copy.time.isoformat(), max(0, round((loss.now - copy.time).total_seconds()))
+    return {
+        "name": copy.name,
+        "kind": copy.origin.value,
+        "revision": copy.revision,
+        "time": time,
+        "age_seconds": 0 if copy.runs else age,
+        "keys": copy.keys,
+        "use": command_document(loss.offers.get(copy.name), cluster),
+    }
+
+
+def comparison_document(keys: KeyLoss, cluster: Selection) -> dict[str, Any]:
+    """Return the JSON of how many keys are lost if one copy is used instead of another."""
+    return {
+        "given_up": keys.given_up.name,
+        "used": keys.used.name,
+        "counts": keys.counts.document() if keys.counts else None,
+        "not_counted": keys.why_not or None,
+        "compare": command_document(keys.command, cluster),
+    }
+
+
+def command_document(command: Command | None, cluster: Selection) -> Any:
+    """Return the JSON of a command as it is typed for this cluster, or None without a command."""
+    return remedy_fields(Remedy(command), cluster)["commands"][0] if command else None

@@ -36,39 +36,51 @@ if TYPE_CHECKING:
 
 
 def plan_text(plan: Plan, *, details: bool = False) -> str:
-    """The steps, with the quorum where it changes, and then the refusals.
+    """Word a plan: its warnings, its steps with the quorum where it changes, its loss and refusals.
 
     `details` adds every reason, and what changes in every file.
     """
     lines = warning_lines(plan)
     if plan.changes_nothing:
         return "\n".join([*lines, nothing_text(plan)])
-    steps = plural(len(plan.steps), "step") if plan.steps else "nothing can be changed yet"
-    now = "now " if plan.start.states else ""
-    exists = any(isinstance(each.step, FreeHosts) for each in plan.steps)
-    exists |= any(Trait.PAUSES_MEMBER in each.step.traits for each in plan.steps)
-    quorum = "" if exists and not plan.start.states else quorum_text(plan.start.quorum)
-    lines.append(wrapped("", f"{plan.cluster}: {steps}    {now}{quorum}".rstrip()))
+    lines.append(wrapped("", plan_heading(plan)))
     lines += [f"  {each}" for each in option_changes(plan.changes)]
     lines += step_lines(plan, details=details)
     if details:
-        lines += [line for change in plan.changes for line in change_lines(change)]
+        for change in plan.changes:
+            lines += change_lines(change)
     elif hidden := sum(change.what != "new" for change in plan.changes):
         lines.append(f"  To see what changes in {plural(hidden, 'file')}, add --diff.")
     if plan.loss is not None:  # last, so that it stands directly above the question
         from etcdpilot.console.losses import loss_text
 
-        lines += ["", text] if (text := loss_text(plan.loss)) else []
+        if loss := loss_text(plan.loss):
+            lines += ["", loss]
     return "\n".join([*lines, *refusals_lines(plan.refusals)])
 
 
+def plan_heading(plan: Plan) -> str:
+    """Name the cluster, the number of steps, and the present quorum if the members were asked."""
+    steps = plural(len(plan.steps), "step") if plan.steps else "nothing can be changed yet"
+    heading, quorum = f"{plan.cluster}: {steps}", quorum_text(plan.start.quorum)
+    if plan.start.states:
+        return f"{heading}    now {quorum}"
+    cluster_exists = any(
+        isinstance(each.step, FreeHosts) or Trait.PAUSES_MEMBER in each.step.traits
+        for each in plan.steps
+    )
+    return heading if cluster_exists else f"{heading}    {quorum}"
+
+
 def nothing_text(plan: Plan) -> str:
+    """Say why a plan has no steps: the cluster matches its file, or no step is possible now."""
     if not (unusable := plan.start.unusable):
         return f"Nothing to do: {plan.cluster} matches its cluster file."
     return f"No step is possible now: {clean(described(unusable))}."
 
 
 def refusals_lines(refusals: tuple[Refusal, ...]) -> Iterator[str]:
+    """Yield the lines of all refusals, and then where their codes are explained."""
     for refusal in refusals:
         yield from refusal_lines(refusal)
     if codes := sorted({refusal.invariant for refusal in refusals if refusal.invariant}):
@@ -76,6 +88,7 @@ def refusals_lines(refusals: tuple[Refusal, ...]) -> Iterator[str]:
 
 
 def step_lines(plan: Plan, *, details: bool) -> Iterator[str]:
+    """Yield a numbered line for each step, and below it the quorum if the step changes it."""
     reasons = list(shown_reasons(plan))
     before = plan.start.quorum
     for number, (each, reason) in enumerate(zip(plan.steps, reasons, strict=True), 1):
@@ -90,7 +103,7 @@ def step_lines(plan: Plan, *, details: bool) -> Iterator[str]:
 
 
 def shown_reasons(plan: Plan) -> Iterator[str]:
-    """The reason for each step. Empty if it is obvious, or if another step has the same reason.
+    """Yield the reason to print for each step, or "" if it is obvious or was given before.
 
     Files are written for a later step, which shows the reason. Only certificates have their own.
     """
@@ -107,27 +120,34 @@ def shown_reasons(plan: Plan) -> Iterator[str]:
 
 
 def option_changes(changes: tuple[FileChange, ...]) -> list[str]:
-    """What the user has changed in etcd's options: `quota-backend-bytes: 2 GiB → 4 GiB`."""
+    """List the changed options of etcd, as in "quota-backend-bytes: 2 GiB → 4 GiB".
+
+    A change that only some members get names them.
+    """
+    members_by_change: dict[str, list[str]] = {}
+    for change in changes:
+        for text in changed_options_in(change.diff):
+            members_by_change.setdefault(text, []).append(change.member)
+    all_members = {change.member for change in changes if change.diff}
+    return [
+        text if set(members) == all_members else f"{text} ({listed(tuple(members))})"
+        for text, members in members_by_change.items()
+    ]
+
+
+def changed_options_in(diff: str) -> Iterator[str]:
+    """Yield the old and new value of each option in a file's diff that is the user's to choose."""
     from etcdpilot.model.etcd.etcd_options import option
 
-    found: dict[str, list[str]] = {}
-    for change in changes:
-        values: dict[str, dict[str, str]] = {}
-        for line in change.diff.splitlines()[2:]:
-            if match := OPTION_LINE.match(line):
-                name = (match["flag"] or match["variable"].replace("_", "-")).lower()
-                values.setdefault(name, {})[match["sign"]] = match["value"].strip("'\"")
-        for name, value in values.items():
-            known = option(name)
-            is_chosen = known is not None and not known.owned and not known.bootstrap
-            if known is not None and is_chosen and value.get("-") != value.get("+"):
-                before, after = (option_value(known, value.get(sign)) for sign in "-+")
-                found.setdefault(f"{name}: {before} → {after}", []).append(change.member)
-    members = {change.member for change in changes if change.diff}
-    return [
-        text if set(names) == members else f"{text} ({listed(tuple(names))})"
-        for text, names in found.items()
-    ]
+    values_by_name: dict[str, dict[str, str]] = {}
+    for line in diff.splitlines()[2:]:
+        if match := OPTION_LINE.match(line):
+            name = (match["flag"] or match["variable"].replace("_", "-")).lower()
+            values_by_name.setdefault(name, {})[match["sign"]] = match["value"].strip("'\"")
+    for name, values in values_by_name.items():
+        known, old, new = option(name), values.get("-"), values.get("+")
+        if known is not None and not (known.owned or known.bootstrap) and old != new:
+            yield f"{name}: {option_value(known, old)} → {option_value(known, new)}"
 
 
 OPTION_LINE = re.compile(
@@ -136,6 +156,7 @@ OPTION_LINE = re.compile(
 
 
 def option_value(known: Option, value: str | None) -> str:
+    """Word a value of an option of etcd with its unit. None stands for its default."""
     from etcdpilot.model.etcd.etcd_option_table import OptionKind
     from etcdpilot.model.state.restore_record import DEFAULT_QUOTA
 
@@ -155,12 +176,15 @@ def option_value(known: Option, value: str | None) -> str:
 
 
 def warning_lines(plan: Plan) -> list[str]:
+    """Return the warnings of a plan, each after an exclamation mark."""
     return [wrapped("! ", Remedy(warning)) for warning in plan.warnings]
 
 
 def agreement_text(plan: Plan, *, details: bool) -> str:
-    """The plan as it is shown before the question. If it is refused, only its refusals, without the
-    first one, which the error that follows shows."""
+    """Word a plan for the question whether to carry it out.
+
+    Of a refused plan, only the further refusals are shown: the error that follows has the first.
+    """
     if plan.refusals:
         return "\n".join(refusals_lines(without_repairs(plan.refusals[1:])))
     return plan_text(plan, details=details)
@@ -181,12 +205,15 @@ def advised_refusals(plan: Plan) -> tuple[Refusal, ...]:
 
 
 def without_repairs(refusals: Iterable[Refusal]) -> tuple[Refusal, ...]:
-    """Leave the choice of a repair to the first refusal, which has the next step."""
-    return tuple(replace(x, remedy="") if first_repair(x.remedy) else x for x in refusals)
+    """Remove the remedies that name a repair, because the first refusal has the next step."""
+    return tuple(
+        replace(refusal, remedy="") if first_repair(refusal.remedy) else refusal
+        for refusal in refusals
+    )
 
 
 def change_lines(change: FileChange) -> list[str]:
-    """The differences in a file. New files are left out: their step names them."""
+    """Return the diff of one file below its name. A new file has none: its step names it."""
     if change.what == "new":
         return []
     return [
@@ -196,11 +223,13 @@ def change_lines(change: FileChange) -> list[str]:
 
 
 def diff_line(line: str) -> str:
+    """Indent a line of a diff, and colour it if it is added, removed or a heading."""
     colour = {"+": "green", "-": "red", "@": "cyan"}.get(line[:1])
     return "    " + (click.style(clean(line), fg=colour) if colour else clean(line))
 
 
 def refusal_lines(refusal: Refusal) -> list[str]:
+    """Word one refusal: what is refused with its promise, why, and what to do instead."""
     number = f" [{refusal.invariant}]" if refusal.invariant else ""
     return [
         click.style(wrapped("✗ ", clean(refusal.what) + number), fg="red"),
@@ -209,7 +238,7 @@ def refusal_lines(refusal: Refusal) -> list[str]:
 
 
 def first_commands(wanted: ClusterSpec) -> str:
-    """What to type next when a cluster has started."""
+    """Suggest the first commands to type after a new cluster has started."""
     client = as_called(Command("pki client NAME --out DIR"))
     shell = f'eval "$({as_called(Command("env"))})"'
     lines = {
@@ -238,7 +267,7 @@ def first_commands(wanted: ClusterSpec) -> str:
 
 
 def built_text(wanted: ClusterSpec, state: Path | str) -> str:
-    """The text after the first apply: what to type next, and what to copy to a safe place."""
+    """Return the text after the first `apply`: what to type next, and to copy the CA keys."""
     lines = [first_commands(wanted)]
     signers = wanted.tls.issuer.signers
     if wanted.issues_certificates and not (signers and all(each.command for each in signers)):
@@ -267,8 +296,11 @@ NOTICEABLE_SECONDS = 0.1
 
 
 class ProgressPrinter:
-    """Prints a line for each step. While a step waits, a terminal shows the reason in the last
-    line; other output gets a line now and then."""
+    """Prints a line for each step that ends.
+
+    While a step waits, a terminal shows the reason in its last line. Other output gets a line now
+    and then.
+    """
 
     def __init__(self) -> None:
         self.total = 0
@@ -277,11 +309,12 @@ class ProgressPrinter:
         self.waited_on = ""
 
     def show(self, event: events.Event) -> None:
+        """Print what an event of the running plan means, after removing any progress bars."""
         report(None)
         match event:
             case events.Planned(steps):
                 if self.total:
-                    self.line("  Continuing with a new plan:")
+                    self.show_new_plan()
                 self.total = steps
             case events.Started(number, step):
                 if self.terminal:
@@ -291,8 +324,7 @@ class ProgressPrinter:
             case events.Done(number, step, _, problem) if problem:
                 self.line(marked(False, f"{self.name_of(number, step)}: {clean(problem)}"))
             case events.Done(number, step, seconds):
-                took = f"  {seconds:.1f} s" if seconds >= NOTICEABLE_SECONDS else ""
-                self.line(marked(True, self.name_of(number, step) + took))
+                self.show_done(number, step, seconds)
             case events.Failed(number, step, why, needs_new_plan):
                 self.line(marked(False, self.name_of(number, step)))
                 if needs_new_plan:
@@ -306,21 +338,34 @@ class ProgressPrinter:
                     )
                 )
 
+    def show_new_plan(self) -> None:
+        """Say that the steps which follow belong to another plan."""
+        self.line("  Continuing with a new plan:")
+
+    def show_done(self, number: int, step: Step, seconds: float) -> None:
+        """Print a tick for a step that has succeeded, with its duration if that is noticeable."""
+        took = f"  {seconds:.1f} s" if seconds >= NOTICEABLE_SECONDS else ""
+        self.line(marked(True, self.name_of(number, step) + took))
+
     def name_of(self, number: int, step: Step) -> str:
-        """Without a number if it follows the agreed steps, such as noting the ID of a new
-        member."""
+        """Return the title of a step after its place in the plan, as in "[2/6] start etcd-1".
+
+        A step that follows the agreed ones, such as noting the ID of a new member, has no number.
+        """
         place = f"[{number}/{self.total}] " if number <= self.total else ""
         return f"{place}{clean(step.title)}"
 
     def line(self, text: str) -> None:
+        """Print a line that stays, in place of a terminal's status line."""
         click.echo(f"\r\x1b[K{text}" if self.terminal else text)
 
     def in_place(self, text: str, end: str = "") -> None:
-        """Overwrite the last line. Only one line can be overwritten, so long text is cut off."""
+        """Overwrite a terminal's last line with a status. It is cut to fit before `end`."""
         width = terminal_width() - 1 - len(end)
         click.echo("\r\x1b[K" + f"… {text}"[:width] + end, nl=False)
 
     def wait(self, on: str) -> None:
+        """Say what the running step waits for: at once on a terminal, elsewhere now and then."""
         if self.terminal:
             self.in_place(clean(on), time_left())
         elif time.monotonic() - self.last_wait > (

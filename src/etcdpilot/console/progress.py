@@ -26,7 +26,7 @@ LINE_EVERY_SECONDS = 10.0
 
 
 class ProgressDisplay:
-    """One bar, or one line now and then, for each thing that is under way."""
+    """Shows each running transfer: as a bar on a terminal, and elsewhere as a line now and then."""
 
     def __init__(self) -> None:
         self.terminal = sys.stderr.isatty() and os.environ.get("TERM") != "dumb"
@@ -38,6 +38,7 @@ class ProgressDisplay:
         self.latest = ("", 0.0)  # what has moved last, and when
 
     def __call__(self, progress: DownloadProgress | None) -> None:
+        """Show how far a transfer is. None means that all transfers have ended."""
         if progress is None:
             self.close()
             return
@@ -52,20 +53,24 @@ class ProgressDisplay:
             click.echo(clean(f"… {what}: {self.amount(what)}"), err=True)
 
     def amounts(self, what: str) -> tuple[int, int]:
+        """Return the bytes that all parts of a transfer have moved, and their total."""
         parts = self.parts[what].values()
         return sum(each.done for each in parts), sum(each.total for each in parts)
 
     def amount(self, what: str) -> str:
-        """`12.0 MiB of 60.0 MiB, 6.0 MiB/s`; the time alone where nothing is counted."""
+        """Word the progress of a transfer, as in "12.0 MiB of 60.0 MiB, 6.0 MiB/s".
+
+        If no bytes are counted, return the elapsed time.
+        """
         done, total = self.amounts(what)
         seconds = max(time.monotonic() - self.begun[what], 0.001)
         if not done:
             return f"{seconds:.0f} s"
-        return (
-            f"{size(done)}{f' of {size(total)}' if total else ''}, {size(round(done / seconds))}/s"
-        )
+        of_total = f" of {size(total)}" if total else ""
+        return f"{size(done)}{of_total}, {size(round(done / seconds))}/s"
 
     def draw(self, what: str) -> None:
+        """Update the bar of a transfer, and create it the first time."""
         if self.bars is None:
             self.bars = new_bars()
             # A step that has begun may have left its name on this line.
@@ -91,6 +96,7 @@ DISPLAY = ProgressDisplay()  # there is one terminal
 
 
 def new_bars() -> Bars:
+    """Create the display of rich for progress bars on stderr, which vanishes when it stops."""
     from rich.console import Console
     from rich.progress import BarColumn, Progress, TextColumn, TimeRemainingColumn
 

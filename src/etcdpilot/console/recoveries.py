@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterable
 from contextlib import nullcontext
 from typing import TYPE_CHECKING
 
@@ -10,7 +11,7 @@ import click
 
 from etcdpilot.console.advice import say
 from etcdpilot.console.backup_stores import Finder, with_keys
-from etcdpilot.console.copy_table import CopyRow, copy_table
+from etcdpilot.console.copy_table import USED, CopyRow, copy_table
 from etcdpilot.console.dialog import Terminal
 from etcdpilot.console.groups import flag
 from etcdpilot.console.invocation import together
@@ -33,7 +34,8 @@ ACCEPT_DATA_LOSS = flag(
     help="Continue although the remaining members have writes that cannot be recovered.",
 )
 
-
+COLUMNS = ("copy", "", "data", "raft index", "revision", "certain keys", "doubtful", "age", "")
+SALVAGE_COLUMNS = ("raft index", "certain keys", "doubtful")
 RECOVERY = together(LOST, MEMBER, ACCEPT_DATA_LOSS, KEEP_REVISIONS, CONFIRMED, MEANT, with_keys)
 
 
@@ -44,44 +46,65 @@ def recover_cluster(
     meant: str | None,
     base: str | None = None,
 ) -> None:
-    """`base`: a file, or the name of a backup."""
+    """Rebuild a cluster from the data that its members have left, and print the outcome.
+
+    `member` names whose data is used, `meant` is the value of --yes-i-mean, and `base` is a file or
+    a stored backup that fills gaps.
+    """
     from etcdpilot.workflows.backup.restore import QuorumRecovery, completed_restore, recover_quorum
 
     def report(doing: str) -> None:
+        """Print what the recovery is doing, unless the output is JSON."""
         if call.prints_text:
             click.echo(clean(f"… {doing}"))
 
-    def show(gathering: SurvivorCollector, best: Survivor | None) -> None:
+    def show(collector: SurvivorCollector, best: Survivor | None) -> None:
+        """Print the table of the copies, unless the output is JSON."""
         if call.prints_text:
-            click.echo(survivors_text(gathering, best))
+            click.echo(survivors_text(collector, best))
 
     async def recover() -> None:
+        """Open the backup if there is one, and run the recovery."""
         finder = Finder(call.file, call.state, None)
         async with finder.snapshot(base) if base else nullcontext() as backup:
             recovery = QuorumRecovery(options, member, report, show, backup)
-            await recover_quorum(chosen, recovery, terminal)
+            await recover_quorum(cluster, recovery, terminal)
 
-    chosen = call.select_cluster()
+    cluster = call.select_cluster()
     terminal = Terminal(confirm_restore(meant, yes=call.yes), call.format)
     asyncio.run(recover())
     if call.prints_text:
-        say(after_text(chosen.wanted, completed_restore(chosen.state)))
+        say(after_text(cluster.wanted, completed_restore(cluster.state)))
 
 
 def survivors_text(collector: SurvivorCollector, used: Survivor | None) -> str:
-    """Print what is missing or damaged, what each copy would give, and which writes may be lost."""
+    """Say what is missing or damaged, what each copy would give, and which writes may be lost."""
     table = copy_table(collector, used)
-    assert collector.loss is not None
-    head = ("copy", "", "data", "raft index", "revision", "certain keys", "doubtful", "age", "")
-    lines = ["", *cause_lines(collector.loss)] if table.causes else []
-    lines += ["", columns(head, map(cells_of, table.rows)), ""] if table.rows else [""]
+    lines = ["", *cause_lines(table.causes)] if table.causes else []
+    lines += ["", comparison_text(table.rows), ""] if table.rows else [""]
     lines += [clean(f"! {each}") for each in table.warnings]
     if table.conclusion:
         lines.append(table.conclusion)
     return "\n".join([*lines, ""])
 
 
+def comparison_text(rows: Iterable[CopyRow], *, is_brief: bool = False) -> str:
+    """Return the table of the copies. A brief one lacks the raft index and the counts of keys."""
+    table = [COLUMNS, *map(cells_of, rows)]
+    if is_brief:
+        shown = [at for at, title in enumerate(COLUMNS) if title not in SALVAGE_COLUMNS]
+        table = [tuple(cells[at] for at in shown) for cells in table]
+    return columns(table[0], table[1:])
+
+
+def is_unremarkable(row: CopyRow) -> bool:
+    """Tell whether a copy is undamaged, and differs from the used one only by its revision."""
+    is_intact = row.data != "damaged" and not row.doubtful_keys
+    return is_intact and (row.verdict in (USED, "") or row.verdict.endswith(" behind"))
+
+
 def cells_of(row: CopyRow) -> tuple[str, ...]:
+    """Return the cells of one copy for the table, in the order of COLUMNS."""
     revision = "?" if row.revision is None else str(row.revision)
     if row.is_summary:
         revision = f"≤ {revision}"

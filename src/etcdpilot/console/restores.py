@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 import click
@@ -43,15 +44,16 @@ CONFIRMED = flag(
 
 
 def confirm_restore(meant: str | None, *, yes: bool) -> Question:
-    """On real hosts the user confirms with the name of the cluster: it stops, and continues from an
-    earlier state."""
+    """Return the question before a restore. On real hosts, the user types the cluster's name.
+
+    A plain yes is not enough there: the cluster stops, and continues from an earlier state.
+    """
 
     def ask(context: ClusterContext, plan: Plan) -> None:
+        """Get the consent to a plan that restores, or raise Refused."""
         name = context.wanted.name
-        source = next(
-            (each.step.source for each in plan.steps if isinstance(each.step, PrepareData)),
-            "the snapshot",
-        )
+        sources = (each.step.source for each in plan.steps if isinstance(each.step, PrepareData))
+        source = next(sources, "the snapshot")
         if not context.wanted.abilities.is_confirmed_by_name:
             if not yes and meant != name:
                 confirm(f"Restore {name} from {source}? Writes that are not in it are lost.")
@@ -69,26 +71,44 @@ def confirm_restore(meant: str | None, *, yes: bool) -> Question:
 
 
 def backup_text(name: str, manifest: Manifest, now: datetime) -> str:
+    """Say how old a backup is, and how many keys it has at which revision."""
     age, keys = briefly(now - manifest.taken_at), plural(manifest.keys, "key")
     return wrapped(
         "", f"{clean(name)} is {age} old, and has {keys} at revision {manifest.revision}."
     )
 
 
+@dataclass(frozen=True)
+class RestoreOutcome:
+    """Holds how a restore has ended, for a command that prints it after further work."""
+
+    verdict: str
+    losses: tuple[str, ...]  # that the user has accepted, or that a rescue could not prevent
+    kept: tuple[tuple[str, str], ...]  # each member, and the place of its old data
+    tasks: tuple[Remedy, ...]
+
+
+def restore_outcome(wanted: ClusterSpec, restore: Restore | None) -> RestoreOutcome:
+    """Collect the verdict, the losses, the old data and the user's tasks of a finished restore."""
+    losses = tuple(restore.source.accepted_loss) if restore else ()
+    kept = tuple(restore.kept) if restore else ()
+    verdict = "restored, with the loss that you accepted" if losses else "restored and verified"
+    if any(path.endswith(RESCUED) for _, path in kept):
+        losses += (RESCUE_GAP,)
+    tasks = tuple(tasks_after_restore(wanted, restore))
+    return RestoreOutcome(f"{wanted.name} is {verdict}.", losses, kept, tasks)
+
+
 def after_text(wanted: ClusterSpec, restore: Restore | None) -> str:
     """Say how a restore has ended, where the old data is, and what the user must do now."""
-    has_loss = restore is not None and restore.source.accepted_loss
-    outcome = "restored, with the loss that you accepted" if has_loss else "restored and verified"
-    lines = ["", f"{wanted.name} is {outcome}."]
-    if restore is not None:
-        lines += [wrapped("! ", clean(each)) for each in restore.source.accepted_loss]
-    if restore is not None and restore.kept:
+    outcome = restore_outcome(wanted, restore)
+    lines = ["", outcome.verdict]
+    if outcome.kept:
         where = "in these volumes" if wanted.pods else "on the hosts"
         lines.append(f"The data from before was kept {where}:")
-        lines += [f"    {member}: {clean(path)}" for member, path in restore.kept]
-        if any(path.endswith(RESCUED) for _, path in restore.kept):
-            lines.append(wrapped("! ", RESCUE_GAP))
-    lines += (wrapped("", task) for task in tasks_after_restore(wanted, restore))
+        lines += [f"    {member}: {clean(path)}" for member, path in outcome.kept]
+    lines += [wrapped("! ", clean(loss)) for loss in outcome.losses]
+    lines += [wrapped("", task) for task in outcome.tasks]
     return "\n".join(lines)
 
 
@@ -102,7 +122,9 @@ def tasks_after_restore(wanted: ClusterSpec, restore: Restore | None) -> list[Re
             f"The revision was raised to {restore.first_revision}, so that clients that watch keys notice the restore. "
             "Restart those that do not notice it."
         )
-    programs = restore.source.programs.after_restore
+    programs: tuple[Advice, ...] = ()
+    if lines := restore.source.programs.after_restore:
+        programs = (Remedy(*lines),)
     if wanted.abilities.follows_manager:
         programs = kubernetes_text(wanted, restore)
     tasks = [Remedy(each) for each in programs or (others,)]
@@ -111,11 +133,13 @@ def tasks_after_restore(wanted: ClusterSpec, restore: Restore | None) -> list[Re
 
 
 def v2_text(wanted: ClusterSpec, restore: Restore) -> Remedy:
+    """Say how to get back the keys of the v2 API after a restore, if there may have been any."""
     source, file = restore.source, "v2-keys.jsonl"
     if not (source.v2_keys or wanted.serves_v2):
         return Remedy()
 
     def importing(path: str) -> Command:
+        """Return the command that imports v2 keys: as v2 if that is served, or else as v3."""
         if wanted.serves_v2:
             return Command("kv import {} --api v2", path)
         return Command("kv import {} --only-missing --leases", path)
@@ -143,7 +167,10 @@ def v2_text(wanted: ClusterSpec, restore: Restore) -> Remedy:
 
 
 def kubernetes_text(wanted: ClusterSpec, restore: Restore) -> tuple[Advice, ...]:
-    """The steps have restarted what runs on the nodes of the members."""
+    """Say what to restart after a restore under kubeadm, and how lost nodes rejoin.
+
+    The steps have already restarted what runs on the nodes of the members.
+    """
     lines: list[Advice] = [
         "Restart the kubelets of the workers, and API servers on nodes without a member. The others were restarted."
     ]
@@ -154,6 +181,7 @@ def kubernetes_text(wanted: ClusterSpec, restore: Restore) -> tuple[Advice, ...]
 
 
 def auth_text(wanted: ClusterSpec, restore: Restore) -> Remedy:
+    """Say what a restore means for logins, and where its users differ from the cluster file."""
     source = restore.source
     tokens = "Restart clients that log in with a password: calls with a token from before the restore can hang."
     lines: list[Advice] = [tokens] if source.auth_enabled else []

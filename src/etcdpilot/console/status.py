@@ -145,7 +145,8 @@ def notes_text(step: NextStep) -> str:
     lines = notes_in(step.remedy).lines()
     if isinstance(step, Question):
         tasks = (each.remedy for each in step.answers if isinstance(each, ManualTask))
-        lines = [*Remedy(step.text, *tasks).lines(), *lines]
+        cautions = [line for line in lines if line not in Remedy(step.text).lines()]
+        lines = [*Remedy(f"`repair` will ask: {step.text}", *tasks).lines(), *cautions]
     return wrapped("Note: ", Remedy(*dict.fromkeys(lines))) if lines else ""
 
 

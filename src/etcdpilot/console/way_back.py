@@ -12,10 +12,12 @@ from etcdpilot.model.selection import Selection
 
 
 def way_back_text(ways: Sequence[WayBack]) -> str:
+    """Say where given-up writes are kept, and which commands bring them back."""
     return "\n".join(wrapped("! ", each.remedy) for each in ways)
 
 
 def way_back_document(way: WayBack, cluster: Selection | None = None) -> dict[str, Any]:
+    """Return the JSON of one way back: its copy, each of its commands, and its whole text."""
     selected = cluster or selection()
     commands = {"restore": way.restore, "missing_keys": way.missing_keys, "compare": way.compare}
     document: dict[str, Any] = {"copy": way.copy.name}

@@ -35,5 +35,6 @@ def test_a_question_shows_the_answer_that_only_a_person_can_carry_out():
     boot = ManualTask(DOWN, Remedy("No: start it."))
     answers = (boot, Repair.by(DOWN, Command("member remove a")))
     question = Question(DOWN, Topic.LOST_HOST, "Is its host gone?", answers)
-    assert " ".join(notes_text(question).split()) == "Note: Is its host gone? No: start it."
+    note = " ".join(notes_text(question).split())
+    assert note == "Note: `repair` will ask: Is its host gone? No: start it."
     assert next_step_text(question).endswith("etcdpilot repair")

@@ -6,17 +6,16 @@ import re
 from dataclasses import replace
 from pathlib import Path
 
-from etcdpilot.console.advice import repeat_only_options, say
+from etcdpilot.console.advice import repeat_only_options
 from etcdpilot.console.endpoints import ExternalCluster
 from etcdpilot.console.invocation import Invocation
-from etcdpilot.console.text import wrapped
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.reports.starts import StartQuestion
-from etcdpilot.model.state.installed import LogSource, manager_of
+from etcdpilot.model.state.installed import InstalledMember, LogSource, manager_of
 from etcdpilot.observing.installed.own_machine import find_own_containers, find_own_etcds
 from etcdpilot.workflows.change.failed_starts import question_about
 from etcdpilot.workflows.repair.foreign_members import OWN_FILE, is_ours
@@ -27,45 +26,71 @@ from etcdpilot.workflows.repair.stopped_data import StoppedByUser, repair_stoppe
 
 def repair_directory(
     call: Invocation, run: RepairRun, path: str, wal: str | None, name: str | None
-) -> None:
+) -> Remedy:
+    """Repair the data directory of a stopped member in place. Return how to start it again.
+
+    `wal` is its separate WAL directory, and `name` its name if no installation shows that.
+    """
     if call.external != ExternalCluster():
         raise SpecError(
             "--data-dir is on this machine, so options that reach a cluster do not apply."
         )
     repeat_only_options()
     folder = Path(re.sub(r"/member(/snap|/wal)?$", "", path))
-    if not all(os.access(x, os.W_OK) for x in (folder, *folder.glob("member"))):
+    if not all(os.access(each, os.W_OK) for each in (folder, *folder.glob("member"))):
         raise Refused(f"You may not change {folder}.", remedy="Run this as root.", code="REF-048")
+    installations = installations_using(folder)
+    installed = next(iter(installations), None)
+    place = data_place(folder, installed, wal, name)
+    data = MemberData(LocalMachine().run, place, installed.safe_place if installed else "")
+    state = Path(call.state) if call.state else None
+    left_out = asyncio.run(repair_stopped(StoppedByUser(data, installed), run, state))
+    manager = manager_of(installations, place.name)
+    start = Remedy("Now start the member.", manager.after_repair if installed else None)
+    if not run.report.changes:
+        start += "\nIf its cluster has lost the quorum for good, pass --rebuild instead."
+    others = manager.rejoining(left_out) if left_out else None
+    return manager.with_caveat(Remedy(start, others))
+
+
+def installations_using(folder: Path) -> tuple[InstalledMember, ...]:
+    """Find the containers and units on this machine whose etcd has this data directory.
+
+    Raises SpecError if etcdpilot manages that member.
+    """
     installed = (*find_own_containers(), *find_own_etcds())
-    found = tuple(x for x in installed if os.path.realpath(x.data) == str(folder))
-    if is_ours(ClientConfig((), installed=found)):
+    users = tuple(each for each in installed if os.path.realpath(each.data) == str(folder))
+    if is_ours(ClientConfig((), installed=users)):
         raise SpecError("--data-dir is for members that something else manages.", remedy=OWN_FILE)
-    if not found and not (folder / "member").exists():
-        require_no_data_below(folder)
-    place = StartQuestion(name or folder.name, {}, str(folder), LogSource())
-    place = question_about(found[0]) if found else place
+    return users
+
+
+def data_place(
+    folder: Path, installed: InstalledMember | None, wal: str | None, name: str | None
+) -> StartQuestion:
+    """Say where the database and the WAL of the member are. Raise SpecError if that is in doubt."""
+    if installed:
+        place = question_about(installed)
+    else:
+        if not (folder / "member").exists():
+            require_no_data_below(folder)
+        place = StartQuestion(name or folder.name, {}, str(folder), LogSource())
     if wal:
-        place = replace(place, options={**place.options, "wal-dir": wal})
-    elif not found and Path(place.snap).exists() and not Path(place.wal).exists():
+        return replace(place, options={**place.options, "wal-dir": wal})
+    if not installed and Path(place.snap).exists() and not Path(place.wal).exists():
         owner = str(Path(place.snap).stat().st_uid)
         create = Command.shell("install -d -m 700 -o {} {}", owner, place.wal)
         remedy = Remedy("Pass the member's --wal-dir. If its WAL is lost, first run:", create)
         raise SpecError(f"There is no {place.wal}.", remedy=remedy)
-    data = MemberData(LocalMachine().run, place, found[0].safe_place if found else "")
-    user = StoppedByUser(data, next(iter(found), None))
-    left_out = asyncio.run(repair_stopped(user, run, Path(call.state) if call.state else None))
-    manager = manager_of(found, place.name)
-    start = Remedy("Now start the member.", manager.after_repair if found else None)
-    if not run.report.changes:
-        start += "\nIf its cluster has lost the quorum for good, pass --rebuild instead."
-    others = manager.rejoining(left_out) if left_out else None
-    say(wrapped("", manager.with_caveat(Remedy(start, others))))
+    return place
 
 
 def require_no_data_below(folder: Path) -> None:
     """Refuse a volume whose data lies deeper: etcd would never read the new files."""
-    below = [x.parents[1] for depth in (1, 2, 3) for x in folder.glob("*/" * depth + "member/snap")]
+    below = []
+    for depth in (1, 2, 3):
+        below += [snap.parents[1] for snap in folder.glob("*/" * depth + "member/snap")]
     if below:
-        ways = (AGAIN.option("--data-dir", str(each)) for each in sorted(below))
-        remedy = Remedy("If that is only an old copy, move it elsewhere. Otherwise run:", *ways)
+        commands = (AGAIN.option("--data-dir", str(each)) for each in sorted(below))
+        remedy = Remedy("If that is only an old copy, move it elsewhere. Otherwise run:", *commands)
         raise SpecError(f"The data of etcd is in a subdirectory of {folder}.", remedy=remedy)

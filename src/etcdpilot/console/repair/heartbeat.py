@@ -1,16 +1,17 @@
-"""Says what a repair is doing whenever it has printed nothing for some seconds."""
+"""Says what a repair is doing: in a terminal's last line, and elsewhere after each silence."""
 
 import sys
 import termios
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 
 import click
 
 from etcdpilot.console.dialog import Terminal
 from etcdpilot.console.progress import DISPLAY
+from etcdpilot.console.repair.status_line import StatusLine
 from etcdpilot.console.text import clean
 from etcdpilot.libs.countdown import time_left
 
@@ -19,49 +20,69 @@ CHECKING = "checking the members and their data"
 
 
 class Heartbeat:
-    """It has a thread, because reading a database or a host can block the command's own."""
+    """Shows that a repair is still at work, so that nobody interrupts it.
+
+    It has a thread, because reading a database or a host can block the command's own.
+    """
 
     def __init__(self) -> None:
         self.doing = CHECKING
+        self._status_line: StatusLine | None = None
         self._has_printed = threading.Event()
         self._has_ended = False
 
     def note_output(self, doing: str = CHECKING) -> None:
+        """Count the silence from now on, because something was printed."""
         self.doing = doing
         self._has_printed.set()
 
+    def note_work(self, doing: str) -> None:
+        """Name the present work: at once on a terminal, and otherwise in the next heartbeat."""
+        self.doing = doing
+        if self._status_line is not None and not DISPLAY.bars:
+            self._status_line.show(f"… {doing}", time_left())
+            self._has_printed.set()
+
     @contextmanager
     def beating(self, began: float, *, err: bool) -> Iterator[None]:
+        """Beat while the block runs. `began` is the start of the command, by `time.monotonic`."""
+        if DISPLAY.terminal and sys.stdout.isatty() and not err:
+            self._status_line = StatusLine()
         thread = threading.Thread(target=self._beat, args=(began, err), daemon=True)
-        thread.start()
-        try:
-            yield
-        finally:
-            self._has_ended = True
-            self._has_printed.set()
-            thread.join()
+        with self._status_line.below_output() if self._status_line else nullcontext():
+            thread.start()
+            try:
+                yield
+            finally:
+                self._has_ended = True
+                self._has_printed.set()
+                thread.join()
+                self._status_line = None
 
     def _beat(self, began: float, err: bool) -> None:
+        """Print the elapsed time and the present work after each silence, until the end."""
         due = began + SILENT_SECONDS
-        # A step that has begun leaves its name on the last line of a terminal.
-        erase = "\r\x1b[K" if DISPLAY.terminal and sys.stdout.isatty() else ""
         while not self._has_ended:
             if self._has_printed.wait(due - time.monotonic()):
                 self._has_printed.clear()
             elif not (Terminal.is_asking or is_reading_secret() or DISPLAY.bars):
-                line = f"… after {time.monotonic() - began:.0f} s: {self._work()}{time_left()}"
+                text = f"… after {time.monotonic() - began:.0f} s: {self._present_work()}"
                 with suppress(OSError):
-                    click.echo(erase + clean(line), err=err)
+                    if self._status_line is not None:
+                        self._status_line.show(text, time_left())
+                    else:
+                        click.echo(clean(text + time_left()), err=err)
             due = time.monotonic() + SILENT_SECONDS
 
-    def _work(self) -> str:
-        """Name a transfer that is under way between the steps, such as a snapshot."""
+    def _present_work(self) -> str:
+        """Name the running step, or else a transfer that is under way, such as a snapshot."""
         transfer, moved_at = DISPLAY.latest
         is_moving = transfer and time.monotonic() - moved_at < SILENT_SECONDS
         return transfer if is_moving and self.doing == CHECKING else self.doing
 
 
 def is_reading_secret() -> bool:
+    """Tell whether the terminal's echo is off, as it is while somebody types a password."""
     with suppress(termios.error):
         return not termios.tcgetattr(0)[3] & termios.ECHO
     return False

@@ -5,6 +5,7 @@ import asyncio
 from etcdpilot.console.dialog import Terminal, confirm_steps
 from etcdpilot.console.endpoints import ExternalCluster
 from etcdpilot.console.invocation import Invocation
+from etcdpilot.console.repair.screen import RepairScreen
 from etcdpilot.console.repair.terminal import RepairTerminal
 from etcdpilot.model.spec.pod_manager import InPods
 from etcdpilot.workflows.members.adoption_options import AdoptionOptions
@@ -13,16 +14,22 @@ from etcdpilot.workflows.repair.pod_replacement import replace_pod
 
 
 class ReplacementTerminal(RepairTerminal):
+    """Prints and asks as `member replace` does, for a replacement that `repair` carries out."""
+
     def dialog(self) -> Terminal:
+        """Return the usual dialog of a change, with a line for each step."""
         return Terminal(confirm_steps(yes=self.call.yes), self.call.format)
 
 
 def replace_in_pods(call: Invocation, pods: ExternalCluster, name: str, tools_image: str) -> bool:
-    """Return False if this member is not in a pod that etcdpilot can repair."""
+    """Let the member in a chart's pod rejoin with empty data, as `repair` would.
+
+    Return False if the member is not in a pod that etcdpilot can repair.
+    """
     if not (pods.in_pods and isinstance(pods.manager, InPods)) or pods.manager.obstacle:
         return False
     cluster = ForeignCluster(pods.config(), pods.name, pods.state, pods.in_pods)
-    user = ReplacementTerminal(call, call.dry_run)
+    user = ReplacementTerminal(call, call.dry_run, screen=RepairScreen(shows_details=True))
     run = RepairRun(user, [], AdoptionOptions(()), dry_run=call.dry_run, tools_image=tools_image)
     with run.cleanup:
         return asyncio.run(replace_pod(cluster, name, run))

@@ -1,6 +1,7 @@
 """Shows what a repair has found and changed."""
 
-from dataclasses import asdict
+from collections.abc import Iterable, Sequence
+from dataclasses import asdict, dataclass
 from enum import Enum
 from typing import Any
 
@@ -8,50 +9,121 @@ from etcdpilot.console import errors
 from etcdpilot.console.advice import selection
 from etcdpilot.console.documents import finding_document, plan_document
 from etcdpilot.console.losses import loss_document
+from etcdpilot.console.restores import RestoreOutcome
 from etcdpilot.console.text import clean, marked, wrapped
 from etcdpilot.console.way_back import way_back_document, way_back_text
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.advice_json import remedy_fields
+from etcdpilot.model.errors import LeftUnhealthy
 from etcdpilot.model.repair_picture import Picture
+from etcdpilot.model.sentences import listed
 from etcdpilot.model.units import plural
 from etcdpilot.planning.checks.applied_files import edit_lines
 from etcdpilot.workflows.repair.report import MadeMove, RepairReport
 
+PICTURE_FIELDS = ("host", "service", "data", "seat")
 
-def report_text(report: RepairReport) -> str:
-    """Sum it up. The steps were printed as they ran, so they are only counted."""
-    changes = [f"{plural(len(report.steps), 'step')}, shown above"] if report.steps else []
-    changes += (each for each in report.changes if each not in report.steps)
-    sections = {
-        "What was wrong": [f"{x.subject}: {x.what} [{x.rule}]" for x in report.causes.values()],
-        "What was changed": changes,
-        "Old files": [f"{place or 'this machine'}: {path}" for place, path in report.kept],
-        "Backup": [report.backup] if report.backup else [],
-        "Cluster file, for -f": [report.cluster_file] if report.cluster_file else [],
-    }
-    lines = [""] if report.causes else []
-    for title, rows in sections.items():
-        if rows and report.changes:
-            lines += [f"{title}:", *(wrapped("  ", clean(row)) for row in dict.fromkeys(rows))]
+
+@dataclass(frozen=True)
+class Ending:
+    """Holds what the terminal has kept for the summary, beside the report."""
+
+    restored: RestoreOutcome | None = None
+    findings: tuple[str, ...] = ()  # as text, with their remedies
+    shows_details: bool = False
+
+
+def report_text(report: RepairReport, ending: Ending | None = None) -> str:
+    """Sum up a repair: the result, where the old data is, the way back, and last the tasks."""
+    ending = ending or Ending()
+    records = record_lines(report, ending)
+    result = result_lines(report, ending.restored)
+    if result:
+        records = [f"  {line}" for line in records]
+    paragraphs = (
+        "\n".join([*result, *records]),
+        way_back_text(report.ways_back),
+        *ending.findings,
+        tasks_text(tasks_left(report, ending.restored)),
+    )
+    return "\n\n".join(filter(None, paragraphs))
+
+
+def result_lines(report: RepairReport, restored: RestoreOutcome | None) -> list[str]:
+    """Say whether the cluster is repaired, and what a restore has lost. An error speaks itself."""
+    lines = []
     if report.error is None and report.unverified:
         what = "The data is replaced, but not verified: no member was started. It must show {}."
         lines.append(wrapped("! ", what.format(*report.unverified.values())))
     elif report.error is None:
         lines.append(marked(True, "Repaired." if report.changes else "Nothing needs a repair."))
-    lines += (wrapped("! ", each) for each in report.afterwards)
+    elif isinstance(report.error, LeftUnhealthy) and report.has_regained_quorum:
+        lines.append("The cluster has a quorum again.")
+    if restored is not None:
+        indent = "  " if lines else ""
+        lines += (wrapped(indent, clean(each)) for each in (restored.verdict, *restored.losses))
+    return lines
+
+
+def record_lines(report: RepairReport, ending: Ending) -> list[str]:
+    """List what was changed beyond the plans, and where the old files and the backup are."""
+    if not report.changes:
+        return []
+    changes = [change for change in report.changes if change not in report.steps]
+    if report.steps and (report.error is not None or ending.shows_details):
+        changes.insert(0, f"{plural(len(report.steps), 'step')}, shown above")
+    causes = report.causes.values() if ending.shows_details else ()
+    kept = [*report.kept, *(ending.restored.kept if ending.restored else ())]
+    sections = {
+        "What was wrong": [f"{each.subject}: {each.what} [{each.rule}]" for each in causes],
+        "What was changed": [*dict.fromkeys(changes)],
+        "Old files": kept_rows(kept),
+        "Backup": [report.backup] if report.backup else [],
+        "Cluster file, for -f": [report.cluster_file] if report.cluster_file else [],
+    }
+    lines = []
+    for title, rows in sections.items():
+        if len(rows) == 1:
+            lines.append(f"{title}: {clean(rows[0])}")
+        elif rows:
+            lines += [f"{title}:", *(f"  {clean(row)}" for row in rows)]
+    return lines
+
+
+def kept_rows(kept: Iterable[tuple[str, str]]) -> list[str]:
+    """Name each path of old files once, after all members or hosts that have it."""
+    places: dict[str, list[str]] = {}
+    for place, path in dict.fromkeys(kept):
+        places.setdefault(path, []).append(place or "this machine")
+    return [f"{listed(tuple(names))}: {path}" for path, names in places.items()]
+
+
+def tasks_left(report: RepairReport, restored: RestoreOutcome | None) -> list[Remedy]:
+    """List what the user must still do, each task once."""
+    tasks = list(restored.tasks) if restored else []
+    advised = set(Remedy(*tasks).commands)
+    for task in report.afterwards:
+        if not (task.commands and advised.issuperset(task.commands)):
+            tasks.append(task)
     if report.edits:
         edits = (f"  {each}" for each in edit_lines(report.edits))
         what = "These edits of the cluster file are not applied:"
-        lines.append(wrapped("! ", Remedy(what, *edits, "To see their plan:", Command("plan"))))
+        tasks.append(Remedy(what, *edits, "To see their plan:", Command("plan")))
     if report.error is None:
-        lines += (wrapped("! ", each) for each in report.unfinished)
-    if report.given_up:
-        lines.append(way_back_text(report.ways_back))
-    return "\n".join(lines)
+        tasks += report.unfinished
+    return [*dict.fromkeys(tasks)]
+
+
+def tasks_text(tasks: Sequence[Remedy]) -> str:
+    """List tasks below their heading. Return "" if there are none."""
+    lines = [wrapped("- ", task).replace("- ! ", "- ", 1) for task in tasks]
+    return "\n".join(["Still to do:", *lines]) if lines else ""
 
 
 def report_document(report: RepairReport) -> dict[str, Any]:
-    loss = next((each.loss for each in reversed(report.plans) if each.loss), report.loss)
+    """Return the JSON of a repair: its causes, plans, changes, loss, way back and tasks."""
+    losses_of_plans = (plan.loss for plan in reversed(report.plans) if plan.loss)
+    loss = next(losses_of_plans, report.loss)
     if report.error is not None and report.error.loss is not None:
         loss = report.error.loss
     return {
@@ -74,6 +146,7 @@ def report_document(report: RepairReport) -> dict[str, Any]:
 
 
 def move_document(made: MadeMove) -> dict[str, Any]:
+    """Return the JSON of one move: its cure, its members, and the pictures before and after."""
     return {
         "cure": word_for(made.move.cure),
         "members": made.move.members,
@@ -83,13 +156,14 @@ def move_document(made: MadeMove) -> dict[str, Any]:
 
 
 def picture_document(picture: Picture) -> dict[str, Any]:
-    fields = ("host", "service", "data", "seat")
-    members = {
-        x.name: {each: word_for(getattr(x, each)) for each in fields} for x in picture.members
-    }
+    """Return the JSON of a picture: the quorum, the state of each member, and the alarms."""
+    members = {}
+    for member in picture.members:
+        members[member.name] = {each: word_for(getattr(member, each)) for each in PICTURE_FIELDS}
     alarms = ["full"] * picture.is_full + ["corrupt"] * picture.is_corrupt
     return {"quorum": picture.has_quorum, "members": members, "alarms": alarms}
 
 
 def word_for(value: Enum) -> str:
+    """Spell a member of an enumeration as JSON has it, such as "free-space"."""
     return value.name.lower().replace("_", "-")

@@ -12,24 +12,24 @@ import click
 
 from etcdpilot.backups.plain_snapshot import BackupInput
 from etcdpilot.console import endpoints
-from etcdpilot.console.advice import say, select, selection
+from etcdpilot.console.advice import select, selection
 from etcdpilot.console.backup_stores import Finder
 from etcdpilot.console.changes import format_for
 from etcdpilot.console.diagnosis import finding_text
-from etcdpilot.console.dialog import Terminal, confirm_steps, ignoring_closed_output, prompting
-from etcdpilot.console.invocation import Format, Invocation
-from etcdpilot.console.losses import loss_text
-from etcdpilot.console.repair.heartbeat import CHECKING, Heartbeat
+from etcdpilot.console.dialog import confirm_steps, prompting
+from etcdpilot.console.documents import dump
+from etcdpilot.console.invocation import Invocation
+from etcdpilot.console.repair import report as reports
 from etcdpilot.console.repair.questions import ask_on_terminal, unanswered
-from etcdpilot.console.restores import after_text
+from etcdpilot.console.repair.screen import RepairScreen
+from etcdpilot.console.repair.steps import PlanPrinter
+from etcdpilot.console.restores import RestoreOutcome, after_text, restore_outcome
 from etcdpilot.console.text import indented, wrapped
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.model.advice import Advice, Command, Remedy
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.losses import LossReport
 from etcdpilot.model.next_step import REPAIR, Option, Question, Repair
-from etcdpilot.model.plans.events import Done, Event, Started, Waiting
-from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.selection import Selection
 from etcdpilot.workflows.change.interface import Dialog
@@ -38,44 +38,29 @@ from etcdpilot.workflows.repair.interface import ForeignCluster
 
 if TYPE_CHECKING:
     from etcdpilot.workflows.backup.survivors import SurvivorCollector
+    from etcdpilot.workflows.repair.report import RepairReport
 
-
-@dataclass
-class PlanPrinter(Terminal):
-    """Shows plans as text also with `-o json`, whose document comes at the end."""
-
-    heartbeat: Heartbeat = field(default_factory=Heartbeat)
-
-    def show_plan(self, plan: Plan) -> None:
-        with ignoring_closed_output():
-            say(self.text_of(plan))
-        self.heartbeat.note_output()
-
-    def show_event(self, event: Event) -> None:
-        super().show_event(event)
-        if isinstance(event, Started):
-            self.heartbeat.doing = event.step.title
-        elif isinstance(event, Waiting):
-            self.heartbeat.doing = event.on
-            if self.format is Format.TEXT and self.progress.terminal:
-                self.heartbeat.note_output(event.on)
-        elif isinstance(event, Done) and self.format is Format.TEXT:
-            self.heartbeat.note_output()
+AT_WORK = "… "  # the mark of a message that only says what is under way
 
 
 @dataclass
 class RepairTerminal:
+    """Is the user of a repair on the command line: selects the cluster, prints, and asks."""
+
     call: Invocation
     dry_run: bool
     typed: Selection | None = None  # before an adoption
     shown_loss: LossReport | None = None
-    heartbeat: Heartbeat = field(default_factory=Heartbeat)
+    screen: RepairScreen = field(default_factory=RepairScreen)
     data_dir: str | None = None
     wal_dir: str | None = None
     tools_image: str = ""
+    restored: RestoreOutcome | None = None  # until the summary has shown it
+    printer: PlanPrinter | None = None  # of the last change
 
     @contextmanager
     def select(self, file: str | None) -> Iterator[SelectedCluster | ForeignCluster]:
+        """Find the cluster again: by the user's options, or by the cluster file of an adoption."""
         if file is not None:
             login = endpoints.ExternalCluster(user=self.call.external.user)
             self.call = replace(self.call, file=file, state=None, external=login)
@@ -101,39 +86,54 @@ class RepairTerminal:
                 yield cluster
 
     def add_hosts(self, hosts: tuple[str, ...]) -> None:
+        """Select the cluster from now on as if --host had these hosts too."""
         external = self.call.external
         asked = replace(external.hosts, hosts=(*external.hosts.hosts, *hosts))
         self.call = replace(self.call, external=replace(external, hosts=asked))
 
     def log_in(self, connection: ClusterConnection) -> None:
+        """Give a connection the user and password of --user, if that was passed."""
         self.call.external.log_in(connection)
 
     def open_backup(self, path: str) -> AbstractAsyncContextManager[BackupInput]:
+        """Open the file, stored backup or kept copy that --backup names, as a snapshot."""
         call, places = self.call, (self.data_dir, self.wal_dir, self.tools_image)
         return Finder(call.file, call.state, None, call.external, *places).snapshot(path)
 
     def tell(self, advice: Advice, mark: str = "! ") -> None:
-        say(wrapped(mark, advice) if mark else Remedy(*indented("", Remedy(advice))))
-        self.heartbeat.note_output(str(advice) if mark == "… " else CHECKING)
+        """Print a message after its mark, unless it stands on the screen already."""
+        if mark == AT_WORK:
+            self.screen.note_work(str(advice))
+        elif mark:
+            self.screen.print_once(wrapped(mark, advice))
+        else:
+            self.screen.print_once(unmarked(advice))
 
     def show_finding(self, finding: Finding) -> None:
-        say("\n" + finding_text(finding) + "\n")
-        self.heartbeat.note_output()
+        """Print a cause now. A finding with a remedy is a task, so it waits for the summary."""
+        self.sum_up_steps()
+        text = finding_text(finding)
+        if finding.remedy and not self.call.wants_json:
+            self.screen.held_back.append(text)
+        else:
+            self.screen.release_held_back()
+            self.screen.print_paragraph(text)
 
     def show_copies(self, copies: SurvivorCollector, best: Survivor | None) -> None:
-        from etcdpilot.console.recoveries import survivors_text
+        """Print how the copies of the data compare with `best`, which a rebuild would use."""
+        from etcdpilot.console.copy_table import copy_table
 
-        say(survivors_text(copies, best))
+        self.screen.print_comparison(copy_table(copies, best))
 
     def show_loss(self, loss: LossReport) -> None:
+        """Show what a decision would lose, unless this was the last loss shown."""
         if loss != self.shown_loss:
             self.shown_loss = loss
             self.print_loss(loss)
 
     def print_loss(self, loss: LossReport) -> None:
-        if text := loss_text(loss):
-            say(text)
-            self.heartbeat.note_output()
+        """Print the causes, the copies and the cost of a loss, as far as they are news."""
+        self.screen.print_loss(loss)
 
     def introduce(self, question: Question) -> None:
         """Show the loss to a person who answers now, and not with an option."""
@@ -141,15 +141,27 @@ class RepairTerminal:
             self.show_loss(replace(question.loss, asks_again=not question.covers_later_writes))
 
     def show_restored(self, cluster: SelectedCluster) -> None:
+        """Keep the outcome of a restore, and its tasks for the user, for the summary."""
         from etcdpilot.workflows.backup.restore import completed_restore
 
-        say(after_text(cluster.wanted, completed_restore(cluster.state)))
+        restore = completed_restore(cluster.state)
+        if self.call.wants_json:
+            self.screen.print(after_text(cluster.wanted, restore))
+        else:
+            self.restored = restore_outcome(cluster.wanted, restore)
 
     def ask(self, question: Question, given: Collection[Option]) -> Repair:
+        """Return a person's answer. Without a terminal, raise the options that would give one."""
+        self.screen.release_held_back()
         if sys.stdin.isatty() and not self.dry_run:
             self.introduce(question)
+            self.screen.begin_paragraph()
+            self.screen.close_gap()
             with prompting():
-                return ask_on_terminal(question)
+                answer = ask_on_terminal(question)
+            self.screen.said.add(unmarked(answer.label))  # such as the diff of a guess
+            self.screen.begin_paragraph()
+            return answer
         if question.loss is not None:
             self.show_loss(question.loss)
         _, *words = replace(REPAIR, again=True).selected(self.typed or selection())
@@ -157,6 +169,37 @@ class RepairTerminal:
         raise unanswered(question, given, again.plus("--yes") if self.call.yes else again)
 
     def dialog(self) -> Dialog:
-        return PlanPrinter(
-            confirm_steps(yes=self.call.yes), format_for(self.call), heartbeat=self.heartbeat
-        )
+        """Return the dialog that shows and confirms the plans of one change."""
+        self.sum_up_steps()
+        confirm = confirm_steps(yes=self.call.yes)
+        self.printer = PlanPrinter(confirm, format_for(self.call), screen=self.screen)
+        return self.printer
+
+    def sum_up_steps(self) -> None:
+        """Say how far the last plan has got, if it has stopped between two steps."""
+        if self.printer is not None:
+            self.printer.counter.sum_up()
+
+    def show_summary(self, report: RepairReport) -> None:
+        """Print the result, where the old data is, the way back, and last what is left to do."""
+        if self.call.wants_json:
+            click.echo(dump(reports.report_document(report)))
+            return
+        self.sum_up_steps()
+        screen = self.screen
+        ending = reports.Ending(self.restored, tuple(screen.held_back), screen.shows_details)
+        screen.print_paragraph(reports.report_text(report, ending))
+        if report.error is not None:
+            screen.close_gap()
+
+    def show_interruption(self) -> None:
+        """Print what only the summary would have said: the next run no longer knows it."""
+        self.sum_up_steps()
+        self.screen.release_held_back()
+        if self.restored is not None:
+            self.screen.print_paragraph(reports.tasks_text(self.restored.tasks))
+
+
+def unmarked(advice: Advice) -> str:
+    """Wrap each line of a message by itself, without a mark or an indent."""
+    return "\n".join(indented("", Remedy(advice)))

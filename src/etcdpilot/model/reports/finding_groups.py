@@ -1,7 +1,7 @@
 """Folds findings for a reader, so that each cause stands once. JSON has them all."""
 
 from collections.abc import Sequence
-from dataclasses import field
+from dataclasses import field, replace
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.codes.names import (
@@ -12,6 +12,7 @@ from etcdpilot.model.codes.names import (
     VERSION_PREFIX,
 )
 from etcdpilot.model.findings import Finding, Severity
+from etcdpilot.model.sentences import listed
 
 ROUTINE = (AUTH_PREFIX, BACKUP_PREFIX, VERSION_PREFIX, SERVICE_NOT_ENABLED, POOR_VOTER_COUNT)
 
@@ -30,12 +31,30 @@ def folded(findings: Sequence[Finding]) -> list[FindingGroup]:
         if group:
             group.consequences.append(finding)
         else:
-            kind = (finding.rule, finding.severity, finding.why)
-            group = groups.setdefault(kind, FindingGroup([]))
+            group = groups.setdefault(kind_of(finding), FindingGroup([]))
             group.alike.append(finding)
         homes.setdefault((finding.rule, finding.where), group)
         homes.setdefault(finding.rule, group)
     return list(groups.values())
+
+
+def kind_of(finding: Finding) -> tuple[str, Severity, str]:
+    """Return what findings share if they are the same fault on different members."""
+    return finding.rule, finding.severity, finding.why
+
+
+def merged(alike: Sequence[Finding]) -> Finding:
+    """Return one finding that names all places. What differs between them is said for each."""
+    if len(alike) == 1:
+        return alike[0]
+    places_by_text: dict[str, list[str]] = {}
+    for finding in alike:
+        places_by_text.setdefault(finding.what, []).append(finding.where)
+    subjects = tuple(dict.fromkeys(finding.subject for finding in alike))
+    lines = list(places_by_text)
+    if len(lines) > 1 and len(subjects) > 1:
+        lines = [f"{listed(tuple(places))}: {text}" for text, places in places_by_text.items()]
+    return replace(alike[0], where=listed(subjects), what="\n".join(lines), container="")
 
 
 def held_back(findings: Sequence[Finding]) -> list[Finding]:

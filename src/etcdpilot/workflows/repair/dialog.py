@@ -15,6 +15,8 @@ from etcdpilot.workflows.repair.report import RepairReport
 
 @dataclass
 class RepairDialog:
+    """Passes one change on to the user's dialog, and records it in the report of the repair."""
+
     user: Dialog
     warn: Callable[[str], None]
     report: RepairReport
@@ -22,24 +24,35 @@ class RepairDialog:
     unhealthy: ClusterFailed | None = None
 
     def show_plan(self, plan: Plan) -> None:
+        """Show a plan, and keep it for the JSON document."""
         self.report.plans.append(plan)
         self.user.show_plan(plan)
 
     async def ask(self, context: ClusterContext, plan: Plan) -> None:
-        """The snapshot stays out of the store: wrong data must not become `latest`."""
+        """Get the user's consent to a plan. Before the first change, save a snapshot."""
         await self.user.ask(context, plan)
         self.report.kept_at = context.kept_at
         has_own = any(isinstance(each.step, SaveSnapshot) for each in plan.steps)
         if self.saves and self.report.backup is None and not has_own:
-            from etcdpilot.workflows.backup.backups import save
+            await self.save_snapshot(context)
 
-            file = context.state.root / f"before-repair-{context.clock.now():%Y%m%dT%H%M%SZ}.db"
-            try:
-                self.report.backup = (await save(context, file)).where
-            except EtcdpilotError as error:
+    async def save_snapshot(self, context: ClusterContext) -> None:
+        """Save a snapshot in the state directory, or warn once that the repair goes on without.
+
+        It stays out of the store: wrong data must not become `latest`.
+        """
+        from etcdpilot.workflows.backup.backups import save
+
+        file = context.state.root / f"before-repair-{context.clock.now():%Y%m%dT%H%M%SZ}.db"
+        try:
+            self.report.backup = (await save(context, file)).where
+        except EtcdpilotError as error:
+            if error.what != self.report.backup_failure:
                 self.warn(f"Continuing without a backup. {error.what}")
+            self.report.backup_failure = error.what
 
     def show_event(self, event: Event) -> None:
+        """Show an event, and record a finished or failed step among the changes."""
         self.user.show_event(event)
         if isinstance(event, Done):
             self.report.note_step(event.step)
@@ -47,7 +60,9 @@ class RepairDialog:
             self.report.changes.append(f"{event.step.title} (begun, but failed)")
 
     def show_way_back(self, ways: Sequence[WayBack]) -> None:
+        """Keep the given-up copies for the summary, which prints their way back."""
         self.report.note_given_up(each.copy for each in ways)
 
     def conclude(self, unhealthy: ClusterFailed | None) -> None:
-        self.unhealthy = unhealthy  # only the next look decides the exit code
+        """Remember that a change has left the cluster unhealthy, without ending the repair."""
+        self.unhealthy = unhealthy  # only the next diagnosis decides the exit code

@@ -1,20 +1,25 @@
-"""Runs the rounds of `repair`: a look, the next step, its question, and its change.
+"""Runs the rounds of `repair`: a diagnosis, the next step, its question, and its change.
 
-Nothing is remembered between runs. After an interruption, the first look finds what is left.
+Nothing is remembered between runs. After an interruption, the first diagnosis finds what is left.
 Clients wait while modules load, so those of other platforms and of losses load on demand.
 """
 
 import asyncio
 import time
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
-from functools import partial
 from pathlib import Path
 
 from etcdpilot.libs.countdown import waiting_up_to
 from etcdpilot.libs.memory import ABOVE_LEAVES, return_large_blocks
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codes.names import FAILING_HEALTH_CHECK
+from etcdpilot.model.codes.names import (
+    CHANGE_DECLINED,
+    CONFIRMATION_MISSING,
+    DATABASE_NEARLY_FULL,
+    FAILING_HEALTH_CHECK,
+    WOULD_LOSE_WRITES,
+)
 from etcdpilot.model.consent import Consent, ShownCopy
 from etcdpilot.model.errors import (
     Busy,
@@ -27,7 +32,6 @@ from etcdpilot.model.errors import (
     StalePlanError,
 )
 from etcdpilot.model.etcd.comparison import Effort
-from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.losses import LossReport
 from etcdpilot.model.next_step import (
     ACCEPT_LOSS,
@@ -40,21 +44,18 @@ from etcdpilot.model.next_step import (
     Repair,
     Topic,
 )
-from etcdpilot.model.repair_picture import Cure, HostState, MemberPicture, Seat
+from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.reports.survivors import RECOVERIES
-from etcdpilot.model.reports.way_back import by_restore
-from etcdpilot.state.records import GIVEN_UP
 from etcdpilot.state.store_patience import store_patience
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
-from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
-from etcdpilot.workflows.doctor.past_data import note_losses
 from etcdpilot.workflows.doctor.root_password import password_refusal
 from etcdpilot.workflows.repair.advice_in_run import (
     advises_with_cluster,
     after_lost_lock,
     while_repairing,
 )
+from etcdpilot.workflows.repair.causes import show_causes, show_doubts
 from etcdpilot.workflows.repair.going_back import must_go_back, use_restore
 from etcdpilot.workflows.repair.guesses import question_about_guess, wording_of
 from etcdpilot.workflows.repair.interface import ForeignCluster, RepairPlatform, RepairRun
@@ -62,13 +63,11 @@ from etcdpilot.workflows.repair.lost_writes import losses_to_settle, settle_loss
 from etcdpilot.workflows.repair.next_step import (
     ABOUT_HISTORIES,
     REBUILDS,
-    answers_in,
     is_about_loss,
     require_choice_honoured,
 )
-from etcdpilot.workflows.repair.own_next_step import own_next_step, own_platform, without_ca_key
 from etcdpilot.workflows.repair.report import MadeMove
-from etcdpilot.workflows.repair.space import can_be_measured, with_space_forecast
+from etcdpilot.workflows.repair.round_diagnosis import diagnose_foreign, find_own_step
 from etcdpilot.workflows.repair.symptoms import task_for
 
 MOST_ROUNDS = 40
@@ -78,82 +77,62 @@ LOCK_SECONDS = 40.0  # the lock of a killed command lasts for 30
 CHECK_SECONDS = 35.0  # until the next health check, which Docker runs every 30 by default
 PAUSE_SECONDS = 3.0
 RESET_PASSWORD = ("--reset-password",)
-ALARMS = ("DATA-004", "DATA-005")
-NO_QUORUM = "CLU-003"
-NEARLY_FULL = "DATA-006"
-UNREACHABLE_FROM_HERE = "CLU-018"
-DECLINED = ("REF-001", "REF-002")
-LATE_TOPICS = {"REF-043": Topic.DATA_LOSS} | dict.fromkeys(ABOUT_HISTORIES, Topic.HISTORY)
+DECLINED = (CONFIRMATION_MISSING, CHANGE_DECLINED)
+# Refusals that come only after the data was read, and the question that each raises.
+LATE_TOPICS = {WOULD_LOSE_WRITES: Topic.DATA_LOSS} | dict.fromkeys(ABOUT_HISTORIES, Topic.HISTORY)
 
 
 @dataclass
 class RepairLoop:
+    """Repairs one fault per round, until a diagnosis finds none or a person is needed."""
+
     run: RepairRun
     began_at: float = field(default_factory=lambda: time.monotonic())
-    settled_at: float = 0.0
+    settled_at: float = 0.0  # until then, a member that does not answer may only be starting
     pause: float = 0.2
     has_reset_password: bool = False
-    answered: Repair | None = None  # by a person, at the last look
+    answered: Repair | None = None  # by a person, in the last round
     accepted: LossReport | None = None  # what they were shown
     made: MadeMove | None = None  # the last attempt, if it has succeeded
     failure: EtcdpilotError | None = None  # of the last attempt
-    effort: Effort | None = None  # for its looks, once the gate has seen more than they did
+    effort: Effort | None = None  # for the diagnoses, once the gate has seen more than they did
 
     def repair(self) -> None:
-        """Return when nothing needs a repair. Otherwise raise what is left to do."""
+        """Run rounds until nothing needs a repair. Otherwise raise what is left to do."""
         return_large_blocks(ABOVE_LEAVES)
-        report = self.run.report
         try:
             for _ in range(MOST_ROUNDS):
                 patience = store_patience(waits=self.run.backup is not None)
-                with patience, self.run.user.select(report.cluster_file) as cluster:
+                with patience, self.run.user.select(self.run.report.cluster_file) as cluster:
                     if self.is_done_after_round(cluster):
                         return
         except Refused as refusal:
-            from etcdpilot.workflows.repair.adoption import discard_if_unused
-
-            is_needless = refusal.code in DECLINED and not advises_with_cluster(refusal)
-            if report.cluster_file and is_needless and discard_if_unused(Path(report.cluster_file)):
-                report.cluster_file = None
+            self.discard_declined_adoption(refusal)
             raise
         raise LeftUnhealthy("The faults keep changing.", remedy=Remedy(Command("doctor --watch")))
 
-    def describe_if_rebuilt(self, diagnosis: Diagnosis) -> None:
-        """Only the last look may call this: a further one would use that cluster file."""
-        report = self.run.report
-        if report.is_rebuilt_in_place and not report.cluster_file:
-            from etcdpilot.workflows.repair.adoption import describe_rebuilt
-
-            asyncio.run(describe_rebuilt(diagnosis.evidence.installed, self.run))
-
     def is_done_after_round(self, cluster: SelectedCluster | ForeignCluster) -> bool:
-        """Look once, then act or wait. A member that is still starting is not taken for failed."""
-        run, is_settled = self.run, time.monotonic() > self.settled_at
+        """Diagnose once, then act or wait. Return True if nothing is left to repair.
+
+        A member that is still starting is not taken for failed.
+        """
+        run, is_settled = self.run, self.is_settled
         platform, step = asyncio.run(self.look(cluster))
         diagnosis = platform.diagnosis
-        if self.made is not None:
-            self.made.after = platform.picture
-        run.report.verify(diagnosis.evidence, is_last=step is None)
-        if (
-            isinstance(step, ManualTask)
-            and step.cause.rule == FAILING_HEALTH_CHECK
-            and run.report.moves
-        ):
+        self.note_result(platform, is_last=step is None)
+        is_manual = isinstance(step, ManualTask)
+        if step and is_manual and step.cause.rule == FAILING_HEALTH_CHECK and run.report.moves:
             is_settled = time.monotonic() > self.settled_at + CHECK_SECONDS
-        if step is None or (is_settled and isinstance(step, ManualTask)):
+        if step is None or (is_settled and is_manual):
             self.explain_unused_reset(diagnosis, step)
-        evidence = diagnosis.evidence
         if file := adopted_file(cluster, diagnosis):
             run.user.tell(f"An earlier repair has adopted this cluster. Using {file}")
             run.report.cluster_file = str(file)
         elif losses := losses_to_settle(diagnosis, step, run):
-            self.show_doubts(diagnosis, losses)
-            settle_losses(losses, evidence, cluster, run)
+            show_doubts(diagnosis, run, without=losses)
+            settle_losses(losses, diagnosis.evidence, cluster, run)
         elif step is None:
-            if run.backup and must_go_back(run) and not run.report.changes:
-                raise use_restore(run.backup)
-            self.show_doubts(diagnosis)
-            self.describe_if_rebuilt(diagnosis)
+            self.finish(diagnosis)
             return True
         elif diagnosis.quorum.may_be_electing and not (self.settled_at or isinstance(step, Repair)):
             self.settled_at = time.monotonic() + PAUSE_SECONDS
@@ -162,6 +141,47 @@ class RepairLoop:
         else:
             self.wait_for_members()
         return False
+
+    @property
+    def is_settled(self) -> bool:
+        """Tell whether the members have had enough time to start since the last change."""
+        return time.monotonic() > self.settled_at
+
+    def note_result(self, platform: RepairPlatform, *, is_last: bool) -> None:
+        """Record the cluster's state after the last attempt, and verify rebuilt members."""
+        report = self.run.report
+        if self.made is not None:
+            self.made.after = platform.picture
+        report.has_quorum = platform.picture.has_quorum
+        report.verify(platform.diagnosis.evidence, is_last=is_last)
+
+    def finish(self, diagnosis: Diagnosis) -> None:
+        """End on a healthy cluster. Raise if --backup asks for a restore that was not made."""
+        run = self.run
+        if run.backup and must_go_back(run) and not run.report.changes:
+            raise use_restore(run.backup)
+        show_doubts(diagnosis, run)
+        self.describe_if_rebuilt(diagnosis)
+
+    def discard_declined_adoption(self, refusal: Refused) -> None:
+        """Delete the cluster file of an adoption that the user has declined before any change."""
+        from etcdpilot.workflows.repair.adoption import discard_if_unused
+
+        report = self.run.report
+        is_needless = refusal.code in DECLINED and not advises_with_cluster(refusal)
+        if report.cluster_file and is_needless and discard_if_unused(Path(report.cluster_file)):
+            report.cluster_file = None
+
+    def describe_if_rebuilt(self, diagnosis: Diagnosis) -> None:
+        """Write a cluster file for a foreign cluster that this run has rebuilt in place.
+
+        Only the last round may call this: a further one would use that cluster file.
+        """
+        report = self.run.report
+        if report.is_rebuilt_in_place and not report.cluster_file:
+            from etcdpilot.workflows.repair.adoption import describe_rebuilt
+
+            asyncio.run(describe_rebuilt(diagnosis.evidence.installed, self.run))
 
     def explain_unused_reset(self, diagnosis: Diagnosis, task: NextStep | None) -> None:
         """Say why --reset-password has set no password. Raise it if the user still needs one."""
@@ -179,91 +199,41 @@ class RepairLoop:
         self.run.user.tell(f"--reset-password was not used. {refusal.what}")
 
     def wait_for_members(self) -> None:
-        """Pause before the next look: briefly at first, because most members are up soon."""
+        """Pause before the next round: briefly at first, because most members are up soon."""
         self.pause = min(2 * self.pause, PAUSE_SECONDS)
         with waiting_up_to(self.settled_at - time.monotonic()):
             time.sleep(self.pause)
 
-    def show_doubts(self, diagnosis: Diagnosis, others: Collection[Finding] = ()) -> None:
-        """Show what speaks against a success, such as data beside an empty cluster."""
-        for finding in (each for each in diagnosis.findings if each not in others):
-            if (
-                finding.denies is HealthQuestion.DATA
-                or finding.rule == UNREACHABLE_FROM_HERE
-                or finding.facts.is_guess
-            ):
-                self.run.user.show_finding(finding)
-        for gap in diagnosis.evidence.unseen_certificates:
-            self.run.user.tell(f"Not checked: {gap}")
-
     async def look(
         self, cluster: SelectedCluster | ForeignCluster
     ) -> tuple[RepairPlatform, NextStep | None]:
-        run, effort = self.run, self.effort
+        """Diagnose the cluster. Return its platform, and the next step or None if it is healthy."""
+        run = self.run
         if not run.dry_run:
-            run.report.continue_earlier(selection_of(cluster))
-        if isinstance(cluster, ForeignCluster):
-            from etcdpilot.workflows.doctor.external import diagnose_external_cluster
-            from etcdpilot.workflows.repair.foreign_next_step import foreign_next_step
+            run.report.continue_earlier(selection_key(cluster))
+        if not isinstance(cluster, ForeignCluster):
+            return await find_own_step(cluster, run, self.effort)
+        from etcdpilot.workflows.repair.foreign_next_step import foreign_next_step
 
-            cluster = replace(cluster, ca_key=run.adoption.ca_key)
-            diagnosis = await diagnose_external_cluster(
-                cluster.config, cluster.name, effort=effort, probes_ports=True, is_for_repair=True
-            )
-            if can_be_measured(diagnosis):
-                from etcdpilot.workflows.context.external import open_endpoints
-
-                async with open_endpoints(cluster.config) as connection:
-                    diagnosis = await with_space_forecast(diagnosis, connection, run)
-            is_settled = time.monotonic() > self.settled_at
-            return await foreign_next_step(
-                cluster, diagnosis, run.attempts, run, is_settled=is_settled
-            )
-        try:
-            async with cluster.open() as context:
-                run.user.log_in(context.connection)
-                await context.hosts.watch_lost(run.lost)
-                diagnosis = await diagnose_cluster(
-                    context, effort=effort, reads_volumes=bool(effort), is_for_repair=True
-                )
-                note_losses(diagnosis.evidence, context.state)
-                async with own_platform(cluster, context, diagnosis, run, effort) as platform:
-                    run.report.edits = (*platform.goal.left, *platform.goal.inseparable)
-                    run.report.unfinished = list(platform.own_moves.unfinished())
-                    gone = platform.picture.names(is_gone)
-                    run.report.way_to = partial(by_restore, lost=gone)
-                    step = await own_next_step(platform, run)
-                    if step is None:  # a change was killed in its last step
-                        run.report.given_up += (x for x in context.state.read(GIVEN_UP) if x.name)
-                    return platform, step
-        except EtcdpilotError as error:  # give the advice of `doctor`: the site may be lost
-            from etcdpilot.workflows.doctor.unopened import diagnose_unopened
-
-            diagnosis = await diagnose_unopened(cluster.wanted, cluster.state, error)
-            if error.facts.get("setting") == "adopted.ca-key" and error.edits:
-                return await self.look(without_ca_key(cluster, diagnosis.findings[0], error, run))
-            error.advice = Remedy(diagnosis.findings[0].remedy)
-            raise
+        cluster = replace(cluster, ca_key=run.adoption.ca_key)
+        diagnosis = await diagnose_foreign(cluster, run, self.effort)
+        return await foreign_next_step(
+            cluster, diagnosis, run.attempts, run, is_settled=self.is_settled
+        )
 
     def take(self, step: NextStep, platform: RepairPlatform) -> None:
         """Make a repair, ask its question, or leave it to a person.
 
-        A person takes time, so their answer counts only if the next look asks the same.
+        A person takes time, so their answer counts only if the next round asks the same.
         """
         answered, self.answered = self.answered, None
         if isinstance(step, ManualTask):
-            from etcdpilot.workflows.repair.losses import report_of_kept_copies
-
             self.describe_if_rebuilt(platform.diagnosis)
             error = self.leaving_to_person(step, platform.diagnosis)
-            if not self.run.backup and (
-                loss := asyncio.run(report_of_kept_copies(platform, self.run))
-            ):
-                self.run.show_loss(loss)
-                offers = map(loss.offer_of, loss.offers)
-                error.advice, error.loss = Remedy(error.advice, *offers), loss
+            if not self.run.backup:
+                self.offer_kept_copies(error, platform)
             raise error
-        self.show_causes(step, platform.diagnosis)
+        show_causes(step, platform.diagnosis, self.run)
         if isinstance(step, Repair):
             self.attempt(step, platform)
         elif answered and self.still_holds(answered, step, platform):
@@ -271,8 +241,22 @@ class RepairLoop:
         else:
             self.ask(step, platform)
 
+    def offer_kept_copies(self, error: EtcdpilotError, platform: RepairPlatform) -> None:
+        """Add to an error how to use data that was set aside, if the members have none."""
+        from etcdpilot.workflows.repair.losses import report_of_kept_copies
+
+        loss = asyncio.run(report_of_kept_copies(platform, self.run))
+        if loss is not None:
+            self.run.show_loss(loss)
+            error.advice = Remedy(error.advice, *map(loss.offer_of, loss.offers))
+            error.loss = loss
+
     def ask(self, question: Question, platform: RepairPlatform) -> None:
-        """Show the loss also if an option gives the answer. A rebuild shows it with its plan."""
+        """Get the answer to a question from an option or a person, and show its loss.
+
+        An option's repair is made at once, and a person's in the next round. If an option allows a
+        rebuild, the loss is shown with its plan.
+        """
         run = self.run
         if question.caution:
             run.user.tell(question.caution)
@@ -294,7 +278,7 @@ class RepairLoop:
                 run.backup = str(option[1])
 
     def still_holds(self, answer: Repair, question: Question, platform: RepairPlatform) -> bool:
-        """Tell whether the same is asked again, and no further copy has gone meanwhile."""
+        """Tell whether a person's answer holds: the same is asked, and no more copies are gone."""
         if not any(answer.is_same(each) for each in question.answers):
             return False
         if self.accepted is None or question.topic is Topic.HISTORY:  # the gate checks that
@@ -308,6 +292,7 @@ class RepairLoop:
         return False
 
     def leaving_to_person(self, task: ManualTask, diagnosis: Diagnosis) -> EtcdpilotError:
+        """Show the cause of a manual task, and return the error that ends the repair with it."""
         cause, manager = task.cause, diagnosis.evidence.manager
         self.run.report.causes.setdefault((cause.rule, cause.where), cause)
         self.run.user.show_finding(replace(cause, remedy="") if diagnosis.inputs else cause)
@@ -319,26 +304,15 @@ class RepairLoop:
             return self.failure  # with its own exit code
         what = "etcdpilot cannot repair this by itself."
         if "topic" in task.facts:
-            return Refused(what, remedy=task.remedy, code="REF-001").with_facts(**task.facts)
+            return Refused(what, remedy=task.remedy, code=CONFIRMATION_MISSING).with_facts(
+                **task.facts
+            )
         error = LeftUnhealthy(what, remedy=task.remedy).with_facts(**task.facts)
         error.promise = cause.facts.promise
         return error
 
-    def show_causes(self, step: Repair | Question, diagnosis: Diagnosis) -> None:
-        """Show each cause once. One step may make the edits of several findings."""
-        repairs = (each for each in answers_in(step) if isinstance(each, Repair))
-        edits, shown = {edit for each in repairs for edit in each.edits}, self.run.report.causes
-        cured = (x for x in diagnosis.findings if edits.intersection(x.facts.edits))
-        alarms = (x for x in diagnosis.findings if x.rule in ALARMS)  # writes are refused
-        rebuilds = isinstance(step, Repair) and step.move.cure is Cure.REBUILD
-        outage = (x for x in diagnosis.findings if rebuilds and x.rule == NO_QUORUM)
-        for cause in (*alarms, step.cause, *cured, *outage):
-            if (cause.rule, cause.where) not in shown:
-                shown[cause.rule, cause.where] = cause
-                self.run.user.show_finding(replace(cause, remedy=""))
-
     def attempt(self, repair: Repair, platform: RepairPlatform) -> None:
-        """Carry out a repair. Whether it has helped is for the next look to say."""
+        """Carry out a repair. Whether it has helped is for the next diagnosis to say."""
         run, selection = self.run, self.run.selection
         if run.attempts.has_tried(platform, repair):
             raise LeftUnhealthy("The last round has made no progress.", remedy=repair.cause.remedy)
@@ -351,7 +325,7 @@ class RepairLoop:
         except Busy as busy:
             if time.monotonic() > self.began_at + LOCK_SECONDS:
                 raise
-            run.user.tell(f"{busy.what} Waiting for its lock.", "… ")
+            run.user.tell(f"{busy.what} Waiting for its lock.")
             time.sleep(PAUSE_SECONDS)
         except EtcdpilotError as error:
             if isinstance(error, Refused) and error.code in LATE_TOPICS:
@@ -359,31 +333,26 @@ class RepairLoop:
             else:
                 self.go_on_after(error, repair, platform)
         else:
-            if run.selection != selection:  # that changes nothing
-                return
-            if run.dry_run:
-                raise LeftUnhealthy("A repair is needed. This dry run has changed nothing.")
-            run.attempts.note(platform, repair)
-            self.has_reset_password |= RESET_PASSWORD in repair.options
-            self.made = MadeMove(repair.move, platform.picture)
-            run.report.moves.append(self.made)
-            pause = LOADING_SECONDS if run.report.unverified else SETTLING_SECONDS
-            self.settled_at = time.monotonic() + pause
+            if run.selection == selection:  # selecting the cluster in another way changes nothing
+                self.note_success(repair, platform)
+
+    def note_success(self, repair: Repair, platform: RepairPlatform) -> None:
+        """Record a repair that has run, and give its members time to start. End a dry run."""
+        run = self.run
+        if run.dry_run:
+            raise LeftUnhealthy("A repair is needed. This dry run has changed nothing.")
+        run.attempts.note(platform, repair)
+        self.has_reset_password |= RESET_PASSWORD in repair.options
+        self.made = MadeMove(repair.move, platform.picture)
+        run.report.moves.append(self.made)
+        pause = LOADING_SECONDS if run.report.unverified else SETTLING_SECONDS
+        self.settled_at = time.monotonic() + pause
 
     def go_on_after(self, error: EtcdpilotError, repair: Repair, platform: RepairPlatform) -> None:
         """Note a failure, so that the next round takes another move. Raise it if none may."""
         if isinstance(error, LockLost):
             error.advice = after_lost_lock(error.advice)
-        is_declined = isinstance(error, Refused) and error.code in DECLINED
-        lacks_room = "disks" in error.facts  # any other way would fill the same disk
-        is_cut_off = "peer_urls" in error.facts  # or would need the same connection
-        if (
-            is_declined
-            or lacks_room
-            or is_cut_off
-            or isinstance(error, LockLost)
-            or self.run.dry_run
-        ):
+        if self.run.dry_run or rules_out_other_moves(error):
             raise error
         if repair.move.cure in REBUILDS and not self.may_rebuild_again(error, repair, platform):
             raise error
@@ -398,7 +367,10 @@ class RepairLoop:
     def may_rebuild_again(
         self, error: EtcdpilotError, repair: Repair, before: RepairPlatform
     ) -> bool:
-        """Keep a failed rebuild from leading to an older backup, which would lose more."""
+        """Tell whether another rebuild may follow this failed one.
+
+        A passing failure must not lead to an older backup, which would lose more.
+        """
         has_unused_backup = self.run.backup is not None and repair.means is Means.PLAN
         if error.facts.get("no_data") or (has_unused_backup and isinstance(error, Refused)):
             return True
@@ -414,17 +386,16 @@ class RepairLoop:
         if repair.move.cure in REBUILDS:
             answers = tuple(late_answers(refusal, repair, topic))
             question = Question(repair.cause, topic, text, answers, loss=refusal.loss)
-            chosen = self.run.answer(question) if answers else repair
-            if chosen == repair:
+            answer = self.run.answer(question) if answers else repair
+            if answer == repair:
                 self.run.show_loss(refusal.loss)
                 raise refusal
-            self.attempt(chosen, platform)
+            self.attempt(answer, platform)
         elif topic is Topic.DATA_LOSS and not self.run.may_start_with_loss:
             from etcdpilot.workflows.repair.losses import with_loss_report
 
-            answer = Repair(
-                repair.cause, Remedy(*refusal.advice.lines()[:-1]), options=(ACCEPT_LOSS,)
-            )
+            without_command = Remedy(*refusal.advice.lines()[:-1])
+            answer = Repair(repair.cause, without_command, options=(ACCEPT_LOSS,))
             question = Question(repair.cause, topic, text, (answer,))
             self.run.answer(asyncio.run(with_loss_report(question, platform, self.run)))
             self.run.has_allowed_lossy_start = True
@@ -435,7 +406,16 @@ class RepairLoop:
             self.effort = Effort.COMPLETE
 
 
-def selection_of(cluster: SelectedCluster | ForeignCluster) -> str:
+def rules_out_other_moves(error: EtcdpilotError) -> bool:
+    """Tell whether a failed attempt must end the repair, because no other move could do better."""
+    is_declined = isinstance(error, Refused) and error.code in DECLINED
+    lacks_room = "disks" in error.facts  # any other move would fill the same disk
+    is_cut_off = "peer_urls" in error.facts  # or would need the same connection
+    return is_declined or lacks_room or is_cut_off or isinstance(error, LockLost)
+
+
+def selection_key(cluster: SelectedCluster | ForeignCluster) -> str:
+    """Return a text that is the same for each command that selects the cluster in this way."""
     if isinstance(cluster, ForeignCluster):
         return cluster.selected_by
     return str(cluster.state.absolute())
@@ -452,16 +432,11 @@ def adopted_file(cluster: SelectedCluster | ForeignCluster, diagnosis: Diagnosis
     return earlier_adoption(diagnosis.evidence, are_ours=are_ours)
 
 
-def is_gone(member: MemberPicture) -> bool:
-    """Tell whether it was left out with its host, so that a restore must leave it out too."""
-    return member.host is not HostState.UP and member.seat is Seat.OUT
-
-
 def may_pass_by_itself(step: NextStep) -> bool:
     """Tell whether members that are only starting could be the reason for this step."""
     if isinstance(step, Repair):
         return step.needs_settled_members
-    return not (isinstance(step, Question) and step.cause.rule == NEARLY_FULL)
+    return not (isinstance(step, Question) and step.cause.rule == DATABASE_NEARLY_FULL)
 
 
 def late_answers(refusal: Refused, repair: Repair, topic: Topic) -> Iterator[Repair]:
@@ -471,6 +446,7 @@ def late_answers(refusal: Refused, repair: Repair, topic: Topic) -> Iterator[Rep
         return
 
     def again_with(option: Option) -> Repair:
+        """Return the refused repair, with this option added to its recovery command."""
         command = recovery.plus("{}", option)
         return replace(
             repair, remedy=Remedy(command), command=command, is_offered=True, options=(option,)

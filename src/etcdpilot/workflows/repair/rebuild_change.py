@@ -440,7 +440,7 @@ class RebuildChange:
             given.append(REBUILD)
         missing = tuple(each for each in unasked if each not in given)
         if missing and not self.run.dry_run:
-            answer = Repair(self.repair.cause, Remedy("To give it:"), options=missing)
+            answer = Repair(self.repair.cause, Remedy("Rebuild it:"), options=missing)
             question = Question(answer.cause, self.topic, "This needs your consent.", (answer,))
             if ACCEPT_LOSS in missing:
                 question = replace(question, topic=Topic.DATA_LOSS, code="REF-043")

@@ -1,6 +1,6 @@
 """Collects what a repair has found and changed."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 
 from etcdpilot.diagnosing.cluster_state import statuses_of
@@ -25,14 +25,20 @@ from etcdpilot.workflows.repair.unshown_copies import UnshownCopies
 
 @dataclass
 class MadeMove:
+    """Holds a move that a repair has made, with the cluster's picture before and after it."""
+
     move: Move
     before: Picture
-    after: Picture | None = None  # at the last look before the next attempt
+    after: Picture | None = None  # at the last diagnosis before the next attempt
 
 
 @dataclass
 class RepairReport:
+    """Collects the causes, plans, changes and kept files of a repair, for its summary and JSON."""
+
     causes: dict[tuple[str, str], Finding] = field(default_factory=dict)
+    shown_causes: set[tuple[str, str]] = field(default_factory=set)  # by rule and place
+    has_quorum: bool = False  # at the last diagnosis
     plans: list[Plan] = field(default_factory=list)
     moves: list[MadeMove] = field(default_factory=list)
     changes: list[str] = field(default_factory=list)
@@ -43,6 +49,7 @@ class RepairReport:
     edits: tuple[SettingChange, ...] = ()  # of the cluster file, which it has not applied
     unfinished: list[Remedy] = field(default_factory=list)  # the work of other commands
     backup: str | None = None
+    backup_failure: str = ""  # why the last attempt to take it has failed
     cluster_file: str | None = None  # of an adoption, or of a cluster that was rebuilt in place
     is_rebuilt_in_place: bool = False
     afterwards: list[Remedy] = field(default_factory=list)  # what the user must do now
@@ -59,59 +66,85 @@ class RepairReport:
             self.given_up += self.unshown.read()
 
     def note_given_up(self, copies: Iterable[GivenUpCopy]) -> None:
+        """Record copies whose writes were given up, also on disk for a run that follows a kill."""
         self.given_up += copies
         if self.unshown is not None:
             self.unshown.note(self.given_up)
 
     def note_shown(self) -> None:
+        """Forget the given-up copies on disk, because the summary has printed their way back."""
         if self.unshown is not None and self.given_up:
             self.unshown.forget()
 
     @property
+    def has_regained_quorum(self) -> bool:
+        """Tell whether the cluster had no quorum before the first change, and has one now."""
+        return bool(self.moves) and not self.moves[0].before.has_quorum and self.has_quorum
+
+    @property
     def ways_back(self) -> list[WayBack]:
+        """Return the commands that lead back to the best copy of each given-up history."""
         return [self.way_to(each) for each in best_of_each_side(self.given_up)]
 
     def note_step(self, step: Step) -> None:
+        """Record a finished step among the changes, and where it has kept old files."""
         self.changes.append(step.title)
         self.steps.append(step.title)
+        self.kept += self.files_kept_by(step)
+        if isinstance(step, CorrectMembers):
+            for correction in step.corrections:
+                self.changes += describe_changes(correction)
+
+    def files_kept_by(self, step: Step) -> Iterator[tuple[str, str]]:
+        """Yield the member or host, and the path, of each old file that a step has kept."""
         match step:
-            case MoveDataAside() if self.kept_at.get(step.member):
-                self.kept.append((step.member, self.kept_at[step.member]))
             case MoveDataAside():
-                self.kept.append((step.member, step.wording.aside_place.format(path=step.path)))
+                usual_place = step.wording.aside_place.format(path=step.path)
+                yield step.member, self.kept_at.get(step.member) or usual_place
             case KeepCopy() | KeepDeletedFiles(is_repeated=False):
-                self.kept.append((step.member, step.place))
+                yield step.member, step.place
             case InstallBinaries() if self.cluster_file:
-                self.kept += [(name, "/usr/local/bin/*.before-etcdpilot") for name in step.members]
+                for member in step.members:
+                    yield member, "/usr/local/bin/*.before-etcdpilot"
             case WriteFiles() if self.cluster_file:
-                paths = ((name, file.path) for name, files in step.files for file in files)
-                units = (each for each in paths if each[1].endswith(".service"))
-                self.kept += [(x, f"{path}{{,.d/*}}.before-etcdpilot") for x, path in units]
+                yield from replaced_units(step)
             case RecordCorrections():
-                for each in step.corrections:
-                    self.kept += [(each.target.host, path) for path in each.old_files]
+                for correction in step.corrections:
+                    yield from ((correction.target.host, path) for path in correction.old_files)
             case CorrectMembers():
-                for each in step.corrections:
-                    self.changes += changes_of(each)
-                    if each.rejoins and each.had_data:
-                        self.kept.append((each.target.host, f"{each.data}/member.{each.stamp}"))
+                for correction in step.corrections:
+                    if correction.rejoins and correction.had_data:
+                        yield correction.target.host, f"{correction.data}/member.{correction.stamp}"
 
     def note_correction(self, correction: MemberCorrection) -> None:
-        """Note edits that were part of another step."""
-        self.changes += changes_of(correction)
+        """Record the edits and old files of a correction that was part of another step."""
+        self.changes += describe_changes(correction)
         self.kept += [(correction.target.host, path) for path in correction.old_files]
 
     def verify(self, evidence: ClusterEvidence, *, is_last: bool) -> None:
-        """Raise ClusterFailed if a rebuilt member serves other data, or none at the last look."""
+        """Check that the rebuilt members serve the new data, and raise ClusterFailed if not.
+
+        A member that does not answer yet fails only at the last diagnosis.
+        """
         statuses = statuses_of(evidence)
         for name in [each for each in self.unverified if is_last or each in statuses]:
             self.unverified[name].require_shown(name, statuses.get(name))
             del self.unverified[name]
 
 
-def changes_of(correction: MemberCorrection) -> list[str]:
+def replaced_units(step: WriteFiles) -> Iterator[tuple[str, str]]:
+    """Yield each member whose unit an adoption replaces, and a pattern for its old files."""
+    for member, files in step.files:
+        for file in files:
+            if file.path.endswith(".service"):
+                yield member, f"{file.path}{{,.d/*}}.before-etcdpilot"
+
+
+def describe_changes(correction: MemberCorrection) -> list[str]:
+    """List the files that a correction writes and the commands that it runs, with their host."""
     changes = [f"write {each.path}" for each in correction.files]
-    changes += (f"replace {x} (any old one: {correction.copy_of(x)})" for x in correction.replaced)
+    for path in correction.replaced:
+        changes.append(f"replace {path} (any old one: {correction.copy_of(path)})")
     for edit in correction.edits:
         if isinstance(edit, AccessEdit):
             changes += map(str, edit.commands)

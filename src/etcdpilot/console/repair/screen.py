@@ -1,0 +1,135 @@
+"""Lays out the output of a repair, so that each fact stands once.
+
+A repair works in rounds, and its questions, its choice of data and its plan each know the causes
+and the copies. So the screen remembers what it has printed. It forgets the facts about a loss
+after each change: the next question must show its own.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+from etcdpilot.console.advice import say
+from etcdpilot.console.dialog import ignoring_closed_output
+from etcdpilot.console.losses import cause_lines, consequence_texts, copies_text
+from etcdpilot.console.repair.heartbeat import Heartbeat
+from etcdpilot.console.text import wrapped
+from etcdpilot.model.losses import DataTrouble, LossReport
+
+if TYPE_CHECKING:
+    from etcdpilot.console.copy_table import CopyTable
+
+CopyKey = tuple[str, int | None, bool]  # its name, its revision, and whether it is to be used
+
+
+@dataclass
+class RepairScreen:
+    """Prints the texts of one repair. With `shows_details`, it leaves nothing out."""
+
+    shows_details: bool = False
+    heartbeat: Heartbeat = field(default_factory=Heartbeat)
+    said: set[str] = field(default_factory=set)  # since the last change
+    warned: set[str] = field(default_factory=set)  # by any plan of this repair
+    listed_copies: set[CopyKey] = field(default_factory=set)  # since the last change
+    held_back: list[str] = field(default_factory=list)  # tasks for the user, which stand last
+    is_empty: bool = True
+    needs_gap: bool = False
+
+    def print(self, text: str) -> None:
+        """Print a text, after an empty line if it begins a paragraph."""
+        if not text:
+            return
+        self.close_gap()
+        with ignoring_closed_output():
+            say(text)
+        self.is_empty = False
+        self.heartbeat.note_output()
+
+    def begin_paragraph(self) -> None:
+        """Ask for an empty line before the next text, unless that is the first."""
+        self.needs_gap = not self.is_empty
+
+    def close_gap(self) -> None:
+        """Print the empty line that was asked for, if there is one."""
+        if self.needs_gap:
+            self.needs_gap = False
+            with ignoring_closed_output():
+                say("")
+
+    def print_paragraph(self, text: str) -> None:
+        """Print a text between empty lines."""
+        self.begin_paragraph()
+        self.print(text)
+        self.begin_paragraph()
+
+    def print_once(self, *texts: str) -> None:
+        """Print those texts that were not printed since the last change."""
+        for text in texts:
+            if self.shows_details or text not in self.said:
+                self.said.add(text)
+                self.print(text)
+
+    def print_warnings(self, warnings: Iterable[str]) -> None:
+        """Print the warnings of a plan that no earlier plan has had."""
+        for warning in warnings:
+            if self.shows_details or warning not in self.warned:
+                self.warned.add(warning)
+                self.print_once(warning)
+
+    def note_work(self, doing: str) -> None:
+        """Say what is under way. It stays on the screen only among the details."""
+        if self.shows_details:
+            self.print(wrapped("… ", doing))
+        self.heartbeat.note_work(doing)
+
+    def note_change(self) -> None:
+        """Forget what was said about the data, because a step has changed the cluster."""
+        self.said.clear()
+        self.listed_copies.clear()
+
+    def release_held_back(self) -> None:
+        """Print the tasks that were to stand last, because a decision may depend on them."""
+        for text in self.held_back:
+            self.print_paragraph(text)
+        self.held_back.clear()
+
+    def print_loss(self, loss: LossReport) -> None:
+        """Print the causes of a loss, the copies and the cost, as far as they are news."""
+        self.release_held_back()
+        if not loss.follows_table:
+            self.print_once(*cause_lines(loss.causes))
+            copies = {(x.name, x.revision, x.name == loss.used) for x in loss.shown_copies}
+            if self.are_news(copies):
+                self.print_table(copies_text(loss), copies)
+        consequences = consequence_texts(loss)
+        if not loss.used and not self.said.issuperset(consequences):
+            self.said.difference_update(consequences)  # a choice needs the cost of every answer
+        self.print_once(*consequences)
+
+    def print_comparison(self, table: CopyTable) -> None:
+        """Print what reading the copies has shown. Their table is left out if it adds nothing."""
+        from etcdpilot.console.copy_table import USED
+        from etcdpilot.console.recoveries import comparison_text, is_unremarkable
+
+        self.print_once(*cause_lines(table.causes))
+        copies = {(row.name, row.revision, row.verdict == USED) for row in table.rows}
+        is_plain = all(map(is_unremarkable, table.rows))
+        if self.are_news(copies) or not is_plain:
+            is_brief = is_plain and not self.shows_details
+            self.print_table(comparison_text(table.rows, is_brief=is_brief), copies)
+        missing = [x.member for x in table.causes if x.trouble is DataTrouble.MISSING]
+        for warning in table.warnings:
+            if self.shows_details or warning.partition(": ")[0] not in missing:
+                self.print_once(wrapped("! ", warning))
+        self.print_once(table.conclusion and wrapped("! ", table.conclusion))
+
+    def are_news(self, copies: set[CopyKey]) -> bool:
+        """Tell whether a table of these copies would show one that is new, changed or now used."""
+        return bool(copies) and (self.shows_details or not copies <= self.listed_copies)
+
+    def print_table(self, text: str, copies: set[CopyKey]) -> None:
+        """Print a table of these copies, and remember them."""
+        self.listed_copies = copies
+        self.print_paragraph(text)

@@ -1,0 +1,82 @@
+"""Diagnoses the cluster at the beginning of a round of `repair`, and finds its next step."""
+
+from functools import partial
+
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.errors import EtcdpilotError
+from etcdpilot.model.etcd.comparison import Effort
+from etcdpilot.model.next_step import NextStep
+from etcdpilot.model.repair_picture import HostState, MemberPicture, Seat
+from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.way_back import by_restore
+from etcdpilot.state.records import GIVEN_UP
+from etcdpilot.workflows.context.selected_cluster import SelectedCluster
+from etcdpilot.workflows.doctor.diagnose import diagnose_cluster
+from etcdpilot.workflows.doctor.past_data import note_losses
+from etcdpilot.workflows.repair.interface import ForeignCluster, RepairPlatform, RepairRun
+from etcdpilot.workflows.repair.own_next_step import own_next_step, own_platform, without_ca_key
+from etcdpilot.workflows.repair.space import can_be_measured, with_space_forecast
+
+
+async def diagnose_foreign(
+    cluster: ForeignCluster, run: RepairRun, effort: Effort | None
+) -> Diagnosis:
+    """Diagnose a cluster that somebody else runs, and measure its database if that is full."""
+    from etcdpilot.workflows.doctor.external import diagnose_external_cluster
+
+    diagnosis = await diagnose_external_cluster(
+        cluster.config, cluster.name, effort=effort, probes_ports=True, is_for_repair=True
+    )
+    if not can_be_measured(diagnosis):
+        return diagnosis
+    from etcdpilot.workflows.context.external import open_endpoints
+
+    async with open_endpoints(cluster.config) as connection:
+        return await with_space_forecast(diagnosis, connection, run)
+
+
+async def find_own_step(
+    cluster: SelectedCluster, run: RepairRun, effort: Effort | None
+) -> tuple[RepairPlatform, NextStep | None]:
+    """Diagnose a cluster that has a cluster file, and return its platform and its next step.
+
+    An error gets the advice of `doctor`, because the state or the whole site may be lost.
+    """
+    try:
+        return await open_and_find_step(cluster, run, effort)
+    except EtcdpilotError as error:
+        from etcdpilot.workflows.doctor.unopened import diagnose_unopened
+
+        diagnosis = await diagnose_unopened(cluster.wanted, cluster.state, error)
+        cause = diagnosis.findings[0]
+        if error.facts.get("setting") == "adopted.ca-key" and error.edits:
+            return await find_own_step(without_ca_key(cluster, cause, error, run), run, effort)
+        error.advice = Remedy(cause.remedy)
+        raise
+
+
+async def open_and_find_step(
+    cluster: SelectedCluster, run: RepairRun, effort: Effort | None
+) -> tuple[RepairPlatform, NextStep | None]:
+    """Connect, diagnose, and choose the next step. Note in the report what the summary needs."""
+    report = run.report
+    async with cluster.open() as context:
+        run.user.log_in(context.connection)
+        await context.hosts.watch_lost(run.lost)
+        diagnosis = await diagnose_cluster(
+            context, effort=effort, reads_volumes=bool(effort), is_for_repair=True
+        )
+        note_losses(diagnosis.evidence, context.state)
+        async with own_platform(cluster, context, diagnosis, run, effort) as platform:
+            report.edits = (*platform.goal.left, *platform.goal.inseparable)
+            report.unfinished = list(platform.own_moves.unfinished())
+            report.way_to = partial(by_restore, lost=platform.picture.names(is_gone))
+            step = await own_next_step(platform, run)
+            if step is None:  # a change was killed in its last step
+                report.given_up += [copy for copy in context.state.read(GIVEN_UP) if copy.name]
+            return platform, step
+
+
+def is_gone(member: MemberPicture) -> bool:
+    """Tell whether a member was left out with its host, so that a restore must leave it out too."""
+    return member.host is not HostState.UP and member.seat is Seat.OUT

@@ -1,0 +1,142 @@
+"""A repair says each thing once, hides no failure or loss, and ends with the user's tasks."""
+
+import io
+import sys
+from dataclasses import replace
+from datetime import UTC, datetime
+from unittest.mock import Mock
+
+import pytest
+
+from etcdpilot.console.diagnosis import folded_gaps
+from etcdpilot.console.invocation import Invocation
+from etcdpilot.console.repair.screen import RepairScreen
+from etcdpilot.console.repair.status_line import StatusLine
+from etcdpilot.console.repair.steps import StepCounter
+from etcdpilot.console.repair.terminal import RepairTerminal
+from etcdpilot.console.restores import RestoreOutcome
+from etcdpilot.model.advice import Remedy
+from etcdpilot.model.findings import Finding
+from etcdpilot.model.losses import (
+    CopyOrigin,
+    DataTrouble,
+    KeyLoss,
+    ListedCopy,
+    LossCause,
+    LossReport,
+)
+from etcdpilot.model.plans.events import Done, Failed, Planned
+from etcdpilot.model.state.restore_record import GivenUpCopy
+from etcdpilot.model.steps.steps import RestartMember
+from etcdpilot.workflows.repair.report import RepairReport
+from tests.support.terminal_session import screen_after
+from tests.support.way_back import HEADING
+
+A, B = ListedCopy("a", CopyOrigin.MEMBER, 9), ListedCopy("b", CopyOrigin.MEMBER, 7)
+LOSS = LossReport(
+    datetime.now(UTC),
+    (LossCause("c", DataTrouble.MISSING),),
+    (A, B),
+    used="b",
+    keys=(KeyLoss(A, B),),
+)
+STEPS = [RestartMember(name, "it hangs") for name in "abc"]
+
+
+def test_a_loss_is_printed_again_only_if_it_has_changed_or_a_step_has_run(capsys):
+    screen = RepairScreen()
+    screen.print_loss(LOSS)
+    whole = capsys.readouterr().out
+    screen.print_loss(LOSS)
+    assert capsys.readouterr().out == ""
+
+    later = replace(A, revision=12)
+    screen.print_loss(replace(LOSS, copies=(later, B), keys=(KeyLoss(later, B),)))
+    news = capsys.readouterr().out
+    assert "COPY" in news and "data of revision 12 is replaced" in news and "missing" not in news
+
+    screen.note_change()
+    screen.print_loss(LOSS)
+    assert capsys.readouterr().out == whole
+
+
+def test_a_choice_that_is_asked_again_shows_the_cost_of_every_answer(capsys):
+    screen, choice = RepairScreen(), replace(LOSS, used="", keys=(KeyLoss(A, B), KeyLoss(B, A)))
+    screen.print_loss(choice)
+    screen.print_loss(replace(choice, open_ended=("a",)))
+    assert capsys.readouterr().out.count("If you keep") == 4
+
+
+@pytest.mark.parametrize(
+    ("details", "last", "lines"),
+    [
+        (False, Done(3, STEPS[2], 0), ["✓ 3 steps done in 0.0 s"]),
+        (False, Failed(3, STEPS[2], "No."), ["✓ 2 of 3 steps done in 0.0 s", "✗ [3/3] restart c"]),
+        (
+            False,
+            Done(3, STEPS[2], 0, "No."),
+            ["✓ 2 of 3 steps done in 0.0 s", "✗ [3/3] restart c: No."],
+        ),
+        (False, Done(3, STEPS[0], 0), ["✓ 2 of 3 steps done in 0.0 s", "✓ restart a"]),
+        (
+            True,
+            Done(3, STEPS[2], 0),
+            ["✓ [1/3] restart a", "✓ [2/3] restart b", "✓ [3/3] restart c"],
+        ),
+    ],
+)
+def test_only_listed_steps_that_succeed_are_summed_up(capsys, details, last, lines):
+    counter = StepCounter(RepairScreen(shows_details=details))
+    counter.expect(Mock(steps=[Mock(step=step) for step in STEPS]))
+    for event in (Planned(3), Done(1, STEPS[0], 0), Done(2, STEPS[1], 0), last):
+        counter.show(event)
+    assert capsys.readouterr().out.splitlines() == lines
+
+
+@pytest.fixture
+def after_a_restore():
+    restored = RestoreOutcome("prod is restored.", (), (("a", "/old"),), (Remedy("Restart them."),))
+    terminal = RepairTerminal(Invocation(), dry_run=False, restored=restored)
+    terminal.show_finding(Finding.warning("DATA-030", "a", "It is odd.", remedy="Look at it."))
+    return terminal
+
+
+def test_the_tasks_stand_below_the_result_and_the_way_back(after_a_restore, capsys):
+    report = RepairReport(changes=["rebuild"], afterwards=[Remedy("Import the v2 keys.")])
+    report.given_up.append(Mock(GivenUpCopy, rank=1, is_of_kubernetes=False))
+    report.given_up[0].name = "a:/old"
+    after_a_restore.show_summary(report)
+    said = capsys.readouterr().out
+    in_order = ("✓ Repaired.", "Old files: a: /old", HEADING, "Look at it.", "Restart them.")
+    assert sorted(in_order, key=said.index) == [*in_order]
+    assert said.endswith("Still to do:\n- Restart them.\n- Import the v2 keys.\n")
+
+
+def test_an_interrupted_repair_still_prints_its_tasks(after_a_restore, capsys):
+    after_a_restore.show_interruption()
+    said = capsys.readouterr().out
+    assert "Look at it." in said and said.endswith("- Restart them.\n")
+
+
+def test_the_status_line_leaves_no_trace_whoever_writes_next(monkeypatch):
+    terminal = io.StringIO()
+    monkeypatch.setattr(sys, "stdout", terminal)
+    monkeypatch.setattr(sys, "stderr", terminal)
+    status = StatusLine()
+    with status.below_output():
+        for stream in (sys.stdout, sys.stderr):
+            status.show("… a long step")
+            assert screen_after(terminal.getvalue()).endswith("… a long step\n")
+            print("news", file=stream)
+        status.show("… the last step")
+    assert screen_after(terminal.getvalue()) == "news\nnews\n"
+
+
+def test_doctor_names_a_gap_once_for_all_members_that_have_it():
+    gaps = [
+        "the log of a: denied",
+        "alarms: no quorum",
+        "the log of b: denied",
+        "the log of c: empty",
+    ]
+    assert folded_gaps(gaps) == ["the log of a and b: denied", gaps[1], gaps[3]]
