@@ -16,6 +16,7 @@ from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.codes.names import (
     CHANGE_DECLINED,
     CONFIRMATION_MISSING,
+    DATABASE_FULL,
     DATABASE_NEARLY_FULL,
     FAILING_HEALTH_CHECK,
     WOULD_LOSE_WRITES,
@@ -43,6 +44,7 @@ from etcdpilot.model.next_step import (
     Question,
     Repair,
     Topic,
+    notes_in,
 )
 from etcdpilot.model.repair_picture import Cure
 from etcdpilot.model.reports.diagnosis import Diagnosis
@@ -68,6 +70,7 @@ from etcdpilot.workflows.repair.next_step import (
 )
 from etcdpilot.workflows.repair.report import MadeMove
 from etcdpilot.workflows.repair.round_diagnosis import diagnose_foreign, find_own_step
+from etcdpilot.workflows.repair.space import COMMANDS as COMPACTIONS
 from etcdpilot.workflows.repair.symptoms import task_for
 
 MOST_ROUNDS = 40
@@ -345,6 +348,7 @@ class RepairLoop:
         self.has_reset_password |= RESET_PASSWORD in repair.options
         self.made = MadeMove(repair.move, platform.picture)
         run.report.moves.append(self.made)
+        run.report.afterwards += prevention_after(repair)
         pause = LOADING_SECONDS if run.report.unverified else SETTLING_SECONDS
         self.settled_at = time.monotonic() + pause
 
@@ -404,6 +408,14 @@ class RepairLoop:
         else:
             self.run.user.tell(refusal.what)
             self.effort = Effort.COMPLETE
+
+
+def prevention_after(repair: Repair) -> list[Remedy]:
+    """Return the diagnosis's advice on keeping a database small, if this repair has compacted."""
+    if repair.cause.rule != DATABASE_FULL or repair.command not in COMPACTIONS.values():
+        return []
+    notes = notes_in(repair.cause.remedy)
+    return [notes] if notes else []
 
 
 def rules_out_other_moves(error: EtcdpilotError) -> bool:
