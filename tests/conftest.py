@@ -93,7 +93,7 @@ WITH_USUAL_DEADLINES = (
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
-        "--rewrite", action="store_true", help="Write the transcripts of tests/scenarios again."
+        "--rewrite", action="store_true", help="Renew the transcripts that these tests compare."
     )
     parser.addoption(
         "--record-times", action="store_true", help="Write the time of each file to build/."

@@ -7,9 +7,9 @@ from pathlib import Path
 
 from lab.support.forking import ETCDPILOT
 from lab.support.waits import until
+from tests.support.stable_screens import OF_A_BUSY_MACHINE
 
 ROOT = Path(__file__).parents[2]
-OF_A_BUSY_MACHINE = {"CLU-012", "CLU-013", "CLU-019", "CLU-020", "DISK-002", "HOST-001", "HOST-002"}
 
 
 def selecting(hosts, user=""):

@@ -6,7 +6,7 @@ import re
 import pytest
 
 from lab.generators.broken.certificates import ca_pem, key_pem, leaf_pem
-from lab.hosts.installations.foreign_layouts import ALLBLUE
+from lab.hosts.installations.foreign_layouts import ALLBLUE, FORMING, Layout, listening
 from lab.hosts.installations.own_cluster import ETCD, Site
 from lab.hosts.kubernetes.cluster import install_etcdpilot
 from lab.support.extent import only_long
@@ -16,6 +16,9 @@ from tests.hosts.adopted_clusters import ETCD as RELEASES
 from tests.hosts.broken_cluster import USUAL, WIPE, Broken
 from tests.hosts.host_option import selecting
 from tests.hosts.printed_remedies import SETTINGS
+from tests.support.stable_screens import stable
+from tests.support.terminal_session import TerminalSession
+from tests.support.transcripts import compare_with_stored
 
 pytestmark = pytest.mark.timeout(600)
 WITH_CONFIGURATION_FILE = (
@@ -23,6 +26,13 @@ WITH_CONFIGURATION_FILE = (
     f"printf 'data-dir: {USUAL.data}\\nquota-backend-bytes: 4194304\\n' >> /etc/etcd.yml; "
     "sed -i 's,$DAEMON_ARGS,--quota-backend-bytes=67108864 --config-file /etc/etcd.yml,' "
     f"{USUAL.unit}"
+)
+FLAGS = f"--name {{name}} --data-dir /var/lib/etcd {listening('http', 'http')} {FORMING} shop"
+HAND_WRITTEN = Layout(
+    "a unit with one flag in each line",
+    service="Type=notify\nRestart=on-abnormal\nExecStart={program} {flags}\n",
+    flags=f" {FLAGS}".replace(" --", " \\\n  --").lstrip(),
+    members="infra{number}",
 )
 
 
@@ -32,6 +42,27 @@ def site(three_hosts, tmp_path):
     three_hosts.remove_additional_addresses()
 
 
+def test_a_typo_in_a_unit_is_corrected_as_the_guide_prints_it(three_hosts, tmp_path, request):
+    site = Broken(three_hosts, tmp_path, HAND_WRITTEN)
+    host, unit = site.hosts[1], HAND_WRITTEN.unit
+    correct = host.read(unit)
+    site.restart_after(f"sed -i s/listen-peer-urls/listen-peer-url/ {unit}", host)
+    site.wait_for_failure(host)
+    until(lambda: site.etcdctl("get a"), 60)  # it may have been the leader
+    terminal = TerminalSession(tmp_path, site.lab.environment(), site.lab.controller_argv([]))
+    hosts = " ".join(each.address for each in site.hosts)
+    terminal.remark("Somebody has edited the unit of infra2, and restarted it.")
+    terminal.type(f"etcdpilot doctor --host {hosts}", code=1)
+    terminal.type(f"etcdpilot repair --host {hosts}", "y")
+
+    assert host.read(unit) == correct
+    site.assert_whole(adopted=False)
+    usual = {each.address: f"10.0.1.{10 + place}" for place, each in enumerate(site.hosts)}
+    transcript = stable(terminal.text, usual | {str(site.lab.home): "/home/ops"})
+    compare_with_stored("unit-typo", transcript, rewrite=request.config.getoption("--rewrite"))
+
+
+@only_long
 def test_an_option_that_is_both_flag_and_variable_is_corrected_in_place(site):
     site.restart_after(f"sed -i 's/$DAEMON_ARGS/--name=${{ETCD_NAME}}/' {USUAL.unit}")
     site.wait_for_failure()
@@ -344,7 +375,7 @@ def test_yes_leaves_the_files_of_others_and_members_that_are_meant_to_be_down(si
     _, second, host = site.hosts
     site.stop(second, host)
     host.run(f"mkdir {USUAL.data}/other; chown -R root: {USUAL.data}")
-    summary = site.repair().partition("What was wrong")[2]
+    summary = site.repair("--details").partition("What was wrong")[2]
     assert all(each in summary for each in ("etcd-2: ", "etcd-3: ", "chown -R"))
     assert host.output_of(f"stat -c %U {USUAL.data}/other").strip() == "root"
 

@@ -92,7 +92,9 @@ def old_authorities(state: StateFolder, days: int = 30, **lifetime: int) -> None
         )
 
 
-def ended(state: StateFolder, certificate: bytes, authority: str) -> tuple[bytes, bytes]:
+def ended(
+    state: StateFolder, certificate: bytes, authority: str, now: datetime | None = None
+) -> tuple[bytes, bytes]:
     """A copy of this certificate that expired two days ago, and its key. The state directory
     records the key, as for every certificate."""
     facts = read_certificate(certificate)
@@ -102,7 +104,7 @@ def ended(state: StateFolder, certificate: bytes, authority: str) -> tuple[bytes
     pair = state.authority(authority)
     assert pair is not None
     signer = load_authority(pair.certificate.encode(), pair.key.encode())
-    made = issue(signer, spec, datetime.now(UTC) - timedelta(days=3))
+    made = issue(signer, spec, (now or datetime.now(UTC)) - timedelta(days=3))
     digest = hashlib.sha256(made.key_pem).hexdigest()
     writing(state).write(
         ISSUED, (*state.read(ISSUED), (read_certificate(made.certificate_pem).fingerprint, digest))

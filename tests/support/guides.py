@@ -8,6 +8,7 @@ import textwrap
 from collections.abc import Mapping
 
 from lab.support.paths import ROOT
+from tests.support import transcripts
 
 BLOCK = re.compile(r"^ *```(\w*)\n(.*?)^ *```", re.DOTALL | re.MULTILINE)
 INLINE = re.compile(r"`([^`]+)`")
@@ -22,7 +23,7 @@ class Guide:
 
     def __init__(self, name: str, in_the_lab: Mapping[str, str] | None = None) -> None:
         self.page = ROOT / "docs" / f"{name}.md"
-        self.text = self.page.read_text()
+        self.text = transcripts.BLOCK.sub(r"\g<head>", self.page.read_text())  # those are output
         self.in_the_lab = dict(in_the_lab or {})
 
     def command(self, beginning: str) -> str:

@@ -62,6 +62,7 @@ async def test_the_survivor_has_no_leader_and_only_the_others_are_started(folder
     assert folder.members()["etcd-0"] == survivor
 
 
+@only_long  # the transcript of a lost member does this with TLS
 async def test_status_does_not_advise_to_start_a_member_without_its_data(folder):
     await run(folder, "up", "--no-tls")
     kill(folder, "etcd-2")

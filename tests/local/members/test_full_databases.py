@@ -44,7 +44,9 @@ async def file_size(client):
     return (await client.maintenance.status()).db_size
 
 
-@pytest.mark.parametrize(("length", "times"), [(100_000, 65), (500_000, 14)])
+@pytest.mark.parametrize(
+    ("length", "times"), [pytest.param(100_000, 65, marks=only_long), (500_000, 14)]
+)
 async def test_history_that_fills_the_database_is_named_and_freed(small, folder, length, times):
     """With large values, the test write itself may raise the alarm."""
     client, access = small

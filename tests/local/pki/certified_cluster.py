@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -50,16 +51,16 @@ class Certified(Cluster):
     def expire_all_certificates(self) -> None:
         """Replace the certificates of all members and of the operator by ones that expired two days
         ago."""
-        state = StateFolder(self.state)
+        state, now = StateFolder(self.state), datetime.now(UTC)
         for member in NAMES:
             for role, authority in (("server", CLIENT), ("peer", PEER)):
                 path = self.tls(member) / f"{role}.crt"
-                certificate, key = ended(state, path.read_bytes(), authority)
+                certificate, key = ended(state, path.read_bytes(), authority, now)
                 path.with_suffix(".key").write_bytes(key)
                 path.write_bytes(certificate)
         pair = state.operator()
         assert pair is not None
-        certificate, key = ended(state, pair.certificate.encode(), CLIENT)
+        certificate, key = ended(state, pair.certificate.encode(), CLIENT, now)
         (self.state / "client.key").write_bytes(key)
         (self.state / "client.crt").write_bytes(certificate)
 
