@@ -108,8 +108,9 @@ class ChartMembers(VolumeMembers):
         )
 
     def can_rebuild(self) -> bool:
-        """Tell whether a rebuild is called for and possible. It stops all pods, so they need
-        claims.
+        """Tell whether a rebuild is called for and possible.
+
+        It stops all pods, so they need claims.
         """
         has_claims = self.volumes is not None and self.volumes.has_claims
         return has_claims and bool(self.unusable or self.picture.histories or self.goes_back)
@@ -265,8 +266,9 @@ class ChartMembers(VolumeMembers):
         return kind(self.rebuild.members[name], client, chart, is_since_11=is_since_11)
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
-        """Make a repair, or wait for the rollout. A dry run only says that it would read the
-        volumes.
+        """Make a repair, or wait for the rollout.
+
+        A dry run only says that it would read the volumes.
         """
         if self.needs_reading:  # in a dry run
             return run.user.tell("Temporary pods will read the volumes. The plan depends on them.")

@@ -111,8 +111,9 @@ class EmbeddedMembers(ForeignMembers):
         return True
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
-        """Make a repair. For a rebuild, build the best snapshot, and raise the steps left to the
-        user.
+        """Make a repair.
+
+        For a rebuild, build the best snapshot, and raise the steps left to the user.
         """
         if repair.move.cure is not Cure.REBUILD:
             return await super().carry_out(repair, run)
@@ -157,8 +158,9 @@ class EmbeddedMembers(ForeignMembers):
         report.way_to = lambda copy: replace(by_repair(copy), before=stop)
 
     async def send_snapshot(self, new: NewCluster, change: RebuildChange) -> LeftUnhealthy:
-        """Send the snapshot to the host with the best data. Return an error with the steps that
-        restore it.
+        """Send the snapshot to the host with the best data.
+
+        Return an error with the steps that restore it.
         """
         run, left_out = change.run, change.left_out
         member = self.hosts[next(iter(new.peer_urls))]

@@ -7,11 +7,10 @@ import posixpath
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from dataclasses import replace
-from itertools import chain
 
 from etcdpilot.diagnosing.histories import answering_copies
 from etcdpilot.diagnosing.matched_members import MatchedMember, matched_members
-from etcdpilot.diagnosing.option_edits import edits_for_options, target_of
+from etcdpilot.diagnosing.option_edits import target_of
 from etcdpilot.diagnosing.unit_remedies import service_edits
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.model.advice import Command, Remedy
@@ -26,7 +25,6 @@ from etcdpilot.model.codes.names import (
 from etcdpilot.model.edits import (
     AccessEdit,
     BinaryEdit,
-    FileEdit,
     MemberEdit,
     Rejoin,
     ServiceEdit,
@@ -45,8 +43,6 @@ from etcdpilot.model.reports.certificate_rows import is_blocking
 from etcdpilot.model.reports.copies import DataCopy
 from etcdpilot.model.reports.diagnosis import Diagnosis
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.state.installed import InstalledMember
-from etcdpilot.observing.installed.edited_members import after_edits
 from etcdpilot.observing.installed.routes import distinct_url
 from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.observing.members.leaderless import is_leaderless_minority
@@ -71,17 +67,21 @@ from etcdpilot.workflows.repair.adoption import (
     starts_after_adoption,
 )
 from etcdpilot.workflows.repair.foreign_certificates import MemberLeaf, unusable_leaves
+from etcdpilot.workflows.repair.foreign_edits import (
+    edits_before_start,
+    is_rejoin,
+    is_start,
+    repairs_in_place,
+    without_joining_options,
+)
 from etcdpilot.workflows.repair.foreign_symptoms import foreign_symptoms, name_of
 from etcdpilot.workflows.repair.going_back import GOING_BACK, must_go_back
-from etcdpilot.workflows.repair.guesses import question_about_guess
 from etcdpilot.workflows.repair.interface import Attempts, ForeignCluster, RepairRun
-from etcdpilot.workflows.repair.next_step import ABOUT_HISTORIES
 from etcdpilot.workflows.repair.own_changes import disarming
 from etcdpilot.workflows.repair.space import ways_to_free_space
 from etcdpilot.workflows.repair.symptoms import (
     FULL,
     INTERRUPTED,
-    WITHOUT_CAUSE,
     cause_of,
     denials_in,
 )
@@ -93,7 +93,6 @@ OF_CERTIFICATES = (
     CERTIFICATE_NOT_LOADED,
 )  # also members without a leader
 WITH_CA_KEY = Remedy("To have them issued again:", Command("repair --ca-key FILE"))
-JOINING_OPTIONS = {"initial-cluster", "initial-cluster-state"}
 THROUGH_API = "Repair it through etcd's API"
 OWN_FILE = Remedy("If etcdpilot manages it, name its cluster file:", Command("repair -f FILE"))
 
@@ -362,10 +361,10 @@ class ForeignMembers:
         return ManualTask(fault, Remedy(follow, *unread, signing, next_try))
 
     def edits_of(self, repair: Repair) -> Sequence[MemberEdit]:
-        """Return the edits of members that a repair makes. For a renewal, issue the certificates
-        now.
+        """Return the edits of members that a repair makes.
 
-        They differ each time, so the repair that issues them does not hold them.
+        For a renewal, issue the certificates now. They differ each time, so the repair that issues
+        them does not hold them.
         """
         if repair.move.cure is Cure.RENEW:
             return [
@@ -492,69 +491,6 @@ def open_repair(repair: Repair, edits: Sequence[MemberEdit]) -> AbstractAsyncCon
     if repair.command:
         return open_change(repair.command, None)
     return nullcontext(change_for(edits))
-
-
-def repairs_in_place(findings: Iterable[Finding]) -> Iterator[NextStep]:
-    """Yield one repair with all certain edits of these findings, and then a question for each
-    guess.
-    """
-    faults = list(findings)
-    if certain := [each for each in faults if not each.facts.is_guess]:
-        edits = chain.from_iterable(fault.facts.edits for fault in certain)
-        yield Repair.by_edits(certain[0], "Correct and start the members in place", edits)
-    yield from (question_about_guess(each) for each in faults if each.facts.is_guess)
-
-
-def edits_before_start(member: InstalledMember) -> tuple[MemberEdit, ...]:
-    """Return the edit that removes `force-new-cluster` from a member, if it has that option.
-
-    Without the edit, it would leave the cluster of its new data at once.
-    """
-    if not member.founds_cluster:
-        return ()
-    return edits_for_options(member, {"force-new-cluster": None}) or ()
-
-
-def without_joining_options(fault: Finding, installed: Sequence[InstalledMember]) -> Finding:
-    """Return the finding without the edits of `initial-cluster` that only a rejoin by hand needs.
-
-    Our rejoin gives the member a WAL instead.
-    """
-    edits = fault.facts.edits
-    targets = [edit.target for edit in edits if isinstance(edit, Rejoin)]
-
-    def is_rejoining(member: InstalledMember) -> bool:
-        """Tell whether the finding lets this member rejoin."""
-        return any(target.is_for(member) for target in targets)
-
-    member = next(filter(is_rejoining, installed), None)
-    if member is None or not member.files:
-        return fault
-
-    def only_joins(edit: MemberEdit) -> bool:
-        """Tell whether an edit changes only the member's `initial-cluster` or its state."""
-        if not (isinstance(edit, FileEdit) and edit.target.is_for(member)):
-            return False
-        before, after = after_edits(member, ()).options, after_edits(member, (edit,)).options
-        changed = {name for name, _ in before.items() ^ after.items()}
-        return bool(changed) and changed <= JOINING_OPTIONS
-
-    needed = tuple(edit for edit in edits if not only_joins(edit))
-    return replace(fault, facts=replace(fault.facts, edits=needed))
-
-
-def is_start(fault: Finding) -> bool:
-    """Tell whether a finding only says that a member is down, and its cure is a plain start."""
-    edits = fault.facts.edits
-    return fault.rule in WITHOUT_CAUSE and all(isinstance(edit, ServiceEdit) for edit in edits)
-
-
-def is_rejoin(fault: Finding) -> bool:
-    """Tell whether a finding shows that a member must rejoin, because the quorum rejects its data.
-
-    A new member that has begun alone, and has stored no key, only needs a correction.
-    """
-    return fault.rule not in ABOUT_HISTORIES and fault.facts.rules_out_data
 
 
 def is_split_widely(picture: Picture) -> bool:

@@ -135,8 +135,9 @@ class Attempts:
     was_refused_with_quorum: bool = False  # of the last attempt
 
     def note(self, platform: RepairPlatform, repair: Repair, *, has_run: bool = True) -> None:
-        """Record that a repair was tried in the platform's present state. `has_run`: it was not
-        refused.
+        """Record that a repair was tried in the platform's present state.
+
+        `has_run`: it was not refused.
         """
         if self.was_refused_with_quorum and not platform.picture.has_quorum:
             self.made.pop()  # the quorum was lost meanwhile: try it again once that is back

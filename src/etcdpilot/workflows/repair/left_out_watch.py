@@ -91,8 +91,9 @@ class LeftOutWatch:
             await self._probe(KNOCK_SECONDS)
 
     async def _probe(self, seconds: float) -> str:
-        """Probe once from the hosts and from here. Return what could not be probed, or raise
-        Refused.
+        """Probe once from the hosts and from here.
+
+        Return what could not be probed, or raise Refused.
         """
         caution, _ = await gather_all(self._from_hosts(seconds), self._from_here(seconds))
         return caution or ""

@@ -38,8 +38,9 @@ def unless_alive(question: Question, probes: LostMemberProbes, remedy: Remedy) -
 
 
 async def probed(step: NextStep, probes: LostMemberProbes, context: ClusterContext) -> NextStep:
-    """Apply the probes of silent members to a question about lost hosts. Other steps stay as they
-    are.
+    """Apply the probes of silent members to a question about lost hosts.
+
+    Other steps stay as they are.
     """
     if not isinstance(step, Question) or step.topic is not Topic.LOST_HOST:
         return step

@@ -66,8 +66,9 @@ def is_chosen(losses: list[Finding], run: RepairRun) -> bool:
 
 
 def question_about(loss: Finding) -> Question:
-    """Return the question whether to accept these lost writes. "No" names the ways to get them
-    back.
+    """Return the question whether to accept these lost writes.
+
+    "No" names the ways to get them back.
     """
     ways_back = (each for each in Remedy(loss.remedy).lines() if each not in ACCEPT.lines())
     go_on = Remedy("Yes: Go on without them. This deletes nothing.")

@@ -44,8 +44,9 @@ class MachineLocks:
                 raise LockLost(f"The lock on {machine.name} was lost.", remedy=remedy)
 
     async def keep(self) -> None:
-        """Renew the locks periodically until cancelled. A failure is left for the next step to
-        report.
+        """Renew the locks periodically until cancelled.
+
+        A failure is left for the next step to report.
         """
         while True:
             await asyncio.sleep(STALE_SECONDS / 4)

@@ -66,8 +66,9 @@ class OldMembers:
         return Clearance(DataEffect.ABANDONS, PlannedLoss(is_chosen, later), consent)
 
     async def plan(self, consent: Consent, context: ClusterContext) -> Plan:
-        """Plan to stop the old members. Their data is renamed only if none ran when it was
-        compared.
+        """Plan to stop the old members.
+
+        Their data is renamed only if none ran when it was compared.
         """
         context.clearance = self.clearance(consent)
         later, has_nodes = context.clearance.loss.others, bool(self.supervisor.control_planes)

@@ -151,8 +151,9 @@ class OwnMembers:
         return False
 
     async def trial(self, change: Change) -> Plan:
-        """Return the first plan of a change, from this observation. It writes nothing, and takes no
-        lock.
+        """Return the first plan of a change, from this observation.
+
+        It writes nothing, and takes no lock.
         """
         state = self.context.state.draft()
         context = replace(self.context, state=state, shared_look=self.inputs.observed)

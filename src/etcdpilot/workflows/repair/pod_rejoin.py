@@ -29,8 +29,9 @@ class ChartRejoin(VolumeRejoin):
     failed_pulls: int = 0
 
     async def vacate(self) -> None:
-        """Note the rejoin on the StatefulSet, and set the data aside. Before chart 11, replace the
-        pod too.
+        """Note the rejoin on the StatefulSet, and set the data aside.
+
+        Before chart 11, replace the pod too.
         """
         await self.supervisor.mark(REJOINING)
         await self.set_aside()
@@ -42,8 +43,9 @@ class ChartRejoin(VolumeRejoin):
         return super().can_learn() or self.is_since_11
 
     async def start(self) -> None:
-        """Free the volume of its temporary pod, so that the member starts. Since chart 11, replace
-        its pod.
+        """Free the volume of its temporary pod, so that the member starts.
+
+        Since chart 11, replace its pod.
         """
         await self.supervisor.release(self.member.place.host)
         if self.is_since_11:

@@ -100,10 +100,10 @@ class ChartRepair:
     async def judged_copies(
         self, client: CoreClient, working: DataCopy, unusable: dict[str, DataReport]
     ) -> tuple[DataCopy, ...]:
-        """Compare the unusable volumes with a working member. Return its copy first, and then
-        theirs.
+        """Compare the unusable volumes with a working member.
 
-        Its WAL is read only if that can decide, because it takes another pod.
+        Return its copy first, and then theirs. Its WAL is read only if that can decide, because it
+        takes another pod.
         """
         serving = replace(working, runs=True).with_files(await data_served_by(client))
         serving = replace(serving, log=await log_served_by(client))

@@ -204,8 +204,9 @@ class Rebuild:
         await gather_all(*map(self.rescue, self.members.values()))
 
     async def rescue(self, member: MemberData) -> None:
-        """Copy the deleted data files that this member's process still has open. Its stop would
-        free them.
+        """Copy the deleted data files that this member's process still has open.
+
+        Its stop would free them.
         """
         if member.place.log == LogSource():
             return
@@ -273,8 +274,9 @@ class Rebuild:
                 await self.clear(states)
 
     async def run_on(self, names: Sequence[str], doing: str, script: str) -> None:
-        """Run a shell script beside the data of these members, in parallel. `doing` words its
-        errors.
+        """Run a shell script beside the data of these members, in parallel.
+
+        `doing` words its errors.
         """
         await gather_all(*(self.members[name].run(doing, script) for name in names))
 

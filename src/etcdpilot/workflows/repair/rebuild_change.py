@@ -84,8 +84,9 @@ class RebuildChange:
     mirrors: dict[str, DataMirror] = field(default_factory=dict)
 
     async def carry_out(self, state: LockedState) -> None:
-        """Plan the rebuild and take its steps. Then report whose data was replaced, and where it is
-        kept.
+        """Plan the rebuild and take its steps.
+
+        Then report whose data was replaced, and where it is kept.
         """
         context = self.context = context_for_files(state, self.take_and_record)
         self.state, report = state, self.run.report
@@ -132,8 +133,9 @@ class RebuildChange:
         ]
 
     async def take(self, step: ChangeVolumes) -> None:
-        """Carry out one step of the rebuild. Before the stop, check that the quorum has not come
-        back.
+        """Carry out one step of the rebuild.
+
+        Before the stop, check that the quorum has not come back.
         """
         is_first = step.action in (VolumeAction.STOP, VolumeAction.STOP_NODES)
         if is_first and not await self.is_needed(self.survivors):
@@ -207,8 +209,9 @@ class RebuildChange:
         return NewCluster(Path(source.path), self.work / "db", max(revisions) + BUMP, peer_urls)
 
     async def probe_left_out(self) -> None:
-        """Raise Refused if a member that the rebuild leaves out still runs. Say what was not
-        probed.
+        """Raise Refused if a member that the rebuild leaves out still runs.
+
+        Say what was not probed.
         """
         remedy = REJOIN_INSTEAD if self.is_directory else ALL_HOSTS
         if caution := await require_left_out_lost(self.rebuild, self.left_out, self.stored, remedy):

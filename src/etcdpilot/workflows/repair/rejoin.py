@@ -49,8 +49,9 @@ class VolumeRejoin:
     keeps_volume = True
 
     async def plan(self, cure: Cure, context: ClusterContext) -> Plan:
-        """Observe the cluster, and plan the member's rejoin or removal. Plan nothing if it has
-        recovered.
+        """Observe the cluster, and plan the member's rejoin or removal.
+
+        Plan nothing if it has recovered.
         """
         name, urls = self.member.place.name, self.member.place.peer_urls
         context.wanted = context.hosts.wanted = with_newcomer(context.wanted, name, urls)
@@ -97,8 +98,9 @@ class VolumeRejoin:
         return next((each for each in entries if each.is_at(self.member.place.peer_urls)), None)
 
     async def remove(self) -> None:
-        """Remove the member from the member list if it is there. A start script may have added it
-        again.
+        """Remove the member from the member list if it is there.
+
+        A start script may have added it again.
         """
         if entry := await self.entry():
             await self.client.cluster.remove(entry.id)
@@ -120,10 +122,10 @@ class VolumeRejoin:
         return await self.client.cluster.add(self.member.place.peer_urls, learner=not votes)
 
     async def wait_until_voter(self, added: MemberEntry) -> bool:
-        """Wait until the added member has started, votes and is ready. Promote it if it is a
-        learner.
+        """Wait until the added member has started, votes and is ready.
 
-        Return False if a script has changed its entry. Raise HostFailed if it does not start.
+        Promote it if it is a learner. Return False if a script has changed its entry. Raise
+        HostFailed if it does not start.
         """
         is_learner = added.is_learner
         for _ in range(2 * ATTEMPTS):

@@ -174,8 +174,9 @@ class ServiceRebuild(HostRebuild):
     # The steps.
 
     async def steps(self) -> list[ChangeVolumes]:
-        """Return the steps of the rebuild. With kubeadm, they also stop and start the control
-        planes.
+        """Return the steps of the rebuild.
+
+        With kubeadm, they also stop and start the control planes.
         """
         steps, nodes = [], self.supervisor.control_planes
         for step in await super().steps():

@@ -120,8 +120,9 @@ class ServiceSupervisor:
         await self.run_on_nodes("starting the control plane", START_CONTROL_PLANE)
 
     async def run_on_nodes(self, doing: str, script: str) -> None:
-        """Run a shell script on each node with a control plane, in parallel. `doing` words its
-        errors.
+        """Run a shell script on each node with a control plane, in parallel.
+
+        `doing` words its errors.
         """
         nodes = (ForeignMember(self.members[name]) for name in self.control_planes)
         await gather_all(*(each.run(doing, script) for each in nodes))

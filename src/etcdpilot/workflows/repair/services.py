@@ -1,4 +1,4 @@
-"""Is the platform of a repair for members that systemd, supervisord or the kubelet starts.
+"""Repairs the members that systemd, supervisord or the kubelet starts.
 
 A rebuild stops and starts them through that manager, and changes only their data. So whoever has
 installed them can run again afterwards.
@@ -35,7 +35,8 @@ from etcdpilot.planning.repair.symptoms import (
 )
 from etcdpilot.workflows.change.failed_starts import question_about
 from etcdpilot.workflows.repair.adoption import adopt, by_adoption
-from etcdpilot.workflows.repair.foreign_members import ForeignMembers, edits_before_start
+from etcdpilot.workflows.repair.foreign_edits import edits_before_start
+from etcdpilot.workflows.repair.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.guesses import wording_of
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.old_members import OldMembers
@@ -84,8 +85,9 @@ class ServiceMembers(ForeignMembers):
             self.note_old_members()
 
     def joins_rebuild(self, member: InstalledMember) -> bool:
-        """Tell whether a rebuild includes this member. One that was removed may have been meant to
-        leave.
+        """Tell whether a rebuild includes this member.
+
+        One that was removed may have been meant to leave.
         """
         target = target_of(member)
         own = (
@@ -221,8 +223,9 @@ class ServiceMembers(ForeignMembers):
         return dict(zip(sorted(missing), self.new_hosts, strict=False))
 
     def candidates_for(self, move: Move, picture: Picture) -> Iterator[NextStep]:
-        """Yield the repairs that could make this move. Services add rebuilds, and ending old
-        members.
+        """Yield the repairs that could make this move.
+
+        Services add rebuilds, and ending old members.
         """
         cause = cause_of(self.diagnosis, move)
         match move.cure:
@@ -295,8 +298,9 @@ class ServiceMembers(ForeignMembers):
         return old
 
     async def carry_out(self, repair: Repair, run: RepairRun) -> None:
-        """Make a repair: add hosts, adopt, end old members or rebuild. The base class makes the
-        rest.
+        """Make a repair: add hosts, adopt, end old members or rebuild.
+
+        The base class makes the rest.
         """
         config = self.cluster.config
         if repair.means is Means.MORE_HOSTS:

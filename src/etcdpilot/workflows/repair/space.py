@@ -153,8 +153,9 @@ def sizes_after(
 def with_usage(
     finding: Finding, evidence: ClusterEvidence, findings: tuple[Finding, ...]
 ) -> Finding:
-    """Add to a finding about a full database what fills it. If no compaction helps, advise what
-    does.
+    """Add to a finding about a full database what fills it.
+
+    If no compaction helps, advise what does.
     """
     from etcdpilot.diagnosing.printed_steps import with_judged_steps
     from etcdpilot.diagnosing.quota import way_to_larger_quota

@@ -34,8 +34,9 @@ class UnshownCopies:
         return ()
 
     def note(self, copies: Sequence[GivenUpCopy]) -> None:
-        """Write the note of these copies, if possible. A full or read-only home must not stop the
-        repair.
+        """Write the note of these copies, if possible.
+
+        A full or read-only home must not stop the repair.
         """
         with suppress(OSError, EtcdpilotError):
             make_directory(self.folder)

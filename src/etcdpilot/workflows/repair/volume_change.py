@@ -35,8 +35,9 @@ NO_CLUSTER = external_cluster("etcd", ClientAccess(()), (RosterEntry("etcd", (),
 def context_for_files(
     state: LockedState, take: Callable[[ChangeVolumes], Awaitable[None]]
 ) -> ClusterContext:
-    """Return a context without endpoints, for steps that change only files. `take` carries them
-    out.
+    """Return a context without endpoints, for steps that change only files.
+
+    `take` carries them out.
     """
     context = ClusterContext(NO_CLUSTER, state, hosts_of(NO_CLUSTER), ClusterConnection({}, None))
     context.external_identity = Identity(NO_CLUSTER.name, "", "", (), formed=True)
@@ -73,8 +74,9 @@ def places_locked(
 
 
 async def follow(context: LockedContext, planner: Planner, run: RepairRun, repair: Repair) -> None:
-    """Plan a repair with `planner`, ask, take its steps and journal them. A dry run only shows the
-    plan.
+    """Plan a repair with `planner`, ask, take its steps and journal them.
+
+    A dry run only shows the plan.
     """
     change = run.as_repair(Change("repair", planner, goal=Goal.STOP), repair)
     dialog = run.dialog(saves=bool(context.connection.endpoints))

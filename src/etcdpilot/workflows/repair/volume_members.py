@@ -49,8 +49,9 @@ class VolumeMembers(ForeignMembers, ABC):
 
     @abstractmethod
     def rejoin_of(self, name: str, client: CoreClient) -> VolumeRejoin:
-        """Return the object that carries out this member's rejoin. `client` leads to one that
-        works.
+        """Return the object that carries out this member's rejoin.
+
+        `client` leads to one that works.
         """
 
     def candidates_for(self, move: Move, picture: Picture) -> Iterator[NextStep]:
