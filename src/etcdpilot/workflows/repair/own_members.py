@@ -202,7 +202,8 @@ class OwnMembers:
     def is_in_vain(self, plan: Plan, repair: Repair) -> bool:
         """Tell whether a plan only starts members that are known to fail, or to find no quorum."""
         steps = [planned.step for planned in plan.steps]
-        corrects = not all(isinstance(step, StartMembers | EnableServices) for step in steps)
+        others = (step for step in steps if not isinstance(step, StartMembers))
+        corrects = not all(isinstance(step, EnableServices) for step in others)
         if corrects and (is_narrow(repair) or not plan.start.quorum.holds):
             return False
         failed = failed_members(self.diagnosis.evidence)
