@@ -41,6 +41,7 @@ FIXED = {
 HANGING = re.compile(
     r" *(?:[!?✓✗-] |\d+\. |To do: |As a result: |Note: |Next step: |[A-Z][^?]*\?  +)?"
 )
+UNWRAPPED = ("    ", "$ ", "# ", "  Backup: ", "  Old files: ")
 TABLE = re.compile(r"^COPY  .*\n(?:.+\n)+", re.M)
 
 
@@ -122,7 +123,7 @@ def aligned(rows: list[str]) -> list[str]:
 
 def wrapped(line: str) -> str:
     """Wrap prose as etcdpilot does. Commands, diffs and prompts stay whole."""
-    if len(line) <= WIDTH or line.startswith(("    ", "$ ", "# ")) or "[y/N]" in line:
+    if len(line) <= WIDTH or line.startswith(UNWRAPPED) or "[y/N]" in line:
         return line
     prose, mark, command = line.partition(": etcdpilot ")
     whole = prose + (mark[:2] + (mark[2:] + command).replace(" ", "\0"))

@@ -11,13 +11,12 @@ from etcdpilot.console.repair.heartbeat import CHECKING
 from etcdpilot.console.repair.screen import RepairScreen
 from etcdpilot.console.text import clean, marked
 from etcdpilot.model.plans.events import Done, Event, Started, Waiting
-from etcdpilot.model.steps.step_facts import Trait
+from etcdpilot.model.steps.steps import Step, WriteFiles
 from etcdpilot.model.units import plural
 
 if TYPE_CHECKING:
     from etcdpilot.model.errors import ClusterFailed
     from etcdpilot.model.plans.plans import Plan
-    from etcdpilot.model.steps.steps import Step
 
 
 class StepCounter(plans.ProgressPrinter):
@@ -47,7 +46,7 @@ class StepCounter(plans.ProgressPrinter):
             super().show_new_plan()
 
     def show_done(self, number: int, step: Step, seconds: float) -> None:
-        """Count a step of the listed plan. Print any other step, unless it is harmless."""
+        """Count a step of the listed plan. Print any other step, unless it only keeps records."""
         if self.listed[self.done : self.done + 1] == [step]:
             self.done += 1
             self.seconds += seconds
@@ -55,7 +54,7 @@ class StepCounter(plans.ProgressPrinter):
                 self.sum_up()
         elif self.screen.shows_details or self.has_left_plan:
             super().show_done(number, step, seconds)
-        elif Trait.HARMLESS not in step.traits:
+        elif not (isinstance(step, WriteFiles) and step.only_records):
             self.sum_up()
             self.screen.print(marked(True, clean(step.title)))
 

@@ -108,12 +108,17 @@ class WriteFiles(OfMembers, KeepsMembership, HasReason):
         return tuple(dict.fromkeys(names))
 
     @property
+    def only_records(self) -> bool:
+        """Tell whether the files only record the ID of the cluster that the members belong to."""
+        return self.because == HAS_FORMED or self.file_names() == ("etcdpilot.json",)
+
+    @property
     def title(self) -> str:
         """Say in short what is written: certificates, the cluster ID, or the configuration."""
         names = set(self.file_names())
         if all(name.endswith((".crt", ".key")) for name in names):
             return f"write the certificates of {listed(self.members)}"
-        if self.because == HAS_FORMED or names == {"etcdpilot.json"}:
+        if self.only_records:
             return f"record the ID of the cluster on {listed(self.members)}"
         return f"configure {listed(self.members)}"
 
