@@ -28,7 +28,7 @@ PAGES_ON_HOSTS = (  # in an order in which their commands work on one cluster
 )
 # In deploy/state. They need a store and a git repository, so tests/hosts/test_team.py types them.
 TEAM_SECTIONS = ("Share the state", "Take turns", "Review, then apply")
-TUTORIAL_ON_HOSTS = "5. The same on three hosts"
+TUTORIAL_ON_HOSTS = "6. The same on three hosts"
 EXIT_CODE = re.compile(r"\s+# exit code (\d+)$")
 MEASURED = "etcdpilot check "  # exits with 1 on hosts that are too slow, as test hosts may be
 PREFIX = """fail() { echo "FAILED with $1, not $2: $3"; exit 1; }\n"""
@@ -43,10 +43,18 @@ def blocks_in(text: str, language: str = "sh") -> list[str]:
     return re.findall(rf"```{language}\n(.*?)```", text, re.DOTALL)
 
 
+def headings_in(text: str) -> list[re.Match[str]]:
+    """Find the headings. A line with `#` inside a block is a comment."""
+    pattern = r"^ *```(?s:.*?)^ *```|^#+ (?P<title>.*)\n"
+    return [match for match in re.finditer(pattern, text, re.MULTILINE) if match["title"]]
+
+
 def sections_of(page: Path) -> dict[str, str]:
     """The text below each heading, up to the next heading of any level."""
-    _, *parts = re.split(r"^#+ (.*)\n", page.read_text(), flags=re.MULTILINE)
-    return dict(zip(parts[::2], parts[1::2], strict=True))
+    text = page.read_text()
+    headings = headings_in(text)
+    ends = [*(heading.start() for heading in headings[1:]), len(text)]
+    return {x["title"]: text[x.end() : end] for x, end in zip(headings, ends, strict=True)}
 
 
 def script_of(blocks: Iterable[str]) -> str:

@@ -33,7 +33,7 @@ from etcdpilot.model import errors
 from etcdpilot.model.codes.codes import EXPLANATIONS, PROMISES
 from etcdpilot.model.spec.resources import ResourceName
 from lab.support.paths import ROOT
-from tests.support.command_blocks import blocks_of, sections_of
+from tests.support.command_blocks import blocks_of, headings_in, sections_of
 from tests.unit.project.command_parser import problem
 from tests.unit.project.documented_commands import commands_in
 
@@ -90,7 +90,7 @@ def test_the_index_and_the_sidebar_have_every_page() -> None:
 @pytest.mark.parametrize("page", [page for page in PAGES if page.parent != ROOT], ids=page_id)
 def test_no_heading_stands_twice_on_a_page(page: Path) -> None:
     """A link, or a test that types a section, would reach only one of the two."""
-    headings = re.findall(r"^#+ (.*)$", page.read_text(), re.MULTILINE)
+    headings = [match["title"] for match in headings_in(page.read_text())]
     assert [title for title in headings if headings.count(title) > 1] == []
 
 
