@@ -52,3 +52,8 @@ def test_a_marker_without_a_command_or_a_block_is_an_error(tmp_path, page):
     (tmp_path / "night.txt").write_text(SESSION)
     with pytest.raises(AssertionError):
         filled(page, tmp_path)
+
+
+def test_a_guide_prints_each_incident():
+    guides = "".join(page.read_text() for page in transcripts.pages() if page.name != "README.md")
+    assert {block["name"] for block in transcripts.BLOCK.finditer(guides)} == set(INCIDENTS)
