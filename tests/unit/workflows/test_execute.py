@@ -11,6 +11,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import click
+import click
 import pytest
 from click.testing import CliRunner
 
@@ -325,7 +326,8 @@ def test_up_suggests_the_right_next_command(remaining: Plan | None, state: str, 
     status = SimpleNamespace(members=[SimpleNamespace(name="etcd-2", state=state)], stopped=())
     outcome = SimpleNamespace(remaining=remaining, status=status, steps=0)
     chosen = SimpleNamespace(file=Path("cluster.yaml"), wanted=SimpleNamespace(name="dev"))
-    told = what_next(chosen, outcome)  # type: ignore[arg-type]
+    with click.Context(click.Command("up"), obj={}):
+        told = what_next(chosen, outcome)  # type: ignore[arg-type]
     assert said in told
     assert (" apply" in told) == (said == " apply")
 
