@@ -15,7 +15,7 @@ from etcdpilot.libs.snapshot.mvcc import read_revisions
 from etcdpilot.model.reports.handshakes import HandshakeOutcome
 from etcdpilot.observing.keys.snapshot_comparison import Comparison
 from etcdpilot.workflows.backup import backups
-from etcdpilot.workflows.backup.restore_plans import Drilled
+from etcdpilot.workflows.backup.drill import Drilled
 from lab.generators.simulate import folder, replacements, terminal
 from lab.generators.simulate.site import open_site
 from lab.generators.simulate.variants import HOSTS, OLD

@@ -300,13 +300,13 @@ class StepExecutor(StepContext):
 
         match step:
             case PrepareData():
-                return restore_steps.prepare(step, self)
+                return restore_steps.prepare_data(step, self)
             case KeepDeletedFiles():
                 return restore_steps.keep_deleted_files(step, self)
             case SwitchToRestoredCluster():
                 return restore_steps.switch_to_restored_cluster(step, self)
             case ActivateRestoredData():
-                return restore_steps.place(step, self)
+                return restore_steps.activate_data(step, self)
             case StartMembers():
                 return restore_steps.start_restored(step, self)
             case CancelRestore():

@@ -18,7 +18,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import earlier
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.observation import HostObservation
-from etcdpilot.model.state.old_logs import UNTIL_STOP, LogEnd
+from etcdpilot.model.state.old_logs import UNTIL_STOP, LogEnd, OldLogs
 from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.observing.members.member_status import ask
 from etcdpilot.observing.starts.data_copies import end_of_log
@@ -34,10 +34,14 @@ Hosts = dict[str, HostObservation]
 LOGIN_SECONDS = 5.0
 
 
-async def look_again(restore: Restore, context: StepContext) -> Hosts:
-    """All hosts that answer now, also those of lost members that did not answer before."""
+async def inspect_hosts(restore: Restore, context: StepContext) -> Hosts:
+    """Inspect the hosts of all present and former members again, and return those that answer.
 
-    async def at(name: str) -> HostObservation | None:
+    The host of a lost member gets only a few seconds, and may fail. Any other failure is raised.
+    """
+
+    async def inspect(name: str) -> HostObservation | None:
+        """Inspect one member's host. Return None if it is declared lost and does not answer."""
         context.hosts.try_again(name)
         if name not in restore.lost:
             return await context.driver(name).inspect()
@@ -48,12 +52,13 @@ async def look_again(restore: Restore, context: StepContext) -> Hosts:
         except (HostFailed, TimeoutError):
             return None
 
-    names = [each.name for each in (*context.wanted.members, *context.wanted.former)]
-    hosts = await gather_all(*map(at, names))
+    names = [member.name for member in (*context.wanted.members, *context.wanted.former)]
+    hosts = await gather_all(*map(inspect, names))
     return {name: host for name, host in zip(names, hosts, strict=True) if host is not None}
 
 
 def with_old_data(hosts: Hosts, restore: Restore, context: StepContext) -> Hosts:
+    """Return those of `hosts` that have data from before this restore, or an earlier one."""
     old_ids = {context.recorded.cluster_id, *context.connection.former_ids} - {restore.cluster_id}
     return {
         name: host
@@ -63,36 +68,33 @@ def with_old_data(hosts: Hosts, restore: Restore, context: StepContext) -> Hosts
 
 
 def require_none_returned(old: Hosts, stopping: Collection[str] = ()) -> None:
-    """StalePlanError if an old member runs that the plan does not stop."""
-    if back := tuple(name for name, host in old.items() if host.is_up and name not in stopping):
-        raise outdated(f"The old etcd runs again on {listed(back)}.")
+    """Raise StalePlanError if an old member runs that the plan does not stop."""
+    back = tuple(name for name, host in old.items() if host.is_up and name not in stopping)
+    if back:
+        raise stale_plan_error(f"The old etcd runs again on {listed(back)}.")
 
 
 async def require_no_quorum(restore: Restore, context: StepContext) -> None:
-    """Before a recovery stops the survivors."""
+    """Raise StalePlanError if the cluster has its quorum back, before a recovery stops it."""
     logs = restore.source.old_logs
     is_old = logs is not None and logs.ends_with_quorum_of(context.recorded.cluster_id)
     if is_old and (await context.membership()).quorum.holds:
-        raise outdated(f"{context.wanted.name} has quorum again.")
+        raise stale_plan_error(f"{context.wanted.name} has quorum again.")
 
 
 async def require_no_newer_writes(hosts: Hosts, restore: Restore, context: StepContext) -> None:
-    """StalePlanError if the log of an old member goes beyond the data of a recovery. That is
-    recorded, so that the next plan takes the data again. The old members must be stopped."""
+    """Raise StalePlanError if the log of an old member goes beyond the data of a recovery.
+
+    That is recorded, so that the next plan takes the data again. The old members must be stopped.
+    """
     logs = restore.source.old_logs
     if logs is None or any(may_have_run(host, restore) for host in hosts.values()):
         return
     ahead: dict[str, LogEnd] = {}
     given_up = dict(logs.given_up)
     for name, host in hosts.items():
-        is_source = (
-            name in logs.history if logs.history else host.data.cluster_id == logs.cluster_id
-        )
-        shown = given_up.get(name)
-        if (
-            not ((is_source or shown) and host.data.has_member)
-            or host.data.cluster_id == restore.cluster_id
-        ):
+        has_old_data = host.data.has_member and host.data.cluster_id != restore.cluster_id
+        if not has_old_data or not (has_kept_history(name, host, logs) or name in given_up):
             continue
         try:
             log = await end_of_log(context.driver(name), recovery_folder(context.state) / name)
@@ -100,21 +102,34 @@ async def require_no_newer_writes(hosts: Hosts, restore: Restore, context: StepC
             if name in dict(logs.seen):
                 raise
             continue  # the user has left it out, or has accepted that it cannot be read
-        if shown == UNTIL_STOP:
+        accepted = given_up.get(name)  # the user has given up its writes up to there
+        if accepted is None:
+            if logs.is_overtaken_by(log):
+                ahead[name] = log
+        elif accepted == UNTIL_STOP:
             given_up[name] = log
-        elif log.goes_beyond(shown) if shown else logs.is_overtaken_by(log):
+        elif log.goes_beyond(accepted):
             ahead[name] = log
-    now = replace(logs, given_up=tuple(given_up.items()), ahead=tuple(ahead.items()) or logs.ahead)
-    if now != logs:
-        note_restore(context.state, restore.with_logs(now))
+    updated = replace(
+        logs, given_up=tuple(given_up.items()), ahead=tuple(ahead.items()) or logs.ahead
+    )
+    if updated != logs:
+        note_restore(context.state, restore.with_logs(updated))
     if ahead:
-        raise outdated(
+        raise stale_plan_error(
             f"There are newer writes on {listed(tuple(ahead))} than in {restore.source.name}."
         )
 
 
+def has_kept_history(name: str, host: HostObservation, logs: OldLogs) -> bool:
+    """Tell whether an old member belongs to the history that the recovery continues."""
+    if logs.history:
+        return name in logs.history
+    return host.data.cluster_id == logs.cluster_id
+
+
 async def last_term(name: str, statuses: Mapping[str, MemberStatus], context: StepContext) -> int:
-    """Return an old member's term, or 0 if it cannot be read."""
+    """Return an old member's raft term, from its last status or its files, or else 0."""
     if name in statuses:
         return statuses[name].raft_term
     driver = context.driver(name)
@@ -126,22 +141,26 @@ async def last_term(name: str, statuses: Mapping[str, MemberStatus], context: St
 
 
 def may_have_run(host: HostObservation, restore: Restore) -> bool:
-    """Somebody else has started the restored member, which may have acknowledged writes too."""
+    """Tell whether a member with the restored data runs or is enabled, and so may have new writes.
+
+    Before the start of the restored cluster, that means that somebody else has started it.
+    """
     return host.data.cluster_id == restore.cluster_id and (host.is_up or host.is_enabled)
 
 
-def outdated(what: str) -> StalePlanError:
+def stale_plan_error(what: str) -> StalePlanError:
+    """Return the error which says that the old cluster has changed, so a new plan is needed."""
     return StalePlanError(what, why="The restored cluster was not started.", remedy=PLAN_AGAIN)
 
 
 async def require_gone(names: Collection[str], restore: Restore, context: StepContext) -> None:
-    """Refused if a member that was stopped, or counts as lost, still listens."""
+    """Raise Refused if one of these members, which were stopped, still listens."""
     listening = await context.connection.listening()
     refuse_strays({name for name in names if name in listening}, restore, context)
 
 
 async def require_silence(restore: Restore, context: StepContext) -> None:
-    """Refused if a member of the old cluster still answers."""
+    """Raise Refused if a member of the old cluster still answers."""
     observed = await ask(context.connection)
     strays = {
         name
@@ -152,8 +171,9 @@ async def require_silence(restore: Restore, context: StepContext) -> None:
 
 
 def refuse_strays(names: set[str], restore: Restore, context: StepContext) -> None:
+    """Raise Refused, with advice on how to stop them, if `names` has any old members that run."""
     used = {member.host for member in context.wanted.members}
-    left = [old.host for old in context.wanted.before if earlier(old.name) in names]
+    former_hosts = [old.host for old in context.wanted.before if earlier(old.name) in names]
     if names:
         raise Refused(
             f"These old members still run: {', '.join(sorted(names))}. The restored cluster was not started, but the "
@@ -161,7 +181,11 @@ def refuse_strays(names: set[str], restore: Restore, context: StepContext) -> No
             why="All old members must be stopped, because they could join the restored cluster or continue next to it.",
             remedy=Remedy(
                 "Stop them on their hosts, then continue:",
-                *(Command("destroy --only-host {}", host) for host in left if host not in used),
+                *(
+                    Command("destroy --only-host {}", host)
+                    for host in former_hosts
+                    if host not in used
+                ),
                 Command.recorded(restore.verb).option("--lost", *restore.lost),
             ),
             code="REF-044",

@@ -1,4 +1,4 @@
-"""The steps of a restore: prepare the data, switch to the new cluster, activate the data, verify.
+"""Carries out the steps of a restore: prepare the data, switch the cluster, activate, verify.
 
 The source and the new identity are recorded in the state directory before the first step.
 """
@@ -17,8 +17,8 @@ from etcdpilot.applying.members import hand_over_first
 from etcdpilot.applying.new_services import return_to_own_units
 from etcdpilot.applying.old_members import (
     Hosts,
+    inspect_hosts,
     last_term,
-    look_again,
     refuse_strays,
     require_gone,
     require_no_newer_writes,
@@ -76,27 +76,37 @@ from etcdpilot.state.restores import (
 PATIENCE = 60.0  # for a hash, a compaction or a defragmentation of a small database
 
 
-def record(context: StepContext) -> Restore:
-    found = last_restore(context.state)
-    if found is None:
+def recorded_restore(context: StepContext) -> Restore:
+    """Return the restore that is recorded in the state. Raise Refused if there is none."""
+    restore = last_restore(context.state)
+    if restore is None:
         raise Refused(
             "There is no interrupted restore to continue.",
             remedy=Remedy("To start a restore:", Command("restore FILE")),
             code="REF-011",
         )
-    return found
+    return restore
 
 
-async def prepare(step: PrepareData, context: StepContext) -> None:
-    """On all hosts at once. Members still run, and keep running if this fails."""
-    restore = record(context)
-    async with as_its_tool_needs_it(restore, context) as given:
-        await gather_all(*(prepare_on(name, given, restore.mark, context) for name in step.members))
+async def prepare_data(step: PrepareData, context: StepContext) -> None:
+    """Restore the snapshot into a directory beside each member's data, on all hosts at once.
+
+    The members still run, and keep running if this fails.
+    """
+    restore = recorded_restore(context)
+    async with adapted_to_restore_tool(restore, context) as for_tool:
+        await gather_all(
+            *(prepare_on(name, for_tool, restore.mark, context) for name in step.members)
+        )
 
 
 @asynccontextmanager
-async def as_its_tool_needs_it(restore: Restore, context: StepContext) -> AsyncIterator[Restore]:
-    """If the restore tool cannot raise the revision, it gets a copy in which that is done."""
+async def adapted_to_restore_tool(restore: Restore, context: StepContext) -> AsyncIterator[Restore]:
+    """Yield the restore in a form that this etcd release's restore tool can carry out.
+
+    If the tool cannot raise the revision, it gets a temporary copy of the snapshot in which that is
+    done.
+    """
     if not restore.bump or can_bump(context.wanted.version):
         yield restore
         return
@@ -115,15 +125,19 @@ async def as_its_tool_needs_it(restore: Restore, context: StepContext) -> AsyncI
 
 
 async def prepare_on(name: str, restore: Restore, mark: str, context: StepContext) -> None:
+    """Run etcd's snapshot restore for one member, and label the prepared data with `mark`."""
     peers = tuple(
-        (each, context.wanted.member(each).advertise_peer_urls) for each in restore.members
+        (peer, context.wanted.member(peer).advertise_peer_urls) for peer in restore.members
     )
     flags = restore_flags(restore, name, peers)
     await context.driver(name).restore_data(restore.source, flags, mark)
 
 
 async def keep_deleted_files(step: KeepDeletedFiles, context: StepContext) -> None:
-    """Go on if the process has exited: nothing is left to protect, and others may exit soon."""
+    """Copy the deleted data files that a running member still has open, and record the copy.
+
+    If the process has exited, only note that: nothing is left to protect, and others may exit soon.
+    """
     stamp = time_suffix(context) + RESCUED
     try:
         async with context.driver(step.member).at_data(changes=True) as run:
@@ -142,44 +156,72 @@ async def keep_deleted_files(step: KeepDeletedFiles, context: StepContext) -> No
 
 
 async def switch_to_restored_cluster(step: SwitchToRestoredCluster, context: StepContext) -> None:
-    """Stop the old members for good, the leader last, then replace the recorded identity."""
+    """Stop the old members for good, the leader last, then replace the recorded identity.
+
+    Before and after the stop, this checks that the old cluster has not gone on since the plan.
+    """
     if step.stopping and context.wanted.serves_v2 and context.recorded.formed:
-        await keep_v2_keys(record(context), context)
-    restore = record(context)
+        await keep_v2_keys(recorded_restore(context), context)
+    restore = recorded_restore(context)
     await context.hosts.probe_lost()
     await require_no_quorum(restore, context)
-    left_out = set(restore.lost) - set(step.stopping)
-    if listening := left_out & await context.connection.listening():
-        hosts = await look_again(restore, context)
-        require_none_returned(with_old_data(hosts, restore, context), step.stopping)
-        refuse_strays(listening, restore, context)
+    await require_lost_members_down(step.stopping, restore, context)
     await require_rescued(step.stopping, restore, context)
-    notes_terms = restore.source.old_logs is None and context.wanted.abilities.has_shell
+
     observed = await ask(context.connection)
     statuses = observed.answers if step.stopping else {}
-    said = await last_answers(statuses, restore.source, context)
+    final_answers = await last_answers(statuses, restore.source, context)
     await stop_old_members(step.stopping, observed, restore, context)
     await require_gone(step.stopping, restore, context)
-    hosts = await look_again(restore, context)
+
+    hosts = await inspect_hosts(restore, context)
     old = with_old_data(hosts, restore, context)
     require_none_returned(old)
     await disable(dict.fromkeys((*step.hosts, *old)), hosts, restore, context)
     await require_silence(restore, context)
     await require_no_newer_writes(hosts, restore, context)
-    await note_stopped(hosts, said, restore, context)
-    if notes_terms:
+
+    await note_stopped(hosts, final_answers, restore, context)
+    if restore.source.old_logs is None and context.wanted.abilities.has_shell:
         terms = await gather_all(*(last_term(name, statuses, context) for name in old))
         restore = replace(restore, last_terms=tuple(zip(old, terms, strict=True)))
         note_restore(context.state, restore)
+    replace_identity(restore, old, context)
+
+
+async def require_lost_members_down(
+    stopping: tuple[str, ...], restore: Restore, context: StepContext
+) -> None:
+    """Raise an error if a member that is declared lost listens, and the plan does not stop it.
+
+    If its host shows it running, StalePlanError leads to a plan that does. Otherwise it is Refused.
+    """
+    left_out = set(restore.lost) - set(stopping)
+    listening = left_out & await context.connection.listening()
+    if listening:
+        hosts = await inspect_hosts(restore, context)
+        require_none_returned(with_old_data(hosts, restore, context), stopping)
+        refuse_strays(listening, restore, context)
+
+
+def replace_identity(restore: Restore, old: Hosts, context: StepContext) -> None:
+    """Record the old identity as a former one, and give the state that of the restored cluster.
+
+    The members in `old` have data from before. If some have the old identity, that is recorded too,
+    so that the restore can be cancelled.
+    """
     identity = context.state.identity()
     if identity is not None and identity.formed and identity.token != restore.token:
-        holders = tuple(x for x in old if hosts[x].data.cluster_id == identity.cluster_id)
+        holders = tuple(name for name in old if old[name].data.cluster_id == identity.cluster_id)
         if holders:
-            ids = identity.token, identity.cluster_id, identity.member_ids
-            restore = replace(restore, replaced=ReplacedCluster(*ids, holders))
+            replaced = ReplacedCluster(
+                identity.token, identity.cluster_id, identity.member_ids, holders
+            )
+            restore = replace(restore, replaced=replaced)
             note_restore(context.state, restore)
-        seen = replace(restore, is_elsewhere=False) if old else restore
-        note_former(context.state, identity, context.clock.now().isoformat(), seen)
+        # Old data on these hosts proves that they are those of the old cluster.
+        located = replace(restore, is_elsewhere=False) if old else restore
+        note_former(context.state, identity, context.clock.now().isoformat(), located)
     note_revision(context.state, restore)
     context.switch_to_restored_cluster(restore)
     context.connection.former_ids = former_ids(context.state)
@@ -188,12 +230,15 @@ async def switch_to_restored_cluster(step: SwitchToRestoredCluster, context: Ste
 async def stop_old_members(
     names: tuple[str, ...], observed: EtcdObservation, restore: Restore, context: StepContext
 ) -> None:
-    """Stop them gracefully, unless the cluster is known to have no quorum.
+    """Stop these members gracefully, the leader last, or all at once if there is no quorum.
 
-    A recovery has proven that. Otherwise each member must say that it has no leader.
+    A recovery has proven that there is none. Otherwise each member must say that it has no leader.
+    The stop is always graceful if a member answers, or may delay its commits.
     """
     statuses = map(observed.status, names)
-    is_leaderless = all(isinstance(x, Unknown) and x.kind is NoAnswer.NO_LEADER for x in statuses)
+    is_leaderless = all(
+        isinstance(status, Unknown) and status.kind is NoAnswer.NO_LEADER for status in statuses
+    )
     logs = restore.source.old_logs
     is_proven = logs is not None and logs.ends_with_quorum_of(context.recorded.cluster_id)
     options = (dict(context.wanted.machine(name).options) for name in names)
@@ -205,7 +250,10 @@ async def stop_old_members(
 
 
 async def require_rescued(names: Iterable[str], restore: Restore, context: StepContext) -> None:
-    """Plan again if files of a running member were deleted after the plan was made."""
+    """Raise StalePlanError if a member runs on deleted files that the restore has not copied.
+
+    They were deleted after the plan was made, and its stop would lose them.
+    """
     rescued = {name for name, path in restore.kept if path.endswith(RESCUED)}
     others = [name for name in names if name not in rescued and context.wanted.abilities.has_shell]
     hosts = await gather_all(*(context.driver(name).inspect() for name in others))
@@ -215,8 +263,11 @@ async def require_rescued(names: Iterable[str], restore: Restore, context: StepC
 
 
 async def cancel(step: CancelRestore, context: StepContext) -> None:
-    """Undo the records of the switch in reverse order."""
-    if old := record(context).replaced:
+    """Give the state its old identity back, and remove the restored data from the hosts.
+
+    The records of the switch are undone in reverse order.
+    """
+    if old := recorded_restore(context).replaced:
         context.return_to_cluster(old)
         forget_former_since(context.state, old.cluster_id)
         context.connection.former_ids = former_ids(context.state)
@@ -226,22 +277,27 @@ async def cancel(step: CancelRestore, context: StepContext) -> None:
 async def disable(
     names: Iterable[str], hosts: Hosts, restore: Restore, context: StepContext
 ) -> None:
-    """A reboot must neither bring back an old member, nor start a restored one too early."""
-    enabled = (
-        name
-        for name in names
-        if name in hosts
-        and hosts[name].is_enabled
-        and hosts[name].data.cluster_id != restore.cluster_id
-    )
-    if context.wanted.abilities.starts_at_boot:
-        await gather_all(*(context.driver(name).stop(stay_down=True) for name in enabled))
+    """Disable the services of those named members that do not have the restored data yet.
+
+    A reboot must neither bring back an old member, nor start a restored one too early.
+    """
+    if not context.wanted.abilities.starts_at_boot:
+        return
+    enabled = []
+    for name in names:
+        host = hosts.get(name)
+        if host is not None and host.is_enabled and host.data.cluster_id != restore.cluster_id:
+            enabled.append(name)
+    await gather_all(*(context.driver(name).stop(stay_down=True) for name in enabled))
 
 
 async def start_restored(step: StartMembers, context: StepContext) -> None:
-    """The last look at the old members, and the point of no return."""
-    restore = record(context)
-    hosts = await look_again(restore, context)
+    """Check a last time that the old cluster has ended, then start the restored members.
+
+    This is the point of no return.
+    """
+    restore = recorded_restore(context)
+    hosts = await inspect_hosts(restore, context)
     require_none_returned(with_old_data(hosts, restore, context))
     await require_silence(restore, context)
     await require_no_newer_writes(hosts, restore, context)
@@ -254,26 +310,31 @@ async def start_restored(step: StartMembers, context: StepContext) -> None:
             await return_to_own_units(step.members, failed, context)
     except (ClusterFailed, HostFailed):
         # No member has old data any more, so all other repairs are safe, and one may be needed.
-        note_restore(context.state, record(context).moved_on())
+        note_restore(context.state, recorded_restore(context).moved_on())
         raise
 
 
-async def place(step: ActivateRestoredData, context: StepContext) -> None:
-    mark = record(context).mark
+async def activate_data(step: ActivateRestoredData, context: StepContext) -> None:
+    """Move the prepared data into the data directory of each member, on all hosts at once."""
+    mark = recorded_restore(context).mark
     await gather_all(*(context.driver(name).activate_data(mark) for name in step.members))
 
 
 async def prove_restored(step: ProveRestored, context: StepContext) -> None:
-    """Check the restored cluster. Alarms from the snapshot are disarmed first, because they would
-    block all writes."""
-    restore = record(context)
+    """Check that the restored members have the snapshot's keys, the new identity, and are healthy.
+
+    Alarms from the snapshot are disarmed before the check of health, because they would block all
+    writes. If this is the last step, the restore is then complete.
+    """
+    restore = recorded_restore(context)
     note_restore(context.state, restore.moved_on())
     hashes: dict[str, KeysHash | None] = {}
-    if (wanted := restore.source.keys_hash) is not None:
+    expected = restore.source.keys_hash
+    if expected is not None:
         context.show_wait("comparing the hash of the keys on every member with the snapshot")
-        hashes = await hashes_on(step.members, wanted, restore, context)
-        require_keys(hashes, wanted, restore)
-    await without_alarms(restore, context)
+        hashes = await hashes_of_members(step.members, expected, restore, context)
+        require_keys(hashes, expected, restore)
+    await clear_alarms(restore, context)
     is_compared = all(hashes.get(name) for name in step.members)
     health = await prove(context.connection, nonce=restore.cluster_id, compare=not is_compared)
     require_healthy(health, step.members, restore.verb)
@@ -289,15 +350,19 @@ async def prove_restored(step: ProveRestored, context: StepContext) -> None:
 
 
 def complete(restore: Restore, context: StepContext) -> None:
+    """Record the restore as done, and delete the temporary copies that it has used."""
     note_restore(context.state, restore.moved_on(done=True))
     delete_copies(context.state)
 
 
-async def hashes_on(
-    members: tuple[str, ...], wanted: KeysHash, restore: Restore, context: StepContext
+async def hashes_of_members(
+    members: tuple[str, ...], expected: KeysHash, restore: Restore, context: StepContext
 ) -> dict[str, KeysHash | None]:
-    """Clients may be back already, and a member commits nothing while it hashes. So one member at a
-    time, and the leader of a large database hands over first."""
+    """Return each member's hash of its keys at the expected revision, or None where it has none.
+
+    Clients may be back already, and a member commits nothing while it hashes. So this asks one
+    member at a time, and the leader of a large database hands over first.
+    """
     observed = await ask(context.connection)
     leading = frozenset(leaders(observed))
     is_small = all(map(is_quick_to_hash, observed.answers.values()))
@@ -305,50 +370,65 @@ async def hashes_on(
     for name in sorted(members, key=lambda each: each in leading):
         if not is_small:
             await hand_over_first(name, context)
-        hashes[name] = await hash_on(name, wanted, restore, context)
+        hashes[name] = await comparable_hash(name, expected, restore, context)
         if not is_small:
             await answers((name,), context)
     return hashes
 
 
-def require_keys(hashes: Mapping[str, KeysHash | None], wanted: KeysHash, restore: Restore) -> None:
-    """Compare the keys of every member with the snapshot, at its last revision. After a compaction
-    this is not possible, and only the check of health compares the members."""
-    wrong = [f"{name} has {each.hash}" for name, each in hashes.items() if each and each != wanted]
+def require_keys(
+    hashes: Mapping[str, KeysHash | None], expected: KeysHash, restore: Restore
+) -> None:
+    """Raise ClusterFailed if a member's hash of its keys differs from that of the snapshot.
+
+    After a compaction a member has no such hash, and only the check of health compares the members.
+    """
+    wrong = [
+        f"{name} has {actual.hash}"
+        for name, actual in hashes.items()
+        if actual and actual != expected
+    ]
     if wrong:
         raise ClusterFailed(
             f"The keys of the restored members differ from {restore.source.name}.",
-            why=f"The keys in the snapshot have the hash {wanted.hash} at revision {wanted.revision}; {', '.join(wrong)}.",
+            why=f"The keys in the snapshot have the hash {expected.hash} at revision {expected.revision}; {', '.join(wrong)}.",
             remedy="The old data is still on the hosts. Restore another snapshot, and report this.",
         )
 
 
-async def hash_on(
-    name: str, wanted: KeysHash, restore: Restore, context: StepContext
+async def comparable_hash(
+    name: str, expected: KeysHash, restore: Restore, context: StepContext
 ) -> KeysHash | None:
-    """None if the member has compacted that revision, or does not answer."""
+    """Ask a member for the hash of its keys at the expected revision, until that is comparable.
+
+    Return None if the member has compacted that revision, or does not answer in time.
+    """
     member = context.connection.client().at(context.connection.endpoints[name])
     began, seconds = context.clock.monotonic(), patience_for(restore)
     while True:
         try:
-            found = await hash_of_member(member, wanted.revision, seconds)
+            actual = await hash_of_member(member, expected.revision, seconds)
         except ClusterFailed:
             return None
-        if found.comparable_with(wanted):
-            return found
+        if actual.comparable_with(expected):
+            return actual
         # A restored member compacts its data after its start. Before that, the hash differs.
-        behind = found.compact_revision < wanted.compact_revision
+        behind = actual.compact_revision < expected.compact_revision
         if not behind or context.clock.monotonic() - began > seconds:
             return None
         await context.clock.sleep(0.1)
 
 
 def patience_for(restore: Restore) -> float:
+    """Return the seconds that a hash, a compaction or a defragmentation of this data may take."""
     return PATIENCE + seconds_for(restore.source.size)
 
 
-async def without_alarms(restore: Restore, context: StepContext) -> None:
-    """With the alarm NOSPACE, compact and defragment before disarming it."""
+async def clear_alarms(restore: Restore, context: StepContext) -> None:
+    """Disarm the alarms that came with the snapshot, after compacting and defragmenting.
+
+    Otherwise NOSPACE would be raised again.
+    """
     observed = await ask(context.connection)
     if not observed.alarms:
         return
@@ -367,9 +447,12 @@ async def without_alarms(restore: Restore, context: StepContext) -> None:
     await client.maintenance.disarm()
 
 
-def require_healthy(found: Health, members: tuple[str, ...], verb: str) -> None:
-    """Members that were left out, because their machines are gone, need not answer."""
-    failed = [proof for proof in found.proofs if not proof.holds and proof.where in ("", *members)]
+def require_healthy(health: Health, members: tuple[str, ...], verb: str) -> None:
+    """Raise ClusterFailed if a check of the whole cluster, or of one of `members`, has failed.
+
+    Members that were left out, because their machines are gone, need not answer.
+    """
+    failed = [proof for proof in health.proofs if not proof.holds and proof.where in ("", *members)]
     if failed:
         raise ClusterFailed(
             "The restored cluster failed a check.",

@@ -1,4 +1,4 @@
-"""`restore`: restores a whole cluster from a snapshot."""
+"""Defines the command `restore`, which restores a whole cluster from a snapshot."""
 
 import click
 
@@ -6,21 +6,10 @@ from etcdpilot.console.backup_stores import store_option, with_keys
 from etcdpilot.console.completion import complete_backups
 from etcdpilot.console.groups import flag, renamed_option
 from etcdpilot.console.invocation import DIFF, EVENTS, FILE, OUTPUT, Invocation, shared
-from etcdpilot.console.moments import (
-    IGNORE_HASH,
-    at_option,
-    one_moment,
-    revision_option,
-)
+from etcdpilot.console.moments import IGNORE_HASH, at_option, one_moment, revision_option
 from etcdpilot.console.options import MEANT
-from etcdpilot.console.restores import (
-    CONFIRMED,
-    KEEP_REVISIONS,
-    LOST,
-)
-from etcdpilot.console.state_copies import (
-    TRUST_STATE_COPY,
-)
+from etcdpilot.console.restores import CONFIRMED, KEEP_REVISIONS, LOST
+from etcdpilot.console.state_copies import TRUST_STATE_COPY
 from etcdpilot.model.moments import PastMoment
 
 
@@ -94,7 +83,8 @@ def restore(
             raise click.UsageError("--cancel takes no backup, moment, --rehearse or --lost.")
         RestoreRun(call, RestoreOptions(), "", None, url, into, meant).cancel()
         return
-    is_own_backup = (snapshot_name is not None or moment is not None) and not (into or of_another)
+    names_data = snapshot_name is not None or moment is not None
+    is_own_backup = names_data and not (into or of_another)
     if rehearse and not is_own_backup:
         raise click.UsageError("--rehearse needs a backup or a moment, and no other cluster.")
     options = RestoreOptions(
@@ -104,9 +94,19 @@ def restore(
         without_state=without_state or of_another or bool(into),
         with_former_cas=with_former_cas,
     )
-    accepted = of_another, ignore_hash, without_checksum
-    restoring = RestoreRun(call, options, snapshot_name or "", moment, url, into, meant, *accepted)
-    with restoring.assumed:
+    restore_run = RestoreRun(
+        call,
+        options,
+        snapshot_name or "",
+        moment,
+        url,
+        into,
+        meant,
+        of_another=of_another,
+        ignore_hash=ignore_hash,
+        without_checksum=without_checksum,
+    )
+    with restore_run.assumed_state:
         if is_own_backup:
-            restoring.find_state(is_trusted=trust_state_copy, rehearse=rehearse)
-        restoring.run()
+            restore_run.find_state(is_trusted=trust_state_copy, rehearse=rehearse)
+        restore_run.run()

@@ -51,7 +51,7 @@ def copy_table(collector: SurvivorCollector, used: Survivor | None) -> CopyTable
     """Compare all copies with the one that the recovery uses, if that is chosen."""
     loss = collector.loss
     assert loss is not None
-    members = sorted(collector.found, key=lambda member: member.name)
+    members = sorted(collector.usable, key=lambda member: member.name)
     rows = [member_row(member, collector, used) for member in members]
     rows += backup_rows(collector, used)
     rows += kept_rows(loss, listed={row.name for row in rows})

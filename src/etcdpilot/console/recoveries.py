@@ -51,7 +51,8 @@ def recover_cluster(
     `member` names whose data is used, `meant` is the value of --yes-i-mean, and `base` is a file or
     a stored backup that fills gaps.
     """
-    from etcdpilot.workflows.backup.restore import QuorumRecovery, completed_restore, recover_quorum
+    from etcdpilot.workflows.backup.recovery import QuorumRecovery, recover_quorum
+    from etcdpilot.workflows.backup.restore import completed_restore
 
     def report(doing: str) -> None:
         """Print what the recovery is doing, unless the output is JSON."""

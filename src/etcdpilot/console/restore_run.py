@@ -1,4 +1,4 @@
-"""One run of `restore`: finds the state and the data, asks, and restores."""
+"""Runs `restore` on a terminal: finds the state and the data, asks, and restores."""
 
 import asyncio
 from contextlib import ExitStack
@@ -21,9 +21,11 @@ from etcdpilot.console.state_copies import believes, given_keys
 from etcdpilot.console.text import clean
 from etcdpilot.console.way_back import way_back_document, way_back_text
 from etcdpilot.model.advice import Command
+from etcdpilot.model.codes.names import RESTORE_SNAPSHOT_GONE
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.moments import LATEST, PastMoment
 from etcdpilot.model.plans.plans import Plan
+from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.workflows.backup import restore
 from etcdpilot.workflows.backup.cancel_restore import cancelling
 from etcdpilot.workflows.backup.restore_checks import require_newest
@@ -39,52 +41,66 @@ tell = partial(say, err=True)
 
 
 class AgreedTerminal(Terminal):
-    """Goes on with a restore whose plan the user has seen and confirmed."""
+    """Goes on, without asking again, with a restore whose plan the user has confirmed."""
 
     def show_plan(self, plan: Plan) -> None:
+        """Print the plan only if it has refusals, because the user has already seen it."""
         if plan.refusals:
             super().show_plan(plan)
 
     async def ask(self, context: ClusterContext, plan: Plan) -> None:
+        """Ask nothing, because the user has already agreed."""
         pass
 
 
 @dataclass
 class RestoreRun:
-    """`word` names a backup or a file. The state of a lost `site` is only `assumed` until the user
-    has agreed to the plan."""
+    """Holds the arguments of one `restore` command, and carries it out.
+
+    After the loss of a site, `site` is the state from the store. `assumed_state` keeps it in
+    effect, unwritten, until the user has agreed to the plan.
+    """
 
     call: Invocation
     options: RestoreOptions
-    word: str
+    snapshot_name: str  # of a backup or a file; empty for a moment, or to continue
     moment: PastMoment | None
-    url: str | None
-    into: str | None
-    meant: str | None
+    url: str | None  # of the store that --store names
+    into: str | None  # the file of the cluster to restore into
+    meant: str | None  # the name of the cluster, as the user has confirmed it
     of_another: bool = False
     ignore_hash: bool = False
     without_checksum: bool = False
     site: lost_site.SiteState | None = None
-    assumed: ExitStack = field(default_factory=ExitStack)
+    assumed_state: ExitStack = field(default_factory=ExitStack)
 
     def target(self) -> SelectedCluster:
-        """Select it, so that advice is about it, and not about the cluster of the backup."""
+        """Select and return the cluster to restore into: that of `--into`, or else the usual one.
+
+        Advice is then about this cluster, and not about the cluster of the backup.
+        """
         return select_cluster(self.into, None) if self.into else self.call.select_cluster()
 
     @property
     def is_file(self) -> bool:
-        return bool(self.word) and is_path(self.word)
+        """Tell whether the user has named a path, and not a backup in a store."""
+        return bool(self.snapshot_name) and is_path(self.snapshot_name)
 
     @property
     def command(self) -> Command:
-        command = Command("restore {}", [self.word] if self.word else [])
-        if moment := self.moment:
-            command = command.option("--at", moment.words)
-            command = command.option("--revision", moment.revision or None)
+        """Return the `restore` command that names the same backup or moment, and the same store."""
+        command = Command("restore {}", [self.snapshot_name] if self.snapshot_name else [])
+        if self.moment:
+            command = command.option("--at", self.moment.words)
+            command = command.option("--revision", self.moment.revision or None)
         return command.option("--store", self.url)
 
     def find_state(self, *, is_trusted: bool, rehearse: bool) -> None:
-        """Assume the state from the store, if the hosts are lost and this machine lacks it."""
+        """Use the store's copy of the state, if the hosts are lost and this machine lacks it.
+
+        That copy also replaces an outdated export. It is only assumed: nothing is written before
+        the user has agreed to the plan.
+        """
         cluster, url = self.target(), self.url
         read_only = asyncio.run(lost_site.stores_of_rehearsal(cluster, url)) if rehearse else ()
         is_lost = asyncio.run(lost_site.is_site_lost(cluster))
@@ -99,46 +115,61 @@ class RestoreRun:
             keys = ask_keys() if needs_copy else ()
             again = self.command.plus("{} {}", key_options(), ["--rehearse"] if rehearse else [])
             decide = partial(believes, is_trusted=is_trusted)
-            request = StateRequest(keys, replace(again, again=True), decide, tell, self.word)
+            request = StateRequest(
+                keys, replace(again, again=True), decide, tell, self.snapshot_name
+            )
             site = asyncio.run(lost_site.find_site_state(cluster, request, url, replaces=replaces))
             site.read_only, site.forgets_hosts = read_only, is_imported
             if site.changes_state:
                 self.site = site
-                self.assumed.enter_context(site.assumed())
+                self.assumed_state.enter_context(site.assumed())
         self.of_another = lost_site.continues_without_state(cluster)
 
     def run(self) -> None:
-        cluster, continues = self.target(), not self.word and self.moment is None
-        source = None if self.word else restore.interrupted_at(cluster.state, self.moment)
-        if source is not None:
-            click.echo(f"Continuing the interrupted restore of {clean(source.name)}.", err=True)
+        """Restore the named data, or continue an interrupted restore, and print what to do next."""
+        cluster = self.target()
+        continues = not self.snapshot_name and self.moment is None
+        interrupted = (
+            None if self.snapshot_name else restore.interrupted_at(cluster.state, self.moment)
+        )
+        if interrupted is not None:
+            click.echo(
+                f"Continuing the interrupted restore of {clean(interrupted.name)}.", err=True
+            )
             continues = True
-        elif continues and (last := restore.completed_restore(cluster.state)):
-            document: dict[str, object] = {"cluster": cluster.wanted.name, "changes": False}
-            text = f"Nothing to do: the last restore, from {clean(last.source.name)}, is complete."
-            if ways := restore.take_unshown_ways_back(cluster.state, last):
-                document["way_back"] = [way_back_document(each) for each in ways]
-                text += f"\n{way_back_text(ways)}"
-            self.call.print_result(document, text)
+        elif continues and (completed := restore.completed_restore(cluster.state)):
+            self.print_nothing_to_do(cluster, completed)
             return
         try:
             asyncio.run(self.carry_out(None) if continues else self.open_and_restore())
         except Refused as refusal:
-            if refusal.code != "REF-040" or source is None or source.moment is None:
+            is_snapshot_gone = refusal.code == RESTORE_SNAPSHOT_GONE
+            if not is_snapshot_gone or interrupted is None or interrupted.moment is None:
                 raise
             # Another machine has the snapshot, so it is built again.
-            self.moment = replace(source.moment, revision=source.revision)
+            self.moment = replace(interrupted.moment, revision=interrupted.revision)
             asyncio.run(self.open_and_restore(continues=True))
         if self.call.prints_text:
             say(after_text(cluster.wanted, restore.completed_restore(cluster.state)))
             if advice := lost_site.closing_advice(cluster):
                 say(advice)
 
+    def print_nothing_to_do(self, cluster: SelectedCluster, last: Restore) -> None:
+        """Say that the last restore is complete, and how to undo it if that was never shown."""
+        document: dict[str, object] = {"cluster": cluster.wanted.name, "changes": False}
+        text = f"Nothing to do: the last restore, from {clean(last.source.name)}, is complete."
+        if ways_back := restore.take_unshown_ways_back(cluster.state, last):
+            document["way_back"] = [way_back_document(way_back) for way_back in ways_back]
+            text += f"\n{way_back_text(ways_back)}"
+        self.call.print_result(document, text)
+
     def cancel(self) -> None:
+        """Cancel the interrupted restore after one confirmation, and start the old members."""
         cluster = self.target()
         ask_once = cache(partial(confirm, "Cancel the restore, and start the old members?"))
 
         def ask(context: ClusterContext, plan: Plan) -> None:
+            """Ask for confirmation once, for all stages, unless `--yes` was given."""
             if not self.call.yes:
                 ask_once()
 
@@ -148,49 +179,66 @@ class RestoreRun:
             say(f"✓ The restore is cancelled. {cluster.wanted.name} has its data as before.")
 
     async def open_and_restore(self, *, continues: bool = False) -> None:
-        call, word, moment, cluster = self.call, self.word, self.moment, self.target()
+        """Fetch the named backup or file, or build the snapshot of the moment, and restore it.
+
+        `latest` is refused unless it is clearly the newest data. With `continues`, the options of
+        the interrupted restore apply.
+        """
+        call, name, moment = self.call, self.snapshot_name, self.moment
+        cluster = self.target()
         if self.of_another and not self.into and not REQUESTED.get():
             REQUESTED.set(ANOTHER_CLUSTER)
         finder = Finder(call.file, call.state, self.url)
-        opening = snapshot_or_moment(finder, word, moment, ignore_hash=self.ignore_hash)
-        if word == LATEST or (moment and not moment.time and not moment.revision):
+        opening = snapshot_or_moment(finder, name, moment, ignore_hash=self.ignore_hash)
+        is_at_latest = moment and not moment.time and not moment.revision
+        if name == LATEST or is_at_latest:
             newest = await require_newest(
-                chains_of(finder), cluster.state, is_recorded=not word, tell=tell
+                chains_of(finder), cluster.state, is_recorded=not name, tell=tell
             )
             if newest.snapshot_repeats_recording:
                 opening = finder.snapshot(LATEST)
-        async with opening as found:
+        async with opening as file:
             if not (self.into or self.is_file):
                 store = finder.where.store
-                await lost_site.warn_of_other_cas(cluster, store, word, self.command, tell)
-            if found.manifest is not None and moment is None and call.prints_text:
-                say(backup_text(found.name, found.manifest, datetime.now(UTC)))
+                await lost_site.warn_of_other_cas(cluster, store, name, self.command, tell)
+            if file.manifest is not None and moment is None and call.prints_text:
+                say(backup_text(file.name, file.manifest, datetime.now(UTC)))
+            accepts_any_cluster = (
+                self.of_another or bool(REQUESTED.get()) or is_kept(name, cluster.state)
+            )
             terms = restore.terms_for(
                 source_state(call),
-                found.manifest,
+                file.manifest,
                 without_checksum=self.without_checksum,
-                of_another=self.of_another or bool(REQUESTED.get()) or is_kept(word, cluster.state),
+                of_another=accepts_any_cluster,
             )
             terms = replace(terms, moment=moment)
-            snapshot = restore.SnapshotFile(found.path, found.name, terms, found.is_temporary)
+            snapshot = restore.SnapshotFile(file.path, file.name, terms, file.is_temporary)
             await self.carry_out(snapshot, continues=continues)
 
     async def carry_out(
         self, file: restore.SnapshotFile | None, *, continues: bool = False
     ) -> None:
+        """Plan, confirm and apply the restore of `file`, or of the interrupted one if that is None.
+
+        The state of a lost site is written only after the user has agreed to a preview of the plan.
+        """
         target = self.target()
         terminal = Terminal(confirm_restore(self.meant, yes=self.call.yes), self.call.format)
         change = restore.restoring(target.state, file, self.options, continues=continues)
         if self.site is not None and not self.call.dry_run:
             await preview(target.file, target.state, change, terminal)
-            self.assumed.close()
+            self.assumed_state.close()
             self.site.install()
             terminal = AgreedTerminal(terminal.question, terminal.format)
         await execute(target.file, target.state, change, terminal)
 
 
 def source_state(call: Invocation) -> Path | None:
-    """That of the cluster whose file is here. There may be none when restoring into another one."""
+    """Return the state directory of the selected cluster, whose backup is restored.
+
+    Return None without a cluster file, as is possible when restoring into another cluster.
+    """
     try:
         return call.select_cluster().state
     except SpecError:

@@ -21,6 +21,7 @@ from etcdpilot.libs.snapshot.trailer import DIGEST, read_trailer
 from etcdpilot.libs.snapshot.values import Expected, FaultKind, KeysHash, Manifest, Verdict
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.codes.names import RESTORE_SNAPSHOT_GONE
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.etcd.answers import Access, Permission
 from etcdpilot.model.etcd.revisions import BUMP, RevisionFloor
@@ -37,8 +38,10 @@ VERIFIED: dict[tuple[int | bytes, ...], str] = {}
 
 @dataclass(frozen=True, slots=True)
 class Terms:
-    """What a snapshot is checked against. `clusters`: all IDs that the cluster has or had, in hex;
-    empty if none is known."""
+    """Says what a snapshot is checked against, and which checks the user has waived.
+
+    `clusters` has all IDs that the cluster has or had, in hex. It is empty if none is known.
+    """
 
     clusters: tuple[str, ...] = ()
     manifest: Manifest | None = None
@@ -47,17 +50,27 @@ class Terms:
     moment: PastMoment | None = None  # options of the command select it, and not its name
 
 
-async def judged_source(path: Path, name: str, terms: Terms, floor: RevisionFloor) -> RestoreSource:
-    """Refused if it is not an intact snapshot of this cluster. SpecError if the file is missing."""
+async def verify_source(path: Path, name: str, terms: Terms, floor: RevisionFloor) -> RestoreSource:
+    """Verify a snapshot file in a thread, and return it as the source of a restore.
+
+    Raise Refused if it is not an intact snapshot of this cluster, and SpecError if it is missing.
+    """
     if not path.is_file():
         raise SpecError(
             f"The snapshot {name} does not exist.",
             remedy=Remedy("To see all backups:", Command("backup list")),
         )
-    return await asyncio.to_thread(judge, path, name, terms, floor)
+    return await asyncio.to_thread(verify_source_blocking, path, name, terms, floor)
 
 
-def judge(path: Path, name: str, terms: Terms, floor: RevisionFloor) -> RestoreSource:
+def verify_source_blocking(
+    path: Path, name: str, terms: Terms, floor: RevisionFloor
+) -> RestoreSource:
+    """Check that a snapshot is intact and of this cluster, and return what a restore must know.
+
+    That includes how far to raise its revision above `floor`, and the hash that the restored
+    members must have. Raise Refused if a check fails.
+    """
     identity = identity_of_file(path)
     live = LiveRecords(REGISTRY_PREFIX, PATRONI)
     verdict = verify(path, Expected(manifest=terms.manifest), on_keys=live.add)
@@ -70,13 +83,13 @@ def judge(path: Path, name: str, terms: Terms, floor: RevisionFloor) -> RestoreS
         with BoltFile.open(path) as database:
             tables = read_tables(database)
             of_another = is_of_another_cluster(tables, terms)
-            seen = floor.highest(verdict.snapshot.current_revision, of_another=of_another)
-            bump = seen + BUMP - newest_record(database) if floor.raises else 0
-            keys = keys_after_restore(database, live, bump, by_etcd=floor.by_etcd)
-    except Corrupt as wrong:
-        raise damaged(name, str(wrong)) from None
+            highest = floor.highest(verdict.snapshot.current_revision, of_another=of_another)
+            bump = highest + BUMP - newest_record(database) if floor.raises else 0
+            keys_hash = hash_after_restore(database, live, bump, by_etcd=floor.by_etcd)
+    except Corrupt as error:
+        raise damage_refusal(name, str(error)) from None
     if of_another and not terms.of_another:
-        raise of_another_cluster(tables, name, terms)
+        raise other_cluster_refusal(tables, name, terms)
     progress = tables.progress
     return RestoreSource(
         path=str(path.absolute()),
@@ -84,13 +97,13 @@ def judge(path: Path, name: str, terms: Terms, floor: RevisionFloor) -> RestoreS
         size=verdict.size,
         sha256=verdict.sha256,
         revision=verdict.snapshot.current_revision,
-        keys_hash=keys,
+        keys_hash=keys_hash,
         has_checksum=not any(fault.kind is FaultKind.NO_CHECKSUM for fault in verdict.faults),
-        alarms=tuple(dict.fromkeys(in_words(alarm) for alarm in tables.alarms)),
+        alarms=tuple(dict.fromkeys(alarm_name(alarm) for alarm in tables.alarms)),
         auth_enabled=tables.auth_enabled,
         etcd=progress.storage_version or progress.cluster_version,
         programs=Programs(patroni=patroni_scopes(live.with_suffix), kubernetes=live.has_prefix),
-        seen=seen,
+        seen=highest,
         bump=bump,
         auth=stored_auth(tables),
         moment=terms.moment,
@@ -100,25 +113,24 @@ def judge(path: Path, name: str, terms: Terms, floor: RevisionFloor) -> RestoreS
 
 
 def stored_auth(tables: Tables) -> AuthObservation:
-    roles = (
-        RoleSpec(
-            role.name,
-            tuple(
-                grant_of(Permission(Access(each.kind), each.key, each.range_end))
-                for each in role.permissions
-            ),
-        )
-        for role in tables.roles
-    )
-    users = ((user.name, user.roles) for user in tables.users)
-    return AuthObservation(tables.auth_enabled, tuple(roles), tuple(users))
+    """Return the roles and users in a snapshot, and whether authentication is enabled in it."""
+    roles = []
+    for role in tables.roles:
+        grants = []
+        for stored in role.permissions:
+            grants.append(grant_of(Permission(Access(stored.kind), stored.key, stored.range_end)))
+        roles.append(RoleSpec(role.name, tuple(grants)))
+    users = tuple((user.name, user.roles) for user in tables.users)
+    return AuthObservation(tables.auth_enabled, tuple(roles), users)
 
 
-def in_words(alarm: StoredAlarm) -> str:
+def alarm_name(alarm: StoredAlarm) -> str:
+    """Return the name of an alarm, such as NOSPACE, or its number if the kind is unknown."""
     return alarm.kind.name if isinstance(alarm.kind, AlarmKind) else f"number {alarm.kind}"
 
 
 def require_sound(verdict: Verdict, name: str, terms: Terms) -> None:
+    """Raise Refused if the verification has found a fault that the user has not waived."""
     waived = {FaultKind.NO_CHECKSUM} if terms.without_checksum else set()
     faults = [fault for fault in verdict.faults if fault.kind not in waived]
     if not faults:
@@ -128,27 +140,31 @@ def require_sound(verdict: Verdict, name: str, terms: Terms) -> None:
             f"{name} has no checksum. Nothing was changed.",
             why=str(faults[0]),
             remedy=Remedy(
-                with_its_wal(Path(name)),
+                data_directory_advice(Path(name)),
                 "If it is a copy of member/snap/db, the last writes may be missing. To use it anyway:",
                 Command("restore {} --without-checksum", name, again=True),
             ),
             code="REF-038",
         )
-    raise damaged(name, "\n".join(str(fault) for fault in faults))
+    raise damage_refusal(name, "\n".join(str(fault) for fault in faults))
 
 
-def with_its_wal(database: Path) -> Remedy:
-    """The command for the whole data directory, if this file is still in one."""
-    member = (database if database.parts[2:] else database.absolute()).parent.parent
+def data_directory_advice(database: Path) -> Remedy:
+    """Advise to restore the whole data directory, if this database file is still beside its WAL."""
+    has_two_parents = len(database.parts) > 2
+    path = database if has_two_parents else database.absolute()
+    member = path.parent.parent
     if database.name != "db" or not any(member.glob("wal/*.wal")):
         return Remedy()
+    data_directory = member.parent if member.name == "member" else member
     return Remedy(
         "Its WAL has the last writes. To apply it, restore the whole data directory:",
-        Command("restore {}", member.parent if member.name == "member" else member, again=True),
+        Command("restore {}", data_directory, again=True),
     )
 
 
-def damaged(name: str, why: str) -> Refused:
+def damage_refusal(name: str, why: str) -> Refused:
+    """Return the refusal of a damaged snapshot, which suggests another backup or a salvage."""
     salvaging = Remedy(
         "If there is none, save what is intact in this one:",
         Command("recover data {} --out salvaged.db", name, selects=False),
@@ -166,17 +182,20 @@ def damaged(name: str, why: str) -> Refused:
 
 
 def is_of_another_cluster(tables: Tables, terms: Terms) -> bool:
-    """A snapshot from before an earlier restore also belongs to this cluster. If the file does not
-    contain enough to decide, it is accepted."""
+    """Tell whether a snapshot provably belongs to none of the IDs that this cluster has had.
+
+    If the file does not contain enough to decide, it is accepted.
+    """
     if not terms.clusters:
         return False
     written = terms.manifest.cluster_id if terms.manifest else None
     if written is not None and as_hex(written) in terms.clusters:
         return False
-    return all(is_of_cluster(tables, int(each, 16)) is False for each in terms.clusters)
+    return all(is_of_cluster(tables, int(hex_id, 16)) is False for hex_id in terms.clusters)
 
 
-def of_another_cluster(tables: Tables, name: str, terms: Terms) -> Refused:
+def other_cluster_refusal(tables: Tables, name: str, terms: Terms) -> Refused:
+    """Return the refusal of a snapshot of another cluster, with the option that accepts it."""
     members = ", ".join(each.name or as_hex(each.id) for each in tables.members)
     return Refused(
         f"{name} is a snapshot of another cluster. Nothing was changed.",
@@ -191,10 +210,11 @@ def of_another_cluster(tables: Tables, name: str, terms: Terms) -> Refused:
 
 
 def identity_of_file(path: Path) -> tuple[int | bytes, ...]:
-    """Return its inode, size, times and checksum; nothing if it cannot be read.
+    """Return a snapshot's inode, size, times and checksum, to notice a change without reading it.
 
-    A write within the same tick of the clock keeps the times. But then either the checksum is
-    another one, or it does not fit any more, and etcd's tool refuses the file.
+    Return nothing if it cannot be read. A write within the same tick of the clock keeps the times.
+    But then either the checksum is another one, or it does not fit any more, and etcd's tool
+    refuses the file.
     """
     try:
         with path.open("rb") as file:
@@ -207,7 +227,7 @@ def identity_of_file(path: Path) -> tuple[int | bytes, ...]:
 
 
 async def require_unchanged(source: RestoreSource) -> None:
-    """Refused if the snapshot of an interrupted restore is missing or has changed."""
+    """Raise Refused if the snapshot of a restore is missing, or has changed since its check."""
     path = Path(source.path)
     if VERIFIED.get(identity_of_file(path)) == source.sha256:
         return
@@ -226,7 +246,7 @@ async def require_unchanged(source: RestoreSource) -> None:
                 "Bring the file back, or start again with another snapshot:",
                 Command("restore FILE"),
             ),
-            code="REF-040",
+            code=RESTORE_SNAPSHOT_GONE,
         ) from None
     if sha256 != source.sha256:
         raise Refused(
@@ -235,7 +255,7 @@ async def require_unchanged(source: RestoreSource) -> None:
             remedy=Remedy(
                 "To start again with the present file:", Command("restore {}", source.path)
             ),
-            code="REF-040",
+            code=RESTORE_SNAPSHOT_GONE,
         )
 
 
@@ -243,19 +263,20 @@ PATRONI = (b"/initialize", b"/config")  # written when a Patroni cluster is crea
 
 
 def patroni_scopes(live: Collection[bytes]) -> tuple[str, ...]:
-    """Find the prefixes of Patroni's clusters among these live keys."""
+    """Return the key prefix of each Patroni cluster that has its keys among the `live` ones."""
     first, *others = PATRONI
     prefixes = [key.removesuffix(first) for key in live if key.endswith(first)]
-    patroni = sorted(
-        prefix for prefix in prefixes if prefix and all(prefix + each in live for each in others)
-    )
-    return tuple(prefix.decode(errors="replace") for prefix in patroni)
+    scopes = []
+    for prefix in sorted(prefixes):
+        if prefix and all(prefix + suffix in live for suffix in others):
+            scopes.append(prefix.decode(errors="replace"))
+    return tuple(scopes)
 
 
-def keys_after_restore(
+def hash_after_restore(
     database: BoltFile, live: LiveRecords, bump: int, *, by_etcd: bool = True
 ) -> KeysHash | None:
-    """The hash that a restored member will return, computed from the snapshot. None if unknown.
+    """Compute from the snapshot the hash of keys that a restored member will return, or None.
 
     To bump the revision, etcd's tool adds one empty record with the new revision, and marks that
     revision as compacted. So the restored member keeps only the newest record of each live key, and

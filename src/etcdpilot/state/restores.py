@@ -18,17 +18,18 @@ from etcdpilot.state.records import FORMER, GIVEN_UP, RESTORE, REVISION, Highest
 
 
 def unfinished(state: StateFolder) -> Restore | None:
-    """An unfinished restore or recovery, or None."""
-    found = state.operation(OperationKind.RESTORE)
-    return found.restore if found else None
+    """Return the restore or recovery that was recorded but is not complete, or None."""
+    operation = state.operation(OperationKind.RESTORE)
+    return operation.restore if operation else None
 
 
 def last_restore(state: StateFolder) -> Restore | None:
-    """Finished or not."""
+    """Return the latest restore or recovery, finished or not, or None if there never was one."""
     return unfinished(state) or state.read(RESTORE)
 
 
 def note_restore(state: LockedState, restore: Restore) -> None:
+    """Write a restore to the state: as an open operation, or, once it is done, as the last one."""
     if restore.done:
         state.write(RESTORE, restore)
         state.close_operation(OperationKind.RESTORE)
@@ -37,14 +38,17 @@ def note_restore(state: LockedState, restore: Restore) -> None:
 
 
 def note_kept(state: LockedState, member: str, path: str) -> None:
-    """Record where an unfinished restore has put the data from before. There may be no restore."""
+    """Record where the unfinished restore has put a member's old data. Without one, do nothing."""
     restore = unfinished(state)
     if restore is not None:
         note_restore(state, replace(restore, kept=(*restore.kept, (member, path))))
 
 
 def keep_fetched(state: StateFolder, fetched: Path, name: str = FETCHED) -> Path:
-    """Keep a downloaded snapshot until its restore is complete."""
+    """Link or copy a downloaded snapshot into the state directory, and return its new path.
+
+    It stays there until its restore is complete.
+    """
     kept = state.root / name
     temporary = state.root / FETCHING
     temporary.unlink(missing_ok=True)
@@ -60,8 +64,10 @@ def keep_fetched(state: StateFolder, fetched: Path, name: str = FETCHED) -> Path
 
 
 def delete_copies(state: StateFolder) -> None:
-    """After a restore: the snapshot that was fetched for it, and the copies of survivors' data. The
-    hosts keep the original data under a new name."""
+    """Delete the snapshot that was fetched for a restore, and the copies of the survivors' data.
+
+    The hosts keep the original data under a new name.
+    """
     (state.root / FETCHED).unlink(missing_ok=True)
     (state.root / FETCHING).unlink(missing_ok=True)
     shutil.rmtree(state.root / RECOVERY, ignore_errors=True)
@@ -70,9 +76,12 @@ def delete_copies(state: StateFolder) -> None:
 def note_former(
     state: LockedState, identity: Identity, until: str, restore: Restore | None = None
 ) -> None:
-    """Recorded before the new identity replaces it. Can be repeated."""
-    before = state.former()
-    if any(each.cluster_id == identity.cluster_id for each in before):
+    """Add the cluster's identity to the list of former ones, before a restore replaces it.
+
+    Doing so twice changes nothing.
+    """
+    earlier = state.former()
+    if any(each.cluster_id == identity.cluster_id for each in earlier):
         return
     former = Former(identity.cluster_id, token_hash(identity.token), until, may_run=False)
     if restore is not None:
@@ -83,11 +92,14 @@ def note_former(
             partly_seen=restore.is_elsewhere or restore.missed_store,
             restored=restore.source.revision,
         )
-    state.write(FORMER, (*before, former))
+    state.write(FORMER, (*earlier, former))
 
 
 def forget_former_since(state: LockedState, cluster_id: str) -> None:
-    """Undo `note_former` for a cluster that goes on, and for restores of it that never started."""
+    """Remove this cluster ID, and all later ones, from the list of former identities.
+
+    A cancelled restore does this: the cluster goes on, and its successors never started.
+    """
     earlier = takewhile(lambda each: each.cluster_id != cluster_id, state.read(FORMER))
     state.write(FORMER, tuple(earlier))
 
@@ -100,14 +112,14 @@ def forget_restore(state: LockedState) -> None:
 
 
 def note_revision(state: LockedState, restore: Restore) -> None:
-    """Recorded before a restored member can answer a client."""
-    before = state.read(REVISION)
-    highest = max(before.highest if before else 0, restore.source.seen, restore.first_revision)
+    """Record the highest revision that clients can see, before a restored member can answer one."""
+    recorded = state.read(REVISION)
+    highest = max(recorded.highest if recorded else 0, restore.source.seen, restore.first_revision)
     state.write(REVISION, HighestRevision(highest))
 
 
 def has_switched(state: StateFolder, restore: Restore) -> bool:
-    """Whether the cluster has, or had, the identity of this restore."""
+    """Tell whether the state has, or had, the new identity that this restore gives the cluster."""
     identity = state.identity()
     return restore.started or (identity is not None and identity.token == restore.token)
 
@@ -119,18 +131,19 @@ def is_founding(state: StateFolder) -> bool:
 
 
 def token_hash(token: str) -> str:
+    """Return the SHA-256 of a cluster token, in hex."""
     return hashlib.sha256(token.encode()).hexdigest()
 
 
 def recovery_folder(state: StateFolder) -> Path:
-    """The folder for copies of the survivors' data."""
+    """Return the folder for copies of the survivors' data, and create it if it is missing."""
     folder = state.root / RECOVERY
     make_directory(folder)
     return folder
 
 
 def begun(state: StateFolder) -> Restore | None:
-    """A restore that has stopped the old cluster, while the new one does not answer yet; or None.
+    """Return the restore that has stopped the old cluster but not started the new one, or None.
 
     An unfinished restore that has stopped nothing does not count: the old cluster may have gone on
     for months. A recovery that begins again with newer data does, before it has switched again.

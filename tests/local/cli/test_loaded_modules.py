@@ -48,6 +48,10 @@ def test_a_repair_that_starts_members_loads_no_other_platform_and_no_restore(fol
     os.kill(pid, signal.SIGKILL)
     loaded = modules_of("repair --yes", folder)
     folder.run("kv", "put", "key", "value")
-    unused = {"etcdpilot.workflows.repair.foreign_next_step", "etcdpilot.workflows.backup.restore"}
+    unused = {
+        "etcdpilot.workflows.repair.foreign_next_step",
+        "etcdpilot.workflows.backup.restore",
+        "etcdpilot.workflows.backup.recovery",
+    }
     assert loaded & {"asyncssh", "pydantic", *unused} == set()
     assert sum(name.startswith("etcdpilot.") for name in loaded) <= 740

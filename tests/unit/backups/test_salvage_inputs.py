@@ -80,6 +80,7 @@ def test_only_a_salvage_needs_sqlite(tmp_path: Path) -> None:
     script = (
         "import sys, runpy; sys.modules['sqlite3'] = None\n"
         "import etcdpilot.workflows.members.destroy, etcdpilot.workflows.backup.restore\n"
+        "import etcdpilot.workflows.backup.recovery\n"
         "runpy.run_module('etcdpilot', run_name='__main__')"
     )
     words = ("recover", "data", str(member_in(tmp_path)), "--out", str(tmp_path / "out.db"))

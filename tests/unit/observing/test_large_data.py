@@ -30,7 +30,7 @@ from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.revisions import RevisionFloor
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import Programs
-from etcdpilot.observing.restore_source import Terms, judge, require_unchanged
+from etcdpilot.observing.restore_source import Terms, require_unchanged, verify_source_blocking
 from etcdpilot.observing.starts import data_copies, data_damage
 from tests.unit.libs.wal_records import commit, entries, entry, file_of
 
@@ -62,7 +62,7 @@ def write_wal(data, *contents):
 
 
 def judged(path):
-    return judge(path, "a.db", Terms(), RevisionFloor(raises=True))
+    return verify_source_blocking(path, "a.db", Terms(), RevisionFloor(raises=True))
 
 
 def passes_over(path, work):

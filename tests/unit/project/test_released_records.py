@@ -13,7 +13,7 @@ from etcdpilot.backups.state_labels import label_of
 from etcdpilot.libs.snapshot.origins import StateLabel
 from etcdpilot.state.directory import StateFolder, state_root
 from etcdpilot.state.records import COPIED_FOR, LAST_BACKUP, OPERATIONS
-from etcdpilot.workflows.backup.restore_plans import clusters_of
+from etcdpilot.workflows.backup.restore_plans import known_cluster_ids
 from etcdpilot.workflows.context.backup_stores import single_store
 from etcdpilot.workflows.context.cluster_file import read_file
 from tests.released import inspection
@@ -86,6 +86,6 @@ def test_the_adoption_of_a_release_has_its_cluster_and_its_open_recovery(tmp_pat
     (file,) = tmp_path.glob("etcdpilot/adopted/*/cluster.yaml")
     wanted, _ = read_file(file)
     state = StateFolder(state_root(file.parent, wanted.name))
-    assert file.parent.name.rpartition("-")[2] in clusters_of(state)
+    assert file.parent.name.rpartition("-")[2] in known_cluster_ids(state)
     (operation,) = state.read(OPERATIONS)
     assert Path(operation.restore.source.path).is_file()

@@ -54,8 +54,13 @@ from etcdpilot.planning.commands.restore import restore_plan
 from etcdpilot.state.records import IDENTITY, Identity
 from etcdpilot.state.restores import note_restore, recovery_folder
 from etcdpilot.workflows.backup import restore_plans
-from etcdpilot.workflows.backup.restore import QuorumRecovery, SnapshotRestore, continued
-from etcdpilot.workflows.backup.restore_plans import RestoreOptions, settle
+from etcdpilot.workflows.backup.recovery import QuorumRecovery
+from etcdpilot.workflows.backup.restore import SnapshotRestore
+from etcdpilot.workflows.backup.restore_plans import (
+    RestoreOptions,
+    settle,
+    with_interrupted_options,
+)
 from etcdpilot.workflows.backup.survivors import SurvivorCollector
 from lab.support.extent import examples
 from tests.support.doubles.scenario import Scenario
@@ -280,11 +285,11 @@ def test_a_recovery_looks_at_the_survivors_unless_the_old_cluster_was_stopped(
     state.write(IDENTITY, Identity("abc", token, before.cluster_id, before.member_ids, True))
     nothing: Any = None
     recovery = QuorumRecovery(RestoreOptions("recover quorum"), None, nothing, nothing)
-    monkeypatch.setattr(recovery, "collect", collected := AsyncMock())
+    monkeypatch.setattr(recovery, "choose_source", collected := AsyncMock())
     monkeypatch.setattr(restore_plans, "settle_above_all_revisions", AsyncMock())
-    monkeypatch.setattr(restore_plans, "look_before", AsyncMock())
+    monkeypatch.setattr(restore_plans, "observe_before_restore", AsyncMock())
     monkeypatch.setattr(restore_plans, "plan", AsyncMock())
-    monkeypatch.setattr(recovery, "narrowed", Mock())
+    monkeypatch.setattr(recovery, "narrow_clearance", Mock())
     context: Any = SimpleNamespace(state=state, clearance=Mock())
     asyncio.run(recovery.plan(context))
     assert collected.called is not stopped
@@ -400,12 +405,15 @@ def test_an_interrupted_restore_is_continued_without_the_members_that_were_lost(
 ) -> None:
     """The user does not have to name them again, and the lock does not need their hosts."""
     state = writing(tmp_path)
-    assert continued(RestoreOptions(), state) == RestoreOptions()
+    assert with_interrupted_options(RestoreOptions(), state) == RestoreOptions()
     note_restore(state, restore_of(begun(), "b", "c"))
-    assert SnapshotRestore(None, continued(RestoreOptions(), state)).change.lost == {"b", "c"}
-    assert continued(RestoreOptions(lost=("b",)), state).lost == ("b",)
+    assert SnapshotRestore(None, with_interrupted_options(RestoreOptions(), state)).change.lost == {
+        "b",
+        "c",
+    }
+    assert with_interrupted_options(RestoreOptions(lost=("b",)), state).lost == ("b",)
     note_restore(state, replace(restore_of(begun(), "b", "c"), done=True))
-    assert continued(RestoreOptions(), state) == RestoreOptions()
+    assert with_interrupted_options(RestoreOptions(), state) == RestoreOptions()
 
 
 def test_an_interrupted_restore_that_keeps_revisions_is_continued_without_naming_the_option(
@@ -414,9 +422,9 @@ def test_an_interrupted_restore_that_keeps_revisions_is_continued_without_naming
     """With another choice, a second restore would begin, which stops the members again."""
     state = writing(tmp_path)
     note_restore(state, replace(restore_of(begun()), bump=0))
-    assert continued(RestoreOptions(), state).keep_revisions
+    assert with_interrupted_options(RestoreOptions(), state).keep_revisions
     note_restore(state, replace(restore_of(begun()), bump=5))
-    assert not continued(RestoreOptions(), state).keep_revisions
+    assert not with_interrupted_options(RestoreOptions(), state).keep_revisions
 
 
 def test_unusable_copies_of_surviving_members_are_deleted_too(tmp_path: Path) -> None:
@@ -433,7 +441,7 @@ def test_members_with_a_dot_in_their_names_give_separate_snapshots(tmp_path: Pat
     nothing: Any = None
     state = writing(tmp_path)
     found = SurvivorCollector((), (), nothing, state, RevisionFloor())
-    assert found.place_of("etcd.a") != found.place_of("etcd.b")
+    assert found.snapshot_path("etcd.a") != found.snapshot_path("etcd.b")
 
 
 async def test_a_running_member_whose_log_cannot_be_applied_still_gives_a_snapshot(
@@ -449,7 +457,7 @@ async def test_a_running_member_whose_log_cannot_be_applied_still_gives_a_snapsh
     found = SurvivorCollector(("a", "b"), (), nothing, state, RevisionFloor())
     async for _ in found.gather():
         pass
-    assert [(each.name, each.index) for each in found.found] == [("a", 10), ("b", 9)]
+    assert [(each.name, each.index) for each in found.usable] == [("a", 10), ("b", 9)]
     assert not found.failed
 
 

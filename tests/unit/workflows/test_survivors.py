@@ -12,7 +12,7 @@ from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.state.restore_record import RestoreSource
-from etcdpilot.workflows.backup.survivors import SurvivorCollector, search
+from etcdpilot.workflows.backup.survivors import SurvivorCollector, compare_writes
 
 
 def test_a_damaged_copy_of_a_running_member_does_not_make_it_damaged() -> None:
@@ -53,4 +53,4 @@ def with_changes(path, changes, users=1, **evidence):
 )
 def test_deletes_and_users_count_like_puts(tmp_path, changes, users, relation):
     backup = with_changes(tmp_path / "backup", "abAcd", kind=CopyKind.BACKUP)
-    assert search(backup, with_changes(tmp_path / "member", changes, users)) is relation
+    assert compare_writes(backup, with_changes(tmp_path / "member", changes, users)) is relation

@@ -34,7 +34,7 @@ from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
     from etcdpilot.backups.plain_snapshot import BackupInput
-    from etcdpilot.workflows.backup.restore_plans import Drilled
+    from etcdpilot.workflows.backup.drill import Drilled
 
 
 @click.command()
@@ -135,13 +135,13 @@ def as_document(found: Drilled, at: datetime) -> dict[str, object]:
         "holds": found.holds,
         "etcd": found.etcd,
         "seconds": round(found.seconds, 3),
-        **fields_of(found.found, "keys", "leases", "users", "differences"),
+        **fields_of(found.comparison, "keys", "leases", "users", "differences"),
         "at": at.isoformat(),
     }
 
 
 def as_text(found: Drilled) -> str:
-    comparison = found.found
+    comparison = found.comparison
     what = f"{plural(comparison.keys, 'key')}, {plural(comparison.leases, 'lease')}, {plural(comparison.users, 'user')}"
     head = f"{clean(found.name)} was restored with etcd {found.etcd} in {found.seconds:.1f} s"
     if found.holds:

@@ -60,7 +60,8 @@ from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.restores import begun, unfinished
 from etcdpilot.state.upkeep import drop_proposal
-from etcdpilot.workflows.backup.restore import QuorumRecovery, SnapshotRestore, recover_quorum
+from etcdpilot.workflows.backup.recovery import QuorumRecovery, recover_quorum
+from etcdpilot.workflows.backup.restore import SnapshotRestore
 from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.status import status_of_cluster

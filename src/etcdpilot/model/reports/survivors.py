@@ -1,5 +1,4 @@
-"""What is left of a cluster that has lost its majority: who still has data, and how far each one's
-reach."""
+"""Describes the data that is left of a cluster without a majority, and which copy loses least."""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 
@@ -18,8 +17,11 @@ UNCOMPARED = DataCopy("", "")
 
 @dataclass(frozen=True, slots=True)
 class Survivor:
-    """A member's data, or a backup, as a snapshot. `term` and `index` are those of its last entry.
-    If only its database could be read, the term may be 0: etcd 3.4 does not store it."""
+    """Describes a member's data, or a backup, as a snapshot from which the cluster can be rebuilt.
+
+    `term` and `index` are those of its last raft entry. If only its database could be read, the
+    term may be 0: etcd 3.4 does not store it.
+    """
 
     name: str
     running: bool
@@ -39,13 +41,17 @@ class Survivor:
 
     @property
     def revisions_kept(self) -> int:
+        """Return how many revisions this data has: its last one, minus those that are lost."""
         return self.source.revision - sum(last - first + 1 for first, last in self.lost)
 
 
 def losses(
     chosen: Survivor, logs: Mapping[str, LogEnd], voters: Collection[str] = ()
 ) -> Iterator[str]:
-    """What a recovery from `chosen` lacks, a sentence for each."""
+    """Yield a sentence for each loss that a recovery from `chosen` would cause.
+
+    If no key at all is left, that is said first.
+    """
     gaps = list(gaps_in(chosen, logs, voters))
     if gaps and chosen.certain == chosen.doubtful == 0:
         yield (
@@ -56,8 +62,9 @@ def losses(
 
 
 def gaps_in(chosen: Survivor, logs: Mapping[str, LogEnd], voters: Collection[str]) -> Iterator[str]:
+    """Yield a sentence for each gap in `chosen`, and for each member's log that may go further."""
     if chosen.lost:
-        ranges = [str(a) if a == b else f"{a} to {b}" for a, b in chosen.lost[:MOST_RANGES]]
+        ranges = [range_text(first, last) for first, last in chosen.lost[:MOST_RANGES]]
         more = ", and more" if chosen.lost[MOST_RANGES:] else ""
         yield f"The data of {chosen.name} lacks writes of these revisions: {', '.join(ranges)}{more}."
     if not chosen.is_exact:
@@ -85,26 +92,43 @@ def gaps_in(chosen: Survivor, logs: Mapping[str, LogEnd], voters: Collection[str
             )
 
 
+def range_text(first: int, last: int) -> str:
+    """Return a range of revisions as text: `7`, or `7 to 9`."""
+    return str(first) if first == last else f"{first} to {last}"
+
+
 def has_majority(logs: Mapping[str, LogEnd], voters: Collection[str]) -> bool:
-    """Every acknowledged write is in one log of any majority. If so many can be read to their end,
-    the others hide none."""
+    """Tell whether the logs of a majority of the voters can be read to their end.
+
+    Every acknowledged write is in one log of any majority, so then the other logs hide none.
+    """
     return sum(logs[name].is_certain for name in logs if name in voters) >= majority(len(voters))
 
 
 def loses_least(survivors: Iterable[Survivor]) -> Survivor:
-    """Exact data, unless data with gaps has more writes. A member that was down for a month is
-    sound, but worse than one that lacks a page."""
+    """Return the survivor that keeps the most revisions, and prefer exact data in a tie.
+
+    A member that was down for a month is sound, but worse than one that lacks a page.
+    """
     everyone = tuple(survivors)
-    found = tuple(x for x in everyone if not any(only_seems_ahead(x, y) for y in everyone))
-    exact = tuple(each for each in found if each.is_exact)
-    candidates = [most_advanced(exact)] if exact else []
-    candidates += (each for each in found if not each.is_exact)
-    return max(candidates, key=lambda x: (x.revisions_kept, x.is_exact, x.certain or 0))
+    exact, with_gaps = [], []
+    for survivor in everyone:
+        if any(only_seems_ahead(survivor, other) for other in everyone):
+            continue
+        if survivor.is_exact:
+            exact.append(survivor)
+        else:
+            with_gaps.append(survivor)
+    candidates = [most_advanced(tuple(exact)), *with_gaps] if exact else with_gaps
+    return max(candidates, key=lambda each: (each.revisions_kept, each.is_exact, each.certain or 0))
 
 
 def only_seems_ahead(one: Survivor, other: Survivor) -> bool:
-    """Whether its higher revision stands for no acknowledged write that `other` lacks. A deposed
-    leader has entries that the next one never had, and a guess can make a revision too many."""
+    """Tell whether `one` has a higher revision, but no acknowledged write that `other` lacks.
+
+    A deposed leader has entries that the next one never had, and a guess can make a revision too
+    many.
+    """
     if other.lost or one.source.revision <= other.source.revision:
         return False
     if (one.term, one.index) == (other.term, other.index):
@@ -113,14 +137,15 @@ def only_seems_ahead(one: Survivor, other: Survivor) -> bool:
 
 
 def may_be_base(base: Survivor, log: LogEnd) -> bool:
-    """Whether `log` is known to continue this data. The last entries of a former leader may have
-    been replaced by those of a later term."""
+    """Tell whether `log` is known to continue the data of `base`, so that it can be applied to it.
+
+    The last entries of a former leader may have been replaced by those of a later term.
+    """
     return base.is_exact and (base.is_committed or base.term == log.term)
 
 
 def most_advanced(survivors: tuple[Survivor, ...]) -> Survivor:
-    """The one that would win an election of raft: it has every acknowledged write that one of them
-    has.
+    """Return the survivor that would win a raft election: it has all their acknowledged writes.
 
     The index alone is not enough. A leader that was cut off may have many entries that were never
     committed, while the others went on in a later term.

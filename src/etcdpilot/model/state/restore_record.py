@@ -1,4 +1,4 @@
-"""A restore of a whole cluster: its source, and the new identity of the cluster.
+"""Describes the restore of a whole cluster: its source, and the new identity of the cluster.
 
 The restored cluster has a new token, and so new IDs. An old member that starts again can neither
 join it nor be mistaken for one of its members.
@@ -32,7 +32,7 @@ MiB = 1 << 20
 
 @dataclass(frozen=True, slots=True)
 class Programs:
-    """Programs that keep their state in a snapshot, and must be stopped before it is restored."""
+    """Names the programs that keep their state in a snapshot, and must stop before its restore."""
 
     patroni: tuple[str, ...] = ()  # where each Patroni cluster has its keys: /service/NAME
     kubernetes: bool = False
@@ -41,7 +41,7 @@ class Programs:
 
     @property
     def before_restore(self) -> tuple[Advice, ...]:
-        """What to do before the restore, a line each; empty if nothing."""
+        """Return the lines that say how to stop Kubernetes and Patroni before a restore."""
         lines: list[Advice] = []
         if self.kubernetes:
             lines.append(
@@ -63,7 +63,7 @@ class Programs:
 
     @property
     def after_restore(self) -> tuple[Advice, ...]:
-        """What to do after the restore, a line each; empty if nothing."""
+        """Return the lines that say how to start Kubernetes and Patroni after a restore."""
         lines: list[Advice] = []
         if self.kubernetes:
             lines.append(
@@ -80,12 +80,13 @@ class Programs:
 
 
 def on_hosts(hosts: tuple[str, ...]) -> str:
+    """Return ` on a and b` for use in a sentence, or an empty string without hosts."""
     return f" on {listed(hosts)}" if hosts else ""
 
 
 @dataclass(frozen=True, slots=True)
 class RestoreSource:
-    """A verified snapshot. `keys_hash`: the hash that the restored members must have."""
+    """Describes a verified snapshot. The restored members must have its `keys_hash`."""
 
     path: str  # on this machine, absolute
     name: str  # for the user
@@ -108,13 +109,16 @@ class RestoreSource:
     moment: PastMoment | None = None  # it was rebuilt for this one, so `name` is that of no backup
 
     def differences_from(self, wanted: AuthSpec | None) -> AuthDifferences | None:
-        """Except for passwords, of which a snapshot has only hashes."""
+        """Return how the snapshot's users and roles differ from `wanted`, or None if unknown.
+
+        Passwords are not compared, because a snapshot has only their hashes.
+        """
         if self.auth is None:
             return None
         return auth_differences(wanted, self.auth, was_enabled=self.auth_was_enabled)
 
     def revision_after(self, bump: int) -> int:
-        """At which a cluster begins that is restored with this bump."""
+        """Return the first revision of a cluster that is restored with this revision bump."""
         if not bump:
             return self.revision
         return self.keys_hash.revision if self.keys_hash else bump
@@ -122,7 +126,7 @@ class RestoreSource:
 
 @dataclass(frozen=True, slots=True)
 class ReplacedCluster:
-    """The identity that a restore has replaced, to which it returns if it is cancelled."""
+    """Holds the identity that a restore has replaced, to which it returns if it is cancelled."""
 
     token: str
     cluster_id: str  # hex
@@ -132,7 +136,7 @@ class ReplacedCluster:
 
 @dataclass(frozen=True, slots=True)
 class Restore:
-    """Recorded before the first change, so that the next run continues after an interruption."""
+    """Records a restore before its first change, so that the next run can continue it."""
 
     verb: str  # what began it: `restore`, `recover quorum`
     source: RestoreSource
@@ -153,35 +157,46 @@ class Restore:
 
     @property
     def members(self) -> tuple[str, ...]:
+        """Return the names of the members with which the restored cluster begins."""
         return tuple(name for name, _ in self.member_ids)
 
     @property
     def mark(self) -> str:
-        """Identifies the data of this restore."""
+        """Return the label by which a host recognises data prepared for this very restore."""
         return f"{self.source.sha256} {self.cluster_id} {self.bump}"
 
     @property
     def first_revision(self) -> int:
+        """Return the revision at which the restored cluster begins."""
         return self.source.revision_after(self.bump)
 
     def may_have_run_again(self, old_member: str, term: int) -> bool:
-        """Tell by the term of its log: after the stop, no write is possible without an election."""
+        """Tell whether an old member may have accepted writes after the restore stopped it.
+
+        Its `term` shows that: after the stop, no write is possible without an election.
+        """
         terms = dict(self.last_terms)
         return term > (terms.get(old_member) or max(terms.values(), default=0))
 
     def is_of(self, sha256: str) -> bool:
+        """Tell whether this restores the snapshot with that SHA-256."""
         return self.source.sha256 == sha256
 
     def with_logs(self, logs: OldLogs | None) -> Restore:
+        """Return this restore with another record of the old members' logs, or with none."""
         return replace(self, source=replace(self.source, old_logs=logs))
 
     def moved_on(self, *, done: bool = False) -> Restore:
+        """Return this restore marked as started, and perhaps as done.
+
+        It can then no longer be cancelled.
+        """
         return replace(self, started=True, done=done, replaced=None)
 
 
 @dataclass(frozen=True, slots=True)
 class Former:
-    """The identity of this cluster before a restore, which some hosts may still have."""
+    """Records the identity of this cluster before a restore, which some hosts may still have."""
 
     cluster_id: str  # hex
     token_hash: str
@@ -194,7 +209,7 @@ class Former:
 
 @dataclass(frozen=True, slots=True)
 class GivenUpCopy:
-    """The data of a member, with writes that the cluster will lack."""
+    """Describes the data of a member, with writes that the restored cluster will lack."""
 
     member: str
     cluster_id: str = ""
@@ -205,6 +220,7 @@ class GivenUpCopy:
     noted_at: datetime | None = None
 
     def shares_side(self, other: GivenUpCopy) -> bool:
+        """Tell whether both are the same kept copy, or copies of members that share one history."""
         are_mates = self.member in other.side or other.member in self.side
         return self.name == other.name or (are_mates and self.cluster_id == other.cluster_id)
 
@@ -212,16 +228,17 @@ class GivenUpCopy:
 def identity_of(
     peer_urls: Mapping[str, tuple[str, ...]], token: str
 ) -> tuple[str, tuple[tuple[str, str], ...]]:
-    """The cluster's ID, and each member's, that a restore with this token gives; hex."""
+    """Return the cluster ID and the member IDs, in hex, that etcd derives from URLs and a token."""
     ids = {name: member_id(urls, token) for name, urls in peer_urls.items()}
-    return as_hex(cluster_id(ids.values())), tuple(
-        (name, as_hex(value)) for name, value in sorted(ids.items())
-    )
+    member_ids = tuple((name, as_hex(value)) for name, value in sorted(ids.items()))
+    return as_hex(cluster_id(ids.values())), member_ids
 
 
 def can_bump(version: Version | None) -> bool:
-    """Whether its restore takes `--bump-revision` and `--mark-compacted`: 3.4.27, 3.5.10 and 3.6
-    brought them."""
+    """Tell whether this etcd release can raise the revision when it restores a snapshot.
+
+    3.4.27, 3.5.10 and 3.6 brought `--bump-revision` and `--mark-compacted`.
+    """
     if version is None:
         return False
     first = {(3, 4): Version(3, 4, 27), (3, 5): Version(3, 5, 10)}
@@ -231,8 +248,11 @@ def can_bump(version: Version | None) -> bool:
 def restore_flags(
     restore: Restore, member: str, peers: tuple[tuple[str, tuple[str, ...]], ...]
 ) -> tuple[str, ...]:
-    """The options of `snapshot restore` for one member, except the file and the data directory."""
-    cluster = ",".join(f"{name}={url}" for name, urls in peers for url in urls)
+    """Return the options of `snapshot restore` for one member, except file and data directory."""
+    entries: list[str] = []
+    for name, urls in peers:
+        entries += (f"{name}={url}" for url in urls)
+    cluster = ",".join(entries)
     own = dict(peers)[member]
     flags = [
         f"--name={member}",
@@ -248,9 +268,11 @@ def restore_flags(
 
 
 def identity_in_flags(flags: tuple[str, ...]) -> tuple[str, str]:
-    """The IDs of the cluster and of the member that `restore_flags` lead to."""
+    """Return the IDs of the cluster and of the member that these options of a restore lead to."""
     given = dict(flag.removeprefix("--").split("=", 1) for flag in flags)
-    pairs = [each.split("=", 1) for each in given["initial-cluster"].split(",")]
-    members = {name: tuple(url for own, url in pairs if own == name) for name in dict(pairs)}
-    cluster, ids = identity_of(members, given["initial-cluster-token"])
+    peer_urls: dict[str, tuple[str, ...]] = {}
+    for entry in given["initial-cluster"].split(","):
+        name, url = entry.split("=", 1)
+        peer_urls[name] = (*peer_urls.get(name, ()), url)
+    cluster, ids = identity_of(peer_urls, given["initial-cluster-token"])
     return cluster, dict(ids)[given["name"]]

@@ -4,6 +4,11 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, replace
 
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.codes.names import (
+    NEEDED_HOST_UNREACHABLE,
+    NO_MEMBER_HAS_DATA,
+    WOULD_LOSE_QUORUM,
+)
 from etcdpilot.model.facts import LOST_DATA
 from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.next_step import ON_NEW_MEMBERS, USE_REPAIR
@@ -21,20 +26,23 @@ from etcdpilot.planning.checks.stops import deleted_volumes
 
 @dataclass(frozen=True, slots=True)
 class Survivors:
-    """Members that still have data."""
+    """Names the members that still have data, by whether they run."""
 
     running: tuple[str, ...]
     stopped: tuple[str, ...]
 
     @property
     def members(self) -> tuple[str, ...]:
+        """Return the names of all survivors, the running ones first."""
         return (*self.running, *self.stopped)
 
 
 def find_survivors(inputs: PlanningInput, lost: tuple[str, ...]) -> Survivors:
-    """Running members, and stopped ones with data of this cluster. One that has missed an earlier
-    restore is none of them, however far its log goes. Without the beginning of its WAL, a member
-    may be one."""
+    """Return the running members, and the stopped ones with data of this cluster, except the lost.
+
+    One that has missed an earlier restore is no survivor, however far its log goes. One without the
+    beginning of its WAL, and so without a cluster ID, may be one.
+    """
     hosts = {
         name: host
         for name, host in inputs.observed.reachable.items()
@@ -49,8 +57,10 @@ def find_survivors(inputs: PlanningInput, lost: tuple[str, ...]) -> Survivors:
 def survivors_among(
     inputs: PlanningInput, names: Iterable[str], lost: tuple[str, ...]
 ) -> Survivors:
+    """Return those of `names` that are reachable, have files, and are not declared lost."""
     hosts = inputs.observed.reachable
-    names = [x for x in names if x in hosts and hosts[x].data.has_files and x not in lost]
+    names = [name for name in names if name in hosts and hosts[name].data.has_files]
+    names = [name for name in names if name not in lost]
     return Survivors(
         tuple(name for name in names if hosts[name].runs),
         tuple(name for name in names if not hosts[name].runs),
@@ -72,7 +82,7 @@ def has_single_copy(inputs: PlanningInput) -> bool:
 
 
 def raft_group(inputs: PlanningInput, name: str) -> tuple[str, ...]:
-    """Name this member, and those that follow the same leader now: they have its history."""
+    """Return the names of this member and of those that follow the same leader now."""
     statuses = inputs.observed.etcd.answers
     own = statuses.get(name)
     if own is None or not own.leader:
@@ -86,45 +96,59 @@ def raft_group(inputs: PlanningInput, name: str) -> tuple[str, ...]:
     return (name, *peers)
 
 
-def with_data(inputs: PlanningInput, cluster_id: str) -> Iterator[str]:
+def members_with_data(inputs: PlanningInput, cluster_id: str) -> Iterator[str]:
+    """Yield the names of the reachable members whose data directory belongs to this cluster ID."""
     for name, host in inputs.observed.reachable.items():
         if host.data.has_member and host.data.cluster_id == cluster_id:
             yield name
 
 
-def with_former_id(inputs: PlanningInput) -> list[str]:
-    """Name the hosts with data from before a restore, also those that the cluster file lacks."""
-    return [name for each in inputs.recorded.former_ids for name in with_data(inputs, each)]
+def members_with_former_data(inputs: PlanningInput) -> list[str]:
+    """Return the members with data from before a restore, even if the cluster file lacks them."""
+    names: list[str] = []
+    for cluster_id in inputs.recorded.former_ids:
+        names += members_with_data(inputs, cluster_id)
+    return names
 
 
 def nothing_to_recover(inputs: PlanningInput) -> Refusal:
-    now = inputs.observed.membership.quorum
+    """Return the refusal which says that the cluster has a quorum, and needs no recovery."""
+    quorum = inputs.observed.membership.quorum
     return Refusal(
         f"{inputs.wanted.name} has quorum, so there is nothing to recover.",
-        f"{now.answering} of {now.voters} voters answer, {now.needed} are needed.",
+        f"{quorum.answering} of {quorum.voters} voters answer, {quorum.needed} are needed.",
         USE_REPAIR,
-        "I2",
+        WOULD_LOSE_QUORUM,
     )
 
 
-def voters_of(inputs: PlanningInput) -> frozenset[str]:
+def known_voters(inputs: PlanningInput) -> frozenset[str]:
+    """Return the names of the voters as observed, or else of all members in the state."""
     return inputs.observed.membership.voters or frozenset(dict(inputs.recorded.member_ids))
 
 
 def only_writer(inputs: PlanningInput) -> frozenset[str]:
-    """Name the one voter that has ever started, or none. It has every acknowledged write."""
+    """Return the only one of two voters that has ever started, or else an empty set.
+
+    That voter has every acknowledged write.
+    """
     members = inputs.observed.membership
-    started = {x for x in members.voters if members.standing_of(x) is not Standing.NEVER_STARTED}
-    return frozenset(started if len(started) == 1 and len(members.voters) == 2 else ())
+    started = {
+        name for name in members.voters if members.standing_of(name) is not Standing.NEVER_STARTED
+    }
+    if len(members.voters) == 2 and len(started) == 1:
+        return frozenset(started)
+    return frozenset()
 
 
-def again(inputs: PlanningInput, verb: str, lost: tuple[str, ...]) -> Command:
+def command_with_lost(inputs: PlanningInput, verb: str, lost: tuple[str, ...]) -> Command:
+    """Return the recovery command `verb`, with `--lost` for all lost and unreachable members."""
     gone = dict.fromkeys((*lost, *inputs.observed.unreachable))
     return replace(Command.recorded(verb), again=True).option("--lost", *gone)
 
 
 def quorum_refusals(inputs: PlanningInput, verb: str, lost: tuple[str, ...]) -> Iterator[Refusal]:
-    """Refused if the cluster has a quorum, if a host may be back soon, or if no member has data."""
+    """Refuse a recovery if there is a quorum, a host may be back soon, or no data is left."""
     observed = inputs.observed
     if observed.membership.quorum.holds or observed.membership.is_proven:
         yield still_has_quorum(inputs) if verb == RECOVER_DATA else nothing_to_recover(inputs)
@@ -140,30 +164,38 @@ def quorum_refusals(inputs: PlanningInput, verb: str, lost: tuple[str, ...]) -> 
             shared_reason(hosts),
             Remedy(
                 f"Start the {machine}. If its machine is gone for good, pass --lost:",
-                again(inputs, verb, lost),
+                command_with_lost(inputs, verb, lost),
             ),
-            "I18",
+            NEEDED_HOST_UNREACHABLE,
         )
-    yield from (each.refusal for each in deleted_volumes(inputs))  # no other pod can read them
+    yield from (volume.refusal for volume in deleted_volumes(inputs))  # no other pod can read them
     if not find_survivors(inputs, lost).members:
-        gone = dict.fromkeys((*lost, *observed.unreachable))
-        restore = Remedy("Restore the newest backup:", LOST_DATA.command.option("--lost", *gone))
-        what = f"No member of {inputs.wanted.name} has data in its data directory."
-        if earlier := [name for name in with_former_id(inputs) if name not in lost]:
-            what = f"The members of {inputs.wanted.name} have only data {BEFORE}."
-            ways = (again(inputs, verb, lost).option("--member", name) for name in earlier)
-            restore = Remedy(restore, "Or keep that data, as after a wrong restore:", *ways)
-        has_host = not inputs.wanted.names <= gone.keys()
-        yield Refusal(
-            what,
-            "A recovery needs the present data of at least one member that can be reached.",
-            restore if has_host else Remedy(ON_NEW_MEMBERS),
-            "REF-042",
-            ailment=LOST_DATA if has_host else None,
+        yield no_data_refusal(inputs, verb, lost)
+
+
+def no_data_refusal(inputs: PlanningInput, verb: str, lost: tuple[str, ...]) -> Refusal:
+    """Return the refusal for a cluster in which no member has data, with the way to a restore."""
+    gone = dict.fromkeys((*lost, *inputs.observed.unreachable))
+    restore = Remedy("Restore the newest backup:", LOST_DATA.command.option("--lost", *gone))
+    what = f"No member of {inputs.wanted.name} has data in its data directory."
+    if earlier := [name for name in members_with_former_data(inputs) if name not in lost]:
+        what = f"The members of {inputs.wanted.name} have only data {BEFORE}."
+        commands = (
+            command_with_lost(inputs, verb, lost).option("--member", name) for name in earlier
         )
+        restore = Remedy(restore, "Or keep that data, as after a wrong restore:", *commands)
+    has_host = not inputs.wanted.names <= gone.keys()
+    return Refusal(
+        what,
+        "A recovery needs the present data of at least one member that can be reached.",
+        restore if has_host else Remedy(ON_NEW_MEMBERS),
+        NO_MEMBER_HAS_DATA,
+        ailment=LOST_DATA if has_host else None,
+    )
 
 
 def still_has_quorum(inputs: PlanningInput) -> Refusal:
+    """Return the refusal of `recover data` while there is a quorum, with how to check the data."""
     if inputs.observed.membership.unusable:
         return nothing_to_recover(inputs)
     remedy = Remedy(
@@ -178,31 +210,37 @@ def still_has_quorum(inputs: PlanningInput) -> Refusal:
 def majority_refusal(
     inputs: PlanningInput, verb: str, lost: tuple[str, ...], damaged: Collection[str]
 ) -> Refusal | None:
-    """Refuse if enough members can start with their data and meet. The `damaged` cannot start."""
-    voters, hosts = voters_of(inputs), inputs.observed.reachable
+    """Return a refusal if a majority can start with its own data, so that no recovery is needed.
+
+    Otherwise return None. Members that are `damaged`, or have moved to another address, do not
+    count.
+    """
+    voters, hosts = known_voters(inputs), inputs.observed.reachable
     able = voters - lost_data(inputs).keys() - {*damaged, *moved_members(inputs)}
-    have = [
+    startable = [
         name
         for name in find_survivors(inputs, lost).members
         if name in able and (hosts[name].runs or hosts[name].data.cluster_id)
     ]
-    if not voters or len(have) < majority(len(voters)):
+    if not voters or len(startable) < majority(len(voters)):
         return None
     # An interrupted change may have removed these already.
-    leaving = [name for name in have if name not in inputs.wanted.names]
-    recover = again(inputs, verb, lost)
+    leaving = [name for name in startable if name not in inputs.wanted.names]
+    recover = command_with_lost(inputs, verb, lost)
     remedy = Remedy("Start them:", Command("apply"))
-    if 0 < len(leaving) < len(have):
+    if 0 < len(leaving) < len(startable):
         gone = f"If {listed(tuple(leaving))} cannot take part any more, continue with the others:"
         remedy = Remedy(remedy, gone, recover.option("--lost", *leaving))
-    if len(have) > 1:
+    if len(startable) > 1:
         without = recover.plus("--lost NAME")
         remedy = Remedy(remedy, "If one of them cannot be started, leave it out:", without)
+        what = f"{listed(tuple(startable))} still have their data, and they are a quorum."
+    else:
+        what = f"{startable[0]} still has its data, and no damage was found in it."
     return Refusal(
-        f"{listed(tuple(have))} still have their data, and they are a quorum."
-        if len(have) > 1
-        else f"{have[0]} still has its data, and no damage was found in it.",
-        f"{len(have)} of {len(voters)} voters; {majority(len(voters))} are needed. Their data is compared before they start.",
+        what,
+        f"{len(startable)} of {len(voters)} voters; {majority(len(voters))} are needed. "
+        "Their data is compared before they start.",
         remedy,
-        "I2",
+        WOULD_LOSE_QUORUM,
     )

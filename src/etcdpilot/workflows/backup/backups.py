@@ -58,7 +58,7 @@ from etcdpilot.workflows.context.cluster_context import ClusterContext, keep_ass
 from etcdpilot.workflows.context.selected_cluster import SelectedCluster
 
 if TYPE_CHECKING:
-    from etcdpilot.workflows.backup.restore_plans import Drilled
+    from etcdpilot.workflows.backup.drill import Drilled
 
 
 def is_first_store(store: SnapshotStore, wanted: ClusterSpec, root: Path) -> bool:
@@ -244,7 +244,7 @@ async def restore_as_test(
     """
     from etcdpilot.clusterfile.local_cluster import LocalClusterOptions
     from etcdpilot.observing.restore_source import Terms
-    from etcdpilot.workflows.backup import restore_plans
+    from etcdpilot.workflows.backup.drill import drill_locally
 
     wanted, root = cluster or (None, None)
     terms = Terms((), manifest, without_checksum=True)
@@ -254,7 +254,7 @@ async def restore_as_test(
         return await drill_in_pod(wanted, snapshot, name, terms)
     binary = etcd or await etcd_of(wanted)
     options = LocalClusterOptions(DRILL, members, binary, None, "127.0.0.1", "loopback", tls=True)
-    return await restore_plans.drill(snapshot, name, terms, folder_for(root), options)
+    return await drill_locally(snapshot, name, terms, folder_for(root), options)
 
 
 def folder_for(root: Path | None) -> Path:

@@ -10,7 +10,7 @@ from etcdpilot.model.state.membership import Quorum
 from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.observing.recorded_state import remember
 from etcdpilot.planning.commands.cancel_restore import cancel_plan
-from etcdpilot.planning.commands.recover_quorum import with_data
+from etcdpilot.planning.commands.recover_quorum import members_with_data
 from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.restores import forget_restore, unfinished
 from etcdpilot.workflows.backup import restore_plans
@@ -42,16 +42,16 @@ def interrupted(state: StateFolder) -> Restore:
 async def plan(context: ClusterContext) -> Plan:
     restore = interrupted(context.state)
     recorded = planning_input.with_provided(context, remember(context.state, context.identity))
-    return cancel_plan(await restore_plans.look(context, recorded), restore)
+    return cancel_plan(await restore_plans.observe(context, recorded), restore)
 
 
 async def start_old_members(context: LockedContext, outcome: ChangeOutcome) -> Change | None:
     """Return the stage that starts them. Raises ClusterFailed if they are too few for a quorum."""
     if not context.identity.formed:
         return await finish(context, outcome)
-    inputs = await restore_plans.look_at_cluster(context)
+    inputs = await restore_plans.observe_cluster(context)
     members = inputs.observed.membership
-    holders = members.voters.intersection(with_data(inputs, inputs.recorded.cluster_id))
+    holders = members.voters.intersection(members_with_data(inputs, inputs.recorded.cluster_id))
     if members.quorum.holds or Quorum(len(members.voters), len(holders)).holds:
         return Change(COMMAND, operations.start, goal=Goal.KEEP_HEALTHY, then=finish)
     forget_restore(context.state)

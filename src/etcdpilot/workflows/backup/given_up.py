@@ -9,17 +9,17 @@ from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.planning.repair.source import SourceDecision
-from etcdpilot.workflows.backup.survivors import SurvivorCollector, search
+from etcdpilot.workflows.backup.survivors import SurvivorCollector, compare_writes
 
 
 def given_up_by(decision: SourceDecision, read: SurvivorCollector) -> list[GivenUpCopy]:
     """Data of which nothing could be salvaged leads nowhere, and is left out."""
-    ahead = [each for each in read.found if has_own_writes(each, decision)]
+    ahead = [each for each in read.usable if has_own_writes(each, decision)]
     copies = [replace(x.copy, name=x.name, is_damaged=not x.is_exact) for x in ahead]
     for name, log in read.logs_left_out.items():
         if decision.chosen and log.goes_beyond(decision.chosen):
             copies.append(DataCopy(name, read.old.id, log=RaftLog(log.term, log.index)))
-    is_of_kubernetes = any(each.source.programs.kubernetes for each in ahead or read.found)
+    is_of_kubernetes = any(each.source.programs.kubernetes for each in ahead or read.usable)
     return as_sides(copies, is_of_kubernetes=is_of_kubernetes)
 
 
@@ -29,7 +29,7 @@ def has_own_writes(member: Survivor, decision: SourceDecision) -> bool:
         return False
     if decision.takes_file or chosen is None:
         stored = DataCopy(source.name, "", kind=CopyKind.BACKUP)
-        relation = search(Survivor(source.name, False, 0, 0, source, copy=stored), member)
+        relation = compare_writes(Survivor(source.name, False, 0, 0, source, copy=stored), member)
         return member.source.revision > source.revision or relation is not Relation.CONTAINS
     if member.name == chosen.name:
         return False

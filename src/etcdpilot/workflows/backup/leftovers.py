@@ -13,7 +13,7 @@ from etcdpilot.state.lock import locked, this_process
 from etcdpilot.state.places import DRILL, FETCHED, FETCHING, RECOVERY
 from etcdpilot.state.restores import delete_copies, unfinished
 from etcdpilot.state.store import RecordDirectory
-from etcdpilot.workflows.backup.restore_plans import CLUSTER_FILE, remove_temporary_cluster
+from etcdpilot.workflows.backup.drill import CLUSTER_FILE, remove_temporary_cluster
 
 PREVIEW_SECONDS = 3600  # the preview of a recovery copies data without the lock
 

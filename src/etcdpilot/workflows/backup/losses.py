@@ -13,13 +13,7 @@ from etcdpilot.libs.snapshot.tables import read_tables
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import EtcdpilotError
-from etcdpilot.model.losses import (
-    SHOWN_BACKUPS,
-    CopyOrigin,
-    DataTrouble,
-    ListedCopy,
-    LossReport,
-)
+from etcdpilot.model.losses import SHOWN_BACKUPS, CopyOrigin, DataTrouble, ListedCopy, LossReport
 from etcdpilot.model.next_step import Topic
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.reports.copies import compare
@@ -28,7 +22,7 @@ from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.state.restore_record import Restore, RestoreSource
 from etcdpilot.planning.checks.data import lost_data, other_owner
-from etcdpilot.planning.commands.recover_quorum import with_former_id
+from etcdpilot.planning.commands.recover_quorum import members_with_former_data
 from etcdpilot.planning.repair.source import SourceDecision
 from etcdpilot.state.places import RECOVERY
 from etcdpilot.workflows.backup.survivors import SurvivorCollector
@@ -39,17 +33,34 @@ from etcdpilot.workflows.context.loss_survey import LossSurvey, stored_row
 from etcdpilot.workflows.context.stored_copies import RECORDED, stored_copies
 
 
-def way_to_restore(lost: Collection[str]) -> Callable[[str], Command]:
+def restore_command_for(lost: Collection[str]) -> Callable[[str], Command]:
+    """Return a function that gives the `restore` command for a copy's name, with these `--lost`."""
     return lambda name: Command("restore {}", name).option("--lost", *lost)
 
 
-async def survey_of(context: ClusterContext, inputs: PlanningInput) -> LossSurvey:
-    """Begin with what the look at a cluster with a cluster file has shown."""
+async def start_survey(context: ClusterContext, inputs: PlanningInput) -> LossSurvey:
+    """Start the list of copies for a loss report, with what was observed of the members.
+
+    It has the running voters, and the reason why the data of each other member cannot be used.
+    """
     survey, observed = LossSurvey(context.clock.now()), inputs.observed
     try:
         survey.sites = await sites_of(context, former=False)
     except EtcdpilotError as error:
         survey.unexamined = dict.fromkeys(context.wanted.names, error.summary)
+    add_unusable_members(survey, context, inputs)
+    survey.returned = {
+        name: True for name in members_with_former_data(inputs) if observed.reachable[name].runs
+    }
+    add_running_voters(survey, context, inputs)
+    return survey
+
+
+def add_unusable_members(
+    survey: LossSurvey, context: ClusterContext, inputs: PlanningInput
+) -> None:
+    """Note each member that is unreachable, or whose data is foreign, outdated, damaged or gone."""
+    observed = inputs.observed
     for name in observed.without_silent_nodes().unreachable.keys() - observed.etcd.answers.keys():
         survey.add_cause(name, DataTrouble.UNREACHABLE)
     for name, fault in lost_data(inputs).items():
@@ -65,24 +76,25 @@ async def survey_of(context: ClusterContext, inputs: PlanningInput) -> LossSurve
             survey.add_cause(name, trouble, "there is no WAL")
         else:
             survey.add_cause(name, DataTrouble.MISSING)
-    survey.returned = {x: True for x in with_former_id(inputs) if observed.reachable[x].runs}
+
+
+def add_running_voters(survey: LossSurvey, context: ClusterContext, inputs: PlanningInput) -> None:
+    """Add each voter that answers as a copy of the data, with its revision and its leader."""
     connection = context.connection
-    for name, status in observed.etcd.answers.items():
-        if name in connection.endpoints and not status.is_learner:
-            client, cluster_id = (
-                connection.client().at(connection.endpoints[name]),
-                status.cluster_id,
-            )
-            serves = bool(status.leader)
-            survey.add_running(name, client, status.revision, as_hex(cluster_id), serves=serves)
-            listed = frozenset(each.id for each in inputs.entries.values())
-            survey.copies[name] = replace(
-                survey.copies[name], leader=status.leader, member_ids=listed
-            )
-    return survey
+    member_ids = frozenset(entry.id for entry in inputs.entries.values())
+    for name, status in inputs.observed.etcd.answers.items():
+        if name not in connection.endpoints or status.is_learner:
+            continue
+        client = connection.client().at(connection.endpoints[name])
+        cluster_id = as_hex(status.cluster_id)
+        survey.add_running(name, client, status.revision, cluster_id, serves=bool(status.leader))
+        survey.copies[name] = replace(
+            survey.copies[name], leader=status.leader, member_ids=member_ids
+        )
 
 
-def file_row(source: RestoreSource, manifest: Manifest | None) -> ListedCopy:
+def snapshot_row(source: RestoreSource, manifest: Manifest | None) -> ListedCopy:
+    """Describe the snapshot of a restore as a row in the table of copies, with its age if known."""
     origin = CopyOrigin.KEPT if split_name(source.name) else CopyOrigin.BACKUP
     row = ListedCopy(source.name, origin, source.revision)
     if source.moment or source.name == RECORDED:
@@ -100,46 +112,61 @@ def file_row(source: RestoreSource, manifest: Manifest | None) -> ListedCopy:
 async def loss_by_restore(
     context: ClusterContext, inputs: PlanningInput, restore: Restore, manifest: Manifest | None
 ) -> LossReport:
-    """Compare the snapshot with the members. Kept copies are offered if none of these serves."""
-    survey = await survey_of(context, inputs)
+    """Report which writes of the members a restore of this snapshot would lose.
+
+    Copies that earlier repairs have kept are offered if no member serves, or the snapshot is ahead
+    of the members.
+    """
+    survey = await start_survey(context, inputs)
     source, lost, hosts = restore.source, restore.lost, inputs.observed.reachable
-    restored = {x for x, host in hosts.items() if host.data.cluster_id == restore.cluster_id}
-    survey.copies = {x: copy for x, copy in survey.copies.items() if x not in restored}
-    survey.add(file_row(source, manifest), Path(source.path))
+    restored = {name for name, host in hosts.items() if host.data.cluster_id == restore.cluster_id}
+    survey.copies = {name: copy for name, copy in survey.copies.items() if name not in restored}
+    survey.add(snapshot_row(source, manifest), Path(source.path))
     silent = hosts.keys() - survey.copies.keys() - restored
     await survey.add_stopped(sorted(name for name in silent if hosts[name].data.has_files))
-    serving = tuple(sorted(x.name for x in survey.copies.values() if x.accepts_writes))
+    serving = accepting_writes(survey)
     present = survey.best_of_each_cluster(CopyOrigin.MEMBER)
     is_in_doubt = not serving or (present[0].revision or 0) < source.revision
     if is_in_doubt or split_name(source.name):
         survey.reads_volumes = context.lock is not None and not present
         await survey.add_kept(context.state)
-    pairs = [(each.name, source.name) for each in present]
-    report = await survey.report(source.name, pairs, way_to_restore(lost) if is_in_doubt else None)
+    pairs = [(copy.name, source.name) for copy in present]
+    offer_command = restore_command_for(lost) if is_in_doubt else None
+    report = await survey.report(source.name, pairs, offer_command)
     return replace(report, open_ended=serving)
 
 
-async def add_survivors(survey: LossSurvey, gathering: SurvivorCollector) -> None:
-    """Add what a recovery has copied. That includes the writes which only the WALs have."""
-    for name, damage in gathering.damage.items():
+def accepting_writes(survey: LossSurvey) -> tuple[str, ...]:
+    """Return the names of the members that still accept writes, so that their loss can grow."""
+    return tuple(sorted(copy.name for copy in survey.copies.values() if copy.accepts_writes))
+
+
+async def add_survivors(survey: LossSurvey, collector: SurvivorCollector) -> None:
+    """Add the members' data and the backups that a recovery has read to the list of copies.
+
+    That includes the writes which only the WALs have, and why some data cannot be used.
+    """
+    for name, damage in collector.damage.items():
         survey.causes.pop(name, None)
         survey.add_cause(name, DataTrouble.DAMAGED, "; ".join(damage))
-    for name in gathering.failed:
-        survey.add_cause(
-            name, DataTrouble.UNUSABLE if name in gathering.logs else DataTrouble.MISSING
-        )
-    await survey.add_stopped(each.name for each in gathering.found if not each.running)  # ages
-    for each in gathering.found:
-        row = survey.copies.get(each.name, ListedCopy(each.name, CopyOrigin.MEMBER))
-        keys = None if each.certain is None else each.certain + each.doubtful
-        row = replace(row, revision=each.source.revision, keys=keys, runs=each.running)
-        add_snapshot(survey, replace(row, note=""), each)
-    for each in gathering.backups:
-        add_snapshot(survey, stored_row(gathering.stored, each.name, each.source.revision), each)
-    survey.add_stored(gathering.stored, gathering.old.id, SHOWN_BACKUPS)
+    for name in collector.failed:
+        trouble = DataTrouble.UNUSABLE if name in collector.logs else DataTrouble.MISSING
+        survey.add_cause(name, trouble)
+    stopped = [survivor.name for survivor in collector.usable if not survivor.running]
+    await survey.add_stopped(stopped)  # for the age of their data
+    for survivor in collector.usable:
+        row = survey.copies.get(survivor.name, ListedCopy(survivor.name, CopyOrigin.MEMBER))
+        keys = None if survivor.certain is None else survivor.certain + survivor.doubtful
+        row = replace(row, revision=survivor.source.revision, keys=keys, runs=survivor.running)
+        add_snapshot(survey, replace(row, note=""), survivor)
+    for backup in collector.backups:
+        row = stored_row(collector.stored, backup.name, backup.source.revision)
+        add_snapshot(survey, row, backup)
+    survey.add_stored(collector.stored, collector.old.id, SHOWN_BACKUPS)
 
 
 def add_snapshot(survey: LossSurvey, row: ListedCopy, survivor: Survivor) -> None:
+    """Add a survivor's snapshot to the list of copies, with its cluster ID and auth revision."""
     path = Path(survivor.source.path)
     with suppress(OSError, Corrupt), BoltFile.open(path) as database:
         row = replace(row, auth_revision=read_tables(database).auth_revision)
@@ -147,80 +174,109 @@ def add_snapshot(survey: LossSurvey, row: ListedCopy, survivor: Survivor) -> Non
 
 
 def with_kept_losses(decision: SourceDecision, loss: LossReport) -> SourceDecision:
-    """Count a kept copy of this cluster that goes further as a loss, like a newer backup.
+    """Return the decision with a loss for each kept copy of this cluster that has more writes.
 
-    It is never chosen unasked, but `--rebuild` alone must not pass it over either.
+    Such a copy is never chosen unasked, but `--rebuild` alone must not pass it over either.
     """
     chosen = decision.chosen
     if chosen is None or decision.lost or decision.history or not chosen.copy.cluster_id:
         return decision
-    offered = map(loss.copy, loss.offers)
-    ahead = (x for x in offered if x.revision and x.cluster_id == chosen.copy.cluster_id)
-    lost = (f"The data of {chosen.name} lacks writes of the kept copy {x.name}." for x in ahead)
+    lost = []
+    for kept in map(loss.copy, loss.offers):
+        if kept.revision and kept.cluster_id == chosen.copy.cluster_id:
+            lost.append(f"The data of {chosen.name} lacks writes of the kept copy {kept.name}.")
     return replace(decision, lost=tuple(lost))
 
 
-def distinct(survivors: Collection[Survivor]) -> list[str]:
-    """Name one member of each history: the one that has the writes of the others."""
+def heads_of_histories(survivors: Collection[Survivor]) -> list[str]:
+    """Return the name of one member of each history: the one that has the writes of the others."""
     heads: list[Survivor] = []
-    for each in sorted(survivors, key=lambda each: (-each.source.revision, each.name)):
-        if not any(compare(head.copy, each.copy) is Relation.CONTAINS for head in heads):
-            heads.append(each)
-    return [each.name for each in heads]
+    for survivor in sorted(
+        survivors, key=lambda survivor: (-survivor.source.revision, survivor.name)
+    ):
+        if not any(compare(head.copy, survivor.copy) is Relation.CONTAINS for head in heads):
+            heads.append(survivor)
+    return [survivor.name for survivor in heads]
 
 
 async def loss_by_decision(
     survey: LossSurvey,
-    gathering: SurvivorCollector,
+    collector: SurvivorCollector,
     decision: SourceDecision,
-    way_to_use: Callable[[str], Command],
+    command_to_use: Callable[[str], Command],
 ) -> LossReport:
-    """Compare the chosen data with each copy that may have more, or else the histories."""
-    serving = sorted(x.name for x in survey.copies.values() if x.accepts_writes)
+    """Report what the chosen data lacks, by comparing it with each copy that may have more.
+
+    If the user must still choose a history, the histories are compared with each other instead.
+    `command_to_use` gives the command that takes a kept copy.
+    """
+    serving = accepting_writes(survey)
     if decision.rivals:
-        names = distinct(decision.rivals)
-        names = names if names[1:] else [each.name for each in decision.rivals]
-        report = await survey.report("", [(b, a) for a, b in permutations(names, 2)], None)
-        return replace(report, open_ended=tuple(serving), follows_table=True)
+        names = heads_of_histories(decision.rivals)
+        if len(names) < 2:
+            names = [rival.name for rival in decision.rivals]
+        pairs = [(other, kept) for kept, other in permutations(names, 2)]
+        report = await survey.report("", pairs, None)
+        return replace(report, open_ended=serving, follows_table=True)
     used = decision.chosen.name if decision.chosen else ""
-    others = distinct(decision.given_up)
-    if decision.takes_file and decision.source and gathering.base:
-        used, others = decision.source.name, distinct(gathering.found)
-        survey.add(file_row(decision.source, gathering.base.manifest), Path(decision.source.path))
-    elif chosen := decision.chosen:
-        serving = [x for x in serving if any(x == each.name for each in decision.given_up)]
-        copies = (*gathering.found, *(() if decision.history else gathering.backups))
-        rest = [x for x in copies if x.name != used and x not in decision.given_up]
-        ahead = [x for x in rest if x.source.revision > chosen.source.revision]
-        others += distinct(ahead or (rest if decision.lost else ()))[:1]
-    report = await survey.report(used, [(name, used) for name in others], way_to_use)
-    return replace(report, open_ended=tuple(serving), follows_table=True)
+    others = heads_of_histories(decision.given_up)
+    if decision.takes_file and decision.source and collector.base:
+        used, others = decision.source.name, heads_of_histories(collector.usable)
+        survey.add(
+            snapshot_row(decision.source, collector.base.manifest), Path(decision.source.path)
+        )
+    elif decision.chosen:
+        given_up = {survivor.name for survivor in decision.given_up}
+        serving = tuple(name for name in serving if name in given_up)
+        others += best_unused_copy(collector, decision, decision.chosen)
+    report = await survey.report(used, [(name, used) for name in others], command_to_use)
+    return replace(report, open_ended=serving, follows_table=True)
+
+
+def best_unused_copy(
+    collector: SurvivorCollector, decision: SourceDecision, in_use: Survivor
+) -> list[str]:
+    """Return the name of the one copy that best shows what `in_use` lacks, or an empty list.
+
+    That is the newest copy with a higher revision, or any other one if writes are known to be lost.
+    """
+    copies = list(collector.usable)
+    if not decision.history:
+        copies += collector.backups
+    unused = [copy for copy in copies if copy.name != in_use.name and copy not in decision.given_up]
+    ahead = [copy for copy in unused if copy.source.revision > in_use.source.revision]
+    if ahead:
+        return heads_of_histories(ahead)[:1]
+    return heads_of_histories(unused)[:1] if decision.lost else []
 
 
 async def loss_by_recovery(
     context: ClusterContext,
     inputs: PlanningInput,
-    gathering: SurvivorCollector | None,
+    collector: SurvivorCollector | None,
     decision: SourceDecision,
     lost: Collection[str],
 ) -> LossReport:
-    """`gathering` is None if no member has data to copy."""
-    survey = await survey_of(context, inputs)
-    if gathering is None:
+    """Report all copies of the data, and which writes a recovery by this decision would lose.
+
+    `collector` is None if no member has data to copy. Then only backups and kept copies are listed.
+    """
+    survey = await start_survey(context, inputs)
+    if collector is None:
         await survey.add_stopped(list(survey.causes))
         stored = await stored_copies(context, (), STORE_SECONDS)
         survey.add_stored(stored, inputs.recorded.cluster_id)
     else:
-        await add_survivors(survey, gathering)
-    survey.reads_volumes = context.lock is not None and not (gathering and gathering.found)
+        await add_survivors(survey, collector)
+    survey.reads_volumes = context.lock is not None and not (collector and collector.usable)
     await survey.add_kept(context.state)
-    if gathering is None:
-        return await survey.report("", (), way_to_restore(lost))
-    return await loss_by_decision(survey, gathering, decision, way_to_restore(lost))
+    if collector is None:
+        return await survey.report("", (), restore_command_for(lost))
+    return await loss_by_decision(survey, collector, decision, restore_command_for(lost))
 
 
-def with_offers(error: EtcdpilotError, loss: LossReport) -> EtcdpilotError:
-    """Correct an error that has found no data in use, if kept copies have some."""
+def offering_kept_copies(error: EtcdpilotError, loss: LossReport) -> EtcdpilotError:
+    """Attach the loss report to an error that found no usable data, and offer any kept copies."""
     error.loss = replace(loss, advises=False)
     if loss.offers:
         error.what = "The members cannot start with their data, but there are kept copies."

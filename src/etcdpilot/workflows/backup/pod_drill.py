@@ -22,10 +22,10 @@ from etcdpilot.model.state.observation import Process
 from etcdpilot.model.state.restore_record import DEFAULT_QUOTA, RestoreSource
 from etcdpilot.observing.clock import SystemClock, until
 from etcdpilot.observing.keys.snapshot_comparison import Comparison, compared
-from etcdpilot.observing.restore_source import Terms, judged_source
+from etcdpilot.observing.restore_source import Terms, verify_source
 from etcdpilot.rendering.helper_pods import DRILL, SCRATCH, STAND_IN_FILES, drilling
 from etcdpilot.rendering.stand_in import PLACE
-from etcdpilot.workflows.backup.restore_plans import Drilled
+from etcdpilot.workflows.backup.drill import Drilled
 
 PORT, PEER_URL, DATA = 2479, "http://127.0.0.1:2480", f"{SCRATCH}/drill"
 IDENTITY = (
@@ -40,7 +40,7 @@ async def drill_in_pod(wanted: ClusterSpec, path: Path, name: str, terms: Terms)
     """Refused for a damaged snapshot. Only this process has a certificate for the restored etcd."""
     clock = SystemClock()
     begun = clock.monotonic()
-    source = await judged_source(path, name, terms, RevisionFloor(raises=False))
+    source = await verify_source(path, name, terms, RevisionFloor(raises=False))
     member = replace(wanted.members[0], name=DRILL, zone="")
     helpers = HelperPods(wanted, member)
     etcd, credentials = with_own_ca(process_for(source), wanted.version, clock.now())

@@ -1,7 +1,7 @@
 """Keeps a restore from taking older data or other CAs than the store has, also with --yes."""
 
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from math import inf
 from pathlib import Path
@@ -22,6 +22,7 @@ from etcdpilot.backups.verification import (
     unclear_order,
 )
 from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.moments import LATEST
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.units import time_text
@@ -42,59 +43,91 @@ async def require_newest(
     tell: Callable[[Advice], None] = lambda advice: None,
     restore: Command = RESTORE,
 ) -> NewestData:
-    """Refuse `latest`, or `--at latest` if `is_recorded`, unless that is the newest data. `root`
-    is the state directory of the cluster that is restored."""
+    """Return the store's newest data, and raise an error unless `latest` clearly means that data.
+
+    With `is_recorded`, the user has asked for `--at latest`, the end of the recorded changes.
+    `root` is the state directory of the cluster that is restored. `tell` prints warnings.
+    """
     target = StateFolder(root)
     stored, own_chains = await chains.own()
     newest, attribution = NewestData.of(stored, own_chains), stored.attribution
-    if not (stored.manifests and (newest.recorded or not is_recorded)):
+    if not stored.manifests or (is_recorded and not newest.recorded):
         return newest  # opening it says what is missing
     if repeats_interrupted(target, stored, is_recorded=is_recorded):
         return newest
     again = restore.plus("{}", ("--at", "latest") if is_recorded else "latest")
-    for url in (store.url for store, alone in stored.by_store.items() if not alone.files):
-        tell(f"! {url} is empty. If it is only not mounted, it may have newer data and CAs.")
-    for problem in own_chains[-1].problems[-1:] if own_chains and not newest.is_at_end else ():
-        tell(f"! The end of the recording is damaged, and may have had later writes. {problem}")
+    for warning in missing_data_warnings(newest, own_chains):
+        tell(warning)
     require_own(stored)
     attribution.require_newest_timeline(stored.manifests, again, later=bool(successors(stored)))
     attribution.require_one_history([*attribution.heads, *attribution.rivals], again)
     check_predecessor(stored, again, tell)
-    if not newest.recording_is_newer:
-        require_clear_order(stored, restore)
-    elif (end := newest.recorded) and (
-        other := stored.dated_after(end.cluster_id, end.last, end.until)
-    ):
-        raise unclear_order(choices(replace(newest, snapshot=other, is_at_end=False), restore))
+    require_consistent_dates(newest, restore)
+    require_not_undone(target, newest, restore)
+    if is_recorded and newest.snapshot_is_newer:
+        what = "A snapshot has newer data than the recording."
+        raise unclear_latest(what, restore_choices(newest, restore))
+    if not is_recorded and newest.recording_is_newer:
+        what = "The recording has newer data than the snapshots."
+        raise unclear_latest(what, restore_choices(newest, restore))
+    if what := unreadable_newer(chains, own_chains, newest, is_recorded=is_recorded):
+        readable = restore_choices(replace(newest, is_at_end=False), restore)
+        raise unclear_latest(what, Remedy("To go on without it, name one of these.", readable))
+    return newest
 
+
+def missing_data_warnings(newest: NewestData, own_chains: Sequence[Chain]) -> Iterator[str]:
+    """Warn of each empty store, and of a damaged end of the recording: both may hide newer data."""
+    for store, backups in newest.stored.by_store.items():
+        if not backups.files:
+            yield f"! {store.url} is empty. If it is only not mounted, it may have newer data and CAs."
+    if own_chains and not newest.is_at_end and own_chains[-1].problems:
+        problem = own_chains[-1].problems[-1]
+        yield f"! The end of the recording is damaged, and may have had later writes. {problem}"
+
+
+def require_consistent_dates(newest: NewestData, restore: Command) -> None:
+    """Raise an error if the revisions and the dates of the backups disagree on the newest one."""
+    if not newest.recording_is_newer:
+        require_clear_order(newest.stored, restore)
+    elif end := newest.recorded:
+        later = newest.stored.dated_after(end.cluster_id, end.last, end.until)
+        if later:
+            raise unclear_order(
+                restore_choices(replace(newest, snapshot=later, is_at_end=False), restore)
+            )
+
+
+def require_not_undone(target: StateFolder, newest: NewestData, restore: Command) -> None:
+    """Raise UnclearLatest if the last restore went back behind the newest stored data.
+
+    Until a backup follows that restore, `latest` would bring back the changes that it has undone.
+    """
+    stored = newest.stored
     depth, revision = max(newest.saved_to, newest.recorded_to)
-    own, former = attribution.own, target.read(FORMER)  # unlike `last`, it is in every copy
+    own = stored.attribution.own
+    former = target.read(FORMER)  # unlike the last restore, it is in every copy of the state
     is_own = own == Lineage.of(target) and all(map(own.owns, stored.own[-1:]))
     restored = former[-1].restored if former and is_own else 0
-    if depth < attribution.tree.depth(own.head) and 0 < restored < revision:
-        same = [(each.name,) for each in stored.sound if each.revision == restored]
-        words = same[-1] if same else ("--revision", restored)
+    is_of_earlier_timeline = depth < stored.attribution.tree.depth(own.head)
+    if not (is_of_earlier_timeline and 0 < restored < revision):
+        return
+    same = [backup.name for backup in stored.sound if backup.revision == restored]
+    earlier = None
+    if same or newest.recorded:
+        words = (same[-1],) if same else ("--revision", restored)
         earlier = Remedy(f"What was restored, at revision {restored}:", restore.plus("{}", words))
-        what = (
-            "The last restore has undone the newest stored changes, and no backup has followed it."
-        )
-        remedy = Remedy(choices(newest, restore), earlier if same or newest.recorded else None)
-    elif newest.snapshot_is_newer if is_recorded else newest.recording_is_newer:
-        newer, older = (
-            ("A snapshot", "recording") if is_recorded else ("The recording", "snapshots")
-        )
-        what, remedy = f"{newer} has newer data than the {older}.", choices(newest, restore)
-    elif what := unreadable_newer(chains, own_chains, newest, is_recorded=is_recorded):
-        remedy = Remedy(
-            "To go on without it, name one of these.",
-            choices(replace(newest, is_at_end=False), restore),
-        )
-    else:
-        return newest
-    raise UnclearLatest(f"{what} Nothing was changed.", remedy=remedy).with_facts(topic="history")
+    what = "The last restore has undone the newest stored changes, and no backup has followed it."
+    raise unclear_latest(what, Remedy(restore_choices(newest, restore), earlier))
+
+
+def unclear_latest(what: str, remedy: Remedy) -> EtcdpilotError:
+    """Return the error which says that `latest` is ambiguous, so the user must name the data."""
+    return UnclearLatest(f"{what} Nothing was changed.", remedy=remedy).with_facts(topic="history")
 
 
 def repeats_interrupted(target: StateFolder, stored: StoredBackups, *, is_recorded: bool) -> bool:
+    """Tell whether `latest` repeats an unfinished restore that has already replaced the cluster."""
     last = last_restore(target)
     if last is None or last.done or not has_switched(target, last):
         return False
@@ -106,8 +139,11 @@ def repeats_interrupted(target: StateFolder, stored: StoredBackups, *, is_record
 def unreadable_newer(
     chains: Chains, own_chains: Sequence[Chain], newest: NewestData, *, is_recorded: bool
 ) -> str:
-    """Name data that is newer, or may be, but is damaged or in a store that cannot be read."""
-    stored, state = newest.stored, chains.store.keyring.state
+    """Return a sentence about data that is or may be newer, but is damaged or cannot be read.
+
+    Return an empty string if there is none.
+    """
+    stored = newest.stored
     _, revision = max(newest.saved_to, newest.recorded_to)
     latest = BACKUP_NAME.fullmatch(stored.latest or "")
     if is_recorded and latest and latest[0] in stored.damage and int(latest[2]) > revision:
@@ -115,14 +151,26 @@ def unreadable_newer(
     takes_snapshot = newest.snapshot and (not is_recorded or newest.snapshot_repeats_recording)
     if takes_snapshot and own_chains and may_end_later(chains, own_chains[-1], newest):
         return "The recording may have newer data than the snapshots, but is damaged."
+    return unreadable_store(chains, stored, revision)
+
+
+def unreadable_store(chains: Chains, stored: StoredBackups, revision: int) -> str:
+    """Return a sentence about a store that cannot be read and may go beyond `revision`, or "".
+
+    The notes of the recorder and of the last backup tell how far each store goes.
+    """
+    state = chains.store.keyring.state
     noted = [(chains.noted.store, chains.noted.revision)] if chains.noted else []
     if state and (backup := state.read(LAST_BACKUP)):
         noted.append((backup.where, backup.revision))
-    unmounted = {x.url: "Is it mounted?" for x in stored.by_store if may_be_unmounted(x, state)}
+    unmounted = {
+        store.url: "Is it mounted?" for store in stored.by_store if may_be_unmounted(store, state)
+    }
     for url, why in (unmounted | StorePair.of(chains.store).failures).items():
         if not any(where for where, _ in noted):  # as after the loss of a site
             return f"{url} may have newer data and CAs, but cannot be read. {why}"
-        if newer := [each for where, each in noted if where.startswith(url) and each > revision]:
+        newer = [end for where, end in noted if where.startswith(url) and end > revision]
+        if newer:
             return f"{url} has newer data, up to revision {max(newer)}, but cannot be read. {why}"
     return ""
 
@@ -139,44 +187,53 @@ def may_be_unmounted(store: SnapshotStore, state: StateFolder | None) -> bool:
 
 
 def may_end_later(chains: Chains, chain: Chain, newest: NewestData) -> bool:
-    """Tell whether its damaged part may go beyond the newest snapshot. Only the recorder's note
-    knows the revision of a lost end. `verify --repair` can accept that loss."""
+    """Tell whether the damaged part of a recording may go beyond the newest snapshot.
+
+    Only the recorder's note knows the revision of a lost end. `verify --repair` can accept that
+    loss.
+    """
     depth, noted = newest.stored.attribution.tree.depth(chain.cluster_id), chains.noted
     revision: float = chain.stretches[-1].last.last if chain.stretches else 0
     end = chain.cluster_id, chain.length
     if chain.lost_end and segment_name(chains.cluster, *end) + GIVEN_UP not in chains.marks:
-        revision = noted.revision if noted and (noted.cluster_id, noted.number) == end else inf
+        revision = inf
+        if noted and (noted.cluster_id, noted.number) == end:
+            revision = noted.revision
     return (depth, revision) > newest.saved_to
 
 
-def choices(newest: NewestData, restore: Command) -> Remedy:
-    """Name the newest snapshot and the end of the recording, the newer one first."""
-    ways = []
+def restore_choices(newest: NewestData, restore: Command) -> Remedy:
+    """Return the commands that restore the newest snapshot and the recording, the newer first."""
+    offers = []
     if snapshot := newest.snapshot:
-        ways.append(Remedy(snapshot_text(snapshot), restore.plus("{}", snapshot.name)))
+        offers.append(Remedy(snapshot_text(snapshot), restore.plus("{}", snapshot.name)))
     if end := newest.recorded:
         is_present = not newest.stored.is_abandoned(end.cluster_id)
         words = (
             newest.words if newest.recording_is_newer and is_present else ("--revision", end.last)
         )
         what = f"The recorded changes up to revision {end.last}, of {time_text(end.until)}:"
-        ways.append(Remedy(what, restore.plus("{}", words)))
-    return Remedy(*(reversed(ways) if newest.recording_is_newer else ways))
+        offers.append(Remedy(what, restore.plus("{}", words)))
+    return Remedy(*(reversed(offers) if newest.recording_is_newer else offers))
 
 
 def check_predecessor(
     stored: StoredBackups, again: Command, tell: Callable[[Advice], None]
 ) -> None:
-    """Name another cluster, whatever its dates say. Refuse if this one is empty: it was
-    probably built by mistake, after the loss of the other."""
+    """Warn if the store also has backups of another cluster with this name, whatever their dates.
+
+    Raise UnclearLineage if the present cluster's snapshots have no keys: it was probably built by
+    mistake, after the loss of the other.
+    """
     own = stored.own
-    other = max(stored.foreign, key=lambda each: each.taken_at, default=None)
+    other = max(stored.foreign, key=lambda backup: backup.taken_at, default=None)
     if REQUESTED.get() or not own or other is None:
         return
-    earlier, present = (stored.attribution.lineage_of(timeline_of(x)) for x in (other, own[-1]))
+    earlier = stored.attribution.lineage_of(timeline_of(other))
+    present = stored.attribution.lineage_of(timeline_of(own[-1]))
     what = "The store also has backups of another cluster with this name."
     to_earlier, to_present = again.option("--lineage", earlier), again.option("--lineage", present)
-    if not any(each.keys for each in own):
+    if not any(backup.keys for backup in own):
         raise UnclearLineage(
             f"{what} Nothing was changed.",
             why="The snapshots of the present cluster have no keys.",
@@ -185,10 +242,14 @@ def check_predecessor(
     tell(Remedy(f"! {what} To restore that one instead:", to_earlier))
 
 
-def refusal_of_cas(
+def wrong_cas_refusal(
     context: ClusterContext, stored: StoredBackups, options: RestoreOptions, again: Command
 ) -> Refusal | None:
-    """Refuse new CAs while the store has the old ones, and those that were replaced."""
+    """Return a refusal if the restored cluster would get the wrong CAs, or else None.
+
+    Wrong are new CAs while the store has a copy of the old ones, and CAs that were replaced. An
+    option allows each.
+    """
     if not context.wanted.issues_certificates:
         return None
     with_key = Remedy(
@@ -206,11 +267,12 @@ def refusal_of_cas(
             with_key = Remedy(
                 "If the hosts have members, set those aside:", Command("destroy"), with_key
             )
-        has_copy = newest_label(stored) in stored.state_copies.values()
+        if newest_label(stored) in stored.state_copies.values():
+            with_newest_cas = with_key
+        else:
+            with_newest_cas = Remedy("If you have a newer export:", Command("state import FILE"))
         remedy = Remedy(
-            with_key
-            if has_copy
-            else Remedy("If you have a newer export:", Command("state import FILE")),
+            with_newest_cas,
             "To use the former CAs, and rotate them afterwards:",
             again.plus("--with-former-cas"),
         )

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import asyncio
 import shutil
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import AsyncExitStack, nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -81,14 +81,17 @@ MOST_OPENED = 4  # stored copies, if the first ones do not help
 
 @dataclass(frozen=True, slots=True)
 class OldCluster:
-    """The IDs are in hex. `voters`: names."""
+    """Identifies the cluster that is recovered, by its IDs in hex and the names of its voters."""
 
     id: str = ""
     member_ids: frozenset[str] = frozenset()
     voters: frozenset[str] = frozenset()
 
     def may_own(self, result: Salvage) -> bool:
-        """Without the beginning of its WAL, only the member list tells whose data it is."""
+        """Tell whether salvaged data may be of this cluster. In doubt, it may.
+
+        Without the beginning of its WAL, only the member list tells whose data it is.
+        """
         if result.cluster_id and self.id:
             return as_hex(result.cluster_id) == self.id
         listed = {as_hex(each.id) for each in result.members}
@@ -97,12 +100,14 @@ class OldCluster:
 
 @dataclass
 class SurvivorCollector:
-    """`running` and `stopped`: names of members. `gather` yields progress; the result is in
-    `found`, and in `logs` how far the log of each member goes, also if it cannot be used.
+    """Turns the data of the `running` and `stopped` members into snapshots, and compares them.
 
-    `left_out`: members whose data must not be used. Their logs are in `logs_left_out`. `damage`:
-    why members cannot start with their data. `base` is tried before the `stored` copies.
-    `named`: the member that the user has chosen.
+    `gather` does the work. Its results are in `usable`. `logs` says how far the log of each member
+    goes, also if its data cannot be used, and `damage` why members cannot start with their data.
+
+    The data of the members in `left_out` must not be used; their logs are in `logs_left_out`. The
+    backup `base` is tried before the `stored` copies. `named` is the member that the user has
+    chosen.
     """
 
     running: tuple[str, ...]
@@ -118,8 +123,8 @@ class SurvivorCollector:
     find_stored: Callable[[], Awaitable[StoredCopies]] | None = None
     stored: StoredCopies = field(default_factory=StoredCopies)
     backups: list[Survivor] = field(default_factory=list)  # the stored copies that were read
-    found: list[Survivor] = field(default_factory=list)
-    failed: dict[str, str] = field(default_factory=dict)
+    usable: list[Survivor] = field(default_factory=list)  # the best snapshot of each member
+    failed: dict[str, str] = field(default_factory=dict)  # why a member gave no snapshot
     uncopied: dict[str, HostFailed] = field(default_factory=dict)  # also if it gave a snapshot
     damage: dict[str, tuple[str, ...]] = field(default_factory=dict)
     logs: dict[str, LogEnd] = field(default_factory=dict)
@@ -135,15 +140,20 @@ class SurvivorCollector:
     copies: AsyncExitStack = field(default_factory=AsyncExitStack)
 
     async def gather(self) -> AsyncIterator[str]:
+        """Copy and salvage each member's data, fill its gaps, read backups, and compare them all.
+
+        This yields lines of progress. At the end, it reads the logs of the members that are left
+        out.
+        """
         require_sqlite()
         async with self.copies:
             for name in (*self.running, *self.stopped):
-                async for doing in self.examine(name):
-                    yield doing
-            async for doing in self.fill_gaps():
-                yield doing
-            async for doing in self.read_stored():
-                yield doing
+                async for activity in self.examine(name):
+                    yield activity
+            async for activity in self.fill_gaps():
+                yield activity
+            async for activity in self.read_stored():
+                yield activity
             await asyncio.to_thread(self.compare_logs)
             await asyncio.to_thread(self.compare_keys)
         for name in self.left_out:
@@ -156,95 +166,130 @@ class SurvivorCollector:
                 yield f"the log of {name} cannot be read: {error.what}"
 
     async def examine(self, name: str) -> AsyncIterator[str]:
+        """Make a snapshot of one member from a copy of its files, or note why that fails.
+
+        A running member is also asked for a snapshot if the copy may lack writes. This yields lines
+        of progress.
+        """
         yield f"copying the data of {name} and applying its log to the copy"
         self.logs[name] = LogEnd()
         try:
-            self.found.append(survivor := await self.from_copy(name))
+            survivor = await self.from_copy(name)
+            self.usable.append(survivor)
             is_complete = not any(losses(survivor, {name: self.logs[name]}))
         except VolumeIsEmpty as error:  # like a host without data, it has no writes to lose
             del self.logs[name]
             self.failed[name], is_complete = error.what, False
         except EtcdpilotError as error:
             self.failed[name], is_complete = f"{error.what} {error.why}".strip(), False
-            self.uncopied |= {name: error} if isinstance(error, HostFailed) else {}
+            if isinstance(error, HostFailed):
+                self.uncopied[name] = error
             yield f"the copied data of {name} cannot be used: {error.what}"
         if is_complete and name in self.incomplete:
-            await asyncio.to_thread(shutil.rmtree, self.incomplete.pop(name) / "member/snap", True)
+            databases = self.incomplete.pop(name) / "member/snap"
+            await asyncio.to_thread(shutil.rmtree, databases, ignore_errors=True)
         is_running = name in self.running and name in self.logs
         if is_running and (not is_complete or self.may_have_unsaved_writes(name)):
             yield f"taking a snapshot of {name}, which is running"
             try:
-                self.offer(await self.from_snapshot(name))
+                self.keep_if_better(await self.from_snapshot(name))
             except EtcdpilotError as error:
                 yield f"no snapshot from {name}: {error.what}"
 
     def may_have_unsaved_writes(self, name: str) -> bool:
-        """Tell whether its process may have more than its files, although these look complete.
+        """Tell whether a member's process may have more writes than its files, which look complete.
 
-        A rebuild in place has no `context`, and reads the files again after a clean stop.
+        That is so if its options delay commits. A rebuild in place has no `context`, and reads the
+        files again after a clean stop.
         """
         if self.context is None:
             return False
         members = (*self.context.wanted.members, *self.context.wanted.former)
-        return any(may_delay_commits(dict(x.options)) for x in members if x.name == name)
+        options = (dict(member.options) for member in members if member.name == name)
+        return any(map(may_delay_commits, options))
 
-    def offer(self, new: Survivor) -> bool:
-        """It takes the place of the earlier result of its member if it loses less."""
-        earlier = [each for each in self.found if each.name == new.name]
+    def keep_if_better(self, new: Survivor) -> bool:
+        """Replace a member's snapshot by `new` if that loses less, and tell whether it did."""
+        earlier = [survivor for survivor in self.usable if survivor.name == new.name]
         if loses_least((*earlier, new)) is not new:
             return False
-        self.found = [*(each for each in self.found if each.name != new.name), new]
+        others = [survivor for survivor in self.usable if survivor.name != new.name]
+        self.usable = [*others, new]
         self.failed.pop(new.name, None)
         return True
 
     @property
     def has_gaps(self) -> bool:
-        """Whether the best result lacks something that a base could give."""
-        best = best_source(self.found, self.backups)
+        """Tell whether the best snapshot lacks writes that a member's WAL may still add."""
+        best = best_source(self.usable, self.backups)
         is_lacking = best is None or any(losses(best, self.logs, self.old.voters))
         return is_lacking and bool(self.incomplete)
 
     async def fill_gaps(self) -> AsyncIterator[str]:
-        for other in sorted(self.found, key=lambda each: -each.index):
+        """Apply the WAL of each member with incomplete data to the snapshots of the others.
+
+        This yields lines of progress.
+        """
+        for other in sorted(self.usable, key=lambda each: -each.index):
             base = BackupInput(Path(other.source.path), f"the data of {other.name}")
-            names = (
-                x for x in self.incomplete if x != other.name and may_be_base(other, self.logs[x])
-            )
-            async for doing in self.try_base(base, tuple(names)):
-                yield doing
+            names = []
+            for name in self.incomplete:
+                if name != other.name and may_be_base(other, self.logs[name]):
+                    names.append(name)
+            async for activity in self.try_base(base, tuple(names)):
+                yield activity
 
     async def read_stored(self) -> AsyncIterator[str]:
-        """Read the stored copies of the members' lineage, until one fits and no gap is left."""
+        """Read this cluster's backups, until one fits the best member's history and no gap is left.
+
+        The WALs of members with incomplete data are applied to them. This yields lines of progress.
+        """
         if self.find_stored is not None:
             yield "looking for backups"
-            with store_patience(waits=not self.found or self.has_gaps):
+            with store_patience(waits=not self.usable or self.has_gaps):
                 self.stored = await self.find_stored()
-        if (base := self.base) is not None:
+        base = self.base
+        if base is not None:
             await self.stored.add_file(base.name, lambda: nullcontext(base))
-            async for doing in self.try_base(base, tuple(self.incomplete)):
-                yield doing
-        member = best_source([x for x in self.found if x.name == self.named] or self.found, ())
+            async for activity in self.try_base(base, tuple(self.incomplete)):
+                yield activity
+        named = [survivor for survivor in self.usable if survivor.name == self.named]
+        member = best_source(named or self.usable, ())
         ranked = self.stored.ranked(member.copy.cluster_id if member else self.old.id)
-        sound = member.source.revision if member and not self.has_gaps else 0
-        useful = (x for x in ranked if x.kind is CopyKind.BACKUP or (x.revision or 0) > sound)
-        for copy in [each for each in useful if each.name in self.stored.openers][:MOST_OPENED]:
+        complete_to = member.source.revision if member and not self.has_gaps else 0
+        for copy in self.worth_opening(ranked, complete_to):
             yield f"reading {copy.name}"
             with self.stored.examining(copy.name):
-                backup = await self.opened(copy, member)
-                fits = member is None or search(backup, member) is not Relation.DIFFERS
+                backup = await self.open_stored(copy, member)
+                fits = member is None or compare_writes(backup, member) is not Relation.DIFFERS
                 if copy.kind is CopyKind.BACKUP:
                     file = BackupInput(Path(backup.source.path), copy.name)
-                    async for doing in self.try_base(file, tuple(self.incomplete)):
-                        yield doing
+                    async for activity in self.try_base(file, tuple(self.incomplete)):
+                        yield activity
                 self.backups.append(backup)
-                if (fits or backup.source.revision <= sound) and not self.has_gaps:
+                if (fits or backup.source.revision <= complete_to) and not self.has_gaps:
                     return
 
-    async def opened(self, copy: DataCopy, member: Survivor | None) -> Survivor:
-        """Verify a stored copy, and keep it beside those of the members."""
+    def worth_opening(self, ranked: Iterable[DataCopy], complete_to: int) -> list[DataCopy]:
+        """Return the first few stored copies that can be opened and may help.
+
+        Any backup may. Other copies must go beyond `complete_to`, the revision that a member has.
+        """
+        useful = []
+        for copy in ranked:
+            may_help = copy.kind is CopyKind.BACKUP or (copy.revision or 0) > complete_to
+            if may_help and copy.name in self.stored.openers:
+                useful.append(copy)
+        return useful[:MOST_OPENED]
+
+    async def open_stored(self, copy: DataCopy, member: Survivor | None) -> Survivor:
+        """Fetch, verify and keep a stored copy, and return it as a survivor.
+
+        Recorded changes have no raft position, so theirs is derived from that of `member`.
+        """
         async with self.stored.openers[copy.name]() as file:
             terms = replace(TERMS, manifest=file.manifest, without_checksum=not file.manifest)
-            source = await restore_source.judged_source(file.path, copy.name, terms, self.floor)
+            source = await restore_source.verify_source(file.path, copy.name, terms, self.floor)
             recovery_folder(self.state)
             name = f"{RECOVERY}/{source.sha256}.stored"
             path = await asyncio.to_thread(keep_fetched, self.state, file.path, name)
@@ -258,8 +303,12 @@ class SurvivorCollector:
         return Survivor(copy.name, False, term, index, source, note, copy=copy, writes=writes)
 
     async def try_base(self, base: BackupInput, names: tuple[str, ...]) -> AsyncIterator[str]:
-        """The longest log first."""
-        for name in sorted(names, key=lambda x: (-self.logs[x].term, -self.logs[x].index)):
+        """Apply the WAL of each named member to the snapshot `base`, until no gap is left.
+
+        The longest log comes first, and a result is kept if it loses less. This yields lines of
+        progress.
+        """
+        for name in sorted(names, key=lambda name: (-self.logs[name].term, -self.logs[name].index)):
             if not self.has_gaps:
                 return
             yield f"applying the log of {name} to {base.name}"
@@ -269,50 +318,69 @@ class SurvivorCollector:
             except EtcdpilotError as error:
                 yield f"{base.name} does not help: {error.why or error.what}"
                 continue
-            place = self.place_of(name)
-            if self.offer(replace(survivor, source=replace(survivor.source, path=str(place)))):
+            place = self.snapshot_path(name)
+            if self.keep_if_better(
+                replace(survivor, source=replace(survivor.source, path=str(place)))
+            ):
                 rename_durably(trial, place)
 
     def compare_logs(self) -> None:
-        """Look up the last committed entries of each member in the WALs of the others."""
-        anchors = {at for each in self.found for at in each.copy.log.anchors}
-        for at, each in enumerate(self.found):
-            if each.name in self.reports and (wanted := anchors - each.copy.log.marks.keys()):
-                try:
-                    older = entries_of_copy(self.reports[each.name][0], each.copy.member_id, wanted)
-                except OSError:  # as without that file, the keys decide
-                    continue
-                log = replace(each.copy.log, marks={**older.marks, **each.copy.log.marks})
-                self.found[at] = replace(each, copy=replace(each.copy, log=log))
+        """Look up the last committed entries of each member in the WALs of the others.
+
+        The results become part of each survivor's evidence, and show whether they share a history.
+        """
+        anchors: set[int] = set()
+        for survivor in self.usable:
+            anchors.update(survivor.copy.log.anchors)
+        for position, survivor in enumerate(self.usable):
+            copy = survivor.copy
+            missing = anchors - copy.log.marks.keys()
+            if survivor.name not in self.reports or not missing:
+                continue
+            folder, _ = self.reports[survivor.name]
+            try:
+                older = entries_of_copy(folder, copy.member_id, missing)
+            except OSError:  # as without that file, the keys decide
+                continue
+            log = replace(copy.log, marks={**older.marks, **copy.log.marks})
+            self.usable[position] = replace(survivor, copy=replace(copy, log=log))
 
     def compare_keys(self) -> None:
-        """Look for the newest writes of each copy in the others."""
-        everyone = (*self.found, *self.backups)
+        """Note for each snapshot which of the others contain its newest writes."""
+        everyone = (*self.usable, *self.backups)
 
         def with_samples(own: Survivor) -> Survivor:
-            samples = {each.name: search(each, own) for each in everyone if each is not own}
+            """Return the survivor with a note of which other snapshots have its newest writes."""
+            samples = {
+                other.name: compare_writes(other, own) for other in everyone if other is not own
+            }
             return replace(own, copy=replace(own.copy, samples=samples))
 
-        self.found = list(map(with_samples, self.found))
+        self.usable = list(map(with_samples, self.usable))
         self.backups = list(map(with_samples, self.backups))
 
     def include(self, earlier: RestoreSource) -> None:
-        """When a recovery begins again: the logs that were ahead count even if they cannot be read
-        any more, and the earlier data remains a choice if its member has none now."""
+        """Add what an earlier attempt of this recovery has found.
+
+        The logs that were ahead count even if they cannot be read any more, and the earlier data
+        remains a choice if its member has none now.
+        """
         logs = earlier.old_logs
         assert logs is not None
         for name, log in logs.ahead:
             if name in self.logs and log.goes_beyond(self.logs[name]):
                 self.logs[name] = log
         if logs.member not in (*self.logs, *self.stored.copies) and Path(earlier.path).exists():
-            self.found.append(
+            self.usable.append(
                 Survivor(logs.member, False, logs.used.term, logs.used.index, earlier)
             )
 
     def candidates(self) -> SourceCandidates:
-        voters = {name: self.voters_by(name) for name in ("", *(x.name for x in self.found))}
+        """Return all snapshots, backups and logs that were read, for the choice of a source."""
+        names = [survivor.name for survivor in self.usable]
+        voters = {name: self.voters_by(name) for name in ("", *names)}
         return SourceCandidates(
-            self.found,
+            self.usable,
             self.written_logs(),
             self.backups,
             self.stored.ranked(""),
@@ -326,44 +394,49 @@ class SurvivorCollector:
         return self.old.voters
 
     def keep_only(self, decision: SourceDecision) -> None:
-        """Forget the logs of the other histories, and note where their data will be saved."""
-        for each in decision.given_up:
-            file = f"{each.name}-{each.source.sha256[:8]}.db".replace(" ", "-")
-            self.given_up[self.state.root / "set-aside" / file] = each
+        """Forget the logs of the given-up histories, and note where to save their data."""
+        for survivor in decision.given_up:
+            file = f"{survivor.name}-{survivor.source.sha256[:8]}.db".replace(" ", "-")
+            self.given_up[self.state.root / "set-aside" / file] = survivor
         if decision.history:
             self.logs = {name: log for name, log in self.logs.items() if name in decision.history}
 
     def written_logs(self) -> dict[str, LogEnd]:
-        """Leave out the members without a write, whose terms mean nothing."""
-        empty = {each.name for each in self.found if each.copy.has_no_write}
+        """Return the end of each member's log, unless it has no write: its term means nothing."""
+        empty = {survivor.name for survivor in self.usable if survivor.copy.has_no_write}
         return {name: log for name, log in self.logs.items() if name not in empty}
 
     def save_given_up(self, keyring: Keyring, cluster: str) -> None:
+        """Save the snapshots of the histories that are given up, encrypted like the backups."""
         for path, survivor in self.given_up.items():
             if not path.exists():
                 plain = Path(survivor.source.path)
                 keep_snapshot(plain, path, keyring.sealing(), cluster, plain_name(survivor.name))
 
-    def old_logs(self, cluster_id: str, chosen: Survivor) -> OldLogs:
-        seen = ((name, log) for name, log in (self.logs | self.logs_left_out).items() if log.index)
-        return OldLogs(cluster_id, chosen.name, LogEnd(chosen.term, chosen.index), tuple(seen))
+    def old_logs(self, cluster_id: str, source: Survivor) -> OldLogs:
+        """Record how far `source` and each member's log go, so that later writes can be noticed."""
+        readable = (
+            (name, log) for name, log in (self.logs | self.logs_left_out).items() if log.index
+        )
+        return OldLogs(cluster_id, source.name, LogEnd(source.term, source.index), tuple(readable))
 
     def discard(self) -> None:
-        """Delete the copies. The data of the members is not changed."""
-        for each in self.found:
-            copy = Path(each.source.path)
+        """Delete all copies that were made. The members' own data is not changed."""
+        for survivor in self.usable:
+            copy = Path(survivor.source.path)
             copy.unlink(missing_ok=True)
             manifest_path(copy).unlink(missing_ok=True)
             with suppress(OSError):  # other backups are there
                 copy.parent.rmdir()
-        shutil.rmtree(
-            recovery_folder(self.state), ignore_errors=True
-        )  # also copies that could not be used
+        # This also deletes the copies that could not be used.
+        shutil.rmtree(recovery_folder(self.state), ignore_errors=True)
 
-    def place_of(self, name: str) -> Path:
+    def snapshot_path(self, name: str) -> Path:
+        """Return the path in the recovery folder for the snapshot salvaged from this member."""
         return (recovery_folder(self.state) / f"{name}.db").absolute()
 
-    async def snapshot_of(self, name: str) -> Path:
+    async def download_snapshot(self, name: str) -> Path:
+        """Download a snapshot from a running member, and return its path."""
         context = self.context
         assert context is not None
         # It is plain. So where backups are encrypted, it must not outlast the recovery.
@@ -376,18 +449,20 @@ class SurvivorCollector:
         return folder / saved.manifest.snapshot_name
 
     async def from_snapshot(self, name: str) -> Survivor:
-        path = await self.snapshot_of(name)
+        """Take and verify a snapshot of a running member, and return it as a survivor."""
+        path = await self.download_snapshot(name)
         with BoltFile.open(path) as database:
             progress, writes = read_progress(database), newest_writes(database)
         note = "Its files could not be used completely, so this is its snapshot."
-        source = await self.source_of(name, path)
+        source = await self.verify(name, path)
         survivor = Survivor(name, True, progress.term, progress.consistent_index, source, note)
-        return self.described(replace(survivor, writes=writes))
+        return self.with_evidence(replace(survivor, writes=writes))
 
-    async def fetched(self, name: str) -> Path:
-        """Return the copy of a member's data. The first call begins to fetch those of all.
+    async def wait_for_copy(self, name: str) -> Path:
+        """Wait for the local copy of a member's data directory, and return its path.
 
-        They are salvaged one after the other, which limits the memory.
+        The first call begins to fetch those of all members. They are salvaged one after the other,
+        which limits the memory.
         """
         if not self.fetches:
             folders = await self.copies.enter_async_context(AsyncExitStack())
@@ -401,12 +476,17 @@ class SurvivorCollector:
         return await self.fetches[name]
 
     async def fetch(self, name: str, folders: AsyncExitStack) -> Path:
+        """Copy a member's data directory to this machine, for as long as `folders` is open."""
         folder = recovery_folder(self.state) / name
         return await folders.enter_async_context(copy_of_data(self.driver(name), folder))
 
     async def from_copy(self, name: str) -> Survivor:
+        """Copy a member's data directory, salvage the copy, and return the result as a survivor.
+
+        Raise an EtcdpilotError if that fails. The damage seen on its host is noted in any case.
+        """
         try:
-            data = await self.fetched(name)
+            data = await self.wait_for_copy(name)
             return await read_at_rest(data, lambda: self.read_copy(name, data))
         except EtcdpilotError:
             await self.finish_examination(name)
@@ -418,18 +498,22 @@ class SurvivorCollector:
             raise HostFailed(name, what, why=f"{error.strerror}.") from error
 
     async def finish_examination(self, name: str) -> None:
-        """Note the damage that shows on the member's host, which is examined during the salvage."""
+        """Wait for the check of the data on the member's host, and note the damage that it found.
+
+        That check runs during the salvage.
+        """
         if damage := await self.examinations[name]:
             self.damage[name] = damage
 
     async def read_copy(self, name: str, data: Path) -> Survivor:
+        """Salvage the copied data directory of a member, and note its log, v2 keys and damage."""
         log = self.logs[name] = await asyncio.to_thread(log_end, data / "member" / "wal")
         self.incomplete[name] = data
         self.reports[name] = data, await asyncio.to_thread(report_of_copy, data)
         wal = self.wals[data] = await asyncio.to_thread(wal_of_copy, data)
         self.v2_keys[name] = await asyncio.to_thread(v2_keys_of_copy, data, wal)
         try:
-            result, survivor = await self.salvaged(name, self.place_of(name), None)
+            result, survivor = await self.salvaged(name, self.snapshot_path(name), None)
         except ClusterFailed as error:
             self.note_damage(name, (error.why.removesuffix("."),))
             raise
@@ -439,19 +523,27 @@ class SurvivorCollector:
         return survivor
 
     async def damage_in_place(self, name: str) -> tuple[str, ...]:
+        """Check a member on its own host, and return the damage that keeps it from starting."""
         driver = self.driver(name)
         return await damage_of(driver.run_script, driver.start_question())
 
     def note_damage(self, name: str, of_copy: tuple[str, ...]) -> None:
-        """A member that runs may have written while it was copied. It may even be part of a quorum
-        that cannot be seen from here, so only its log can show that it is damaged."""
+        """Note the damage found in the copy of a member's data, unless the member runs.
+
+        One that runs may have written while it was copied. It may even be part of a quorum that
+        cannot be seen from here, so only its log can show that it is damaged.
+        """
         if of_copy and name not in self.running:
             self.damage.setdefault(name, of_copy)
 
     async def salvaged(
         self, name: str, out: Path, base: BackupInput | None
     ) -> tuple[Salvage, Survivor]:
-        """ClusterFailed if its data gives nothing, or is not of this cluster."""
+        """Salvage a member's copied data into the snapshot `out`; return report and survivor.
+
+        A `base` fills the gaps. Raise ClusterFailed if the data gives nothing, or is not of this
+        cluster.
+        """
         from etcdpilot.libs.salvage.pipeline import salvage
 
         data = self.incomplete[name]
@@ -476,22 +568,17 @@ class SurvivorCollector:
             self.logs[name] = LogEnd()
             del self.incomplete[name]
             raise ClusterFailed("It is not used.", why="It is the data of another cluster.")
-        ends = (
-            (each.first, min(each.last or result.revision, result.revision))
-            for each in result.lost
-            if each.first <= result.revision  # later ones show in the comparison with the logs
-        )
         survivor = Survivor(
             name,
             name in self.running,
             result.term,
             result.consistent_index,
-            await self.source_of(name, out),
+            await self.verify(name, out),
             " ".join(result.notes),
             is_exact=result.is_consistent,
             certain=result.certain,
             doubtful=result.doubtful,
-            lost=tuple(ends),
+            lost=lost_revisions(result),
             base=base.name if base else "",
             are_values_checked=result.are_values_checked,
             is_committed=not result.uncommitted,
@@ -502,10 +589,13 @@ class SurvivorCollector:
         if survivor.is_exact and survivor.is_committed:
             with BoltFile.open(out) as database:
                 writes = newest_writes(database)
-        return result, self.described(replace(survivor, writes=writes))
+        return result, self.with_evidence(replace(survivor, writes=writes))
 
-    def described(self, survivor: Survivor) -> Survivor:
-        """Add what its files show. A salvage may reach further than etcd can read them."""
+    def with_evidence(self, survivor: Survivor) -> Survivor:
+        """Return the survivor with the IDs, log and revision by which copies are compared.
+
+        These come from the member's files, but a salvage may reach further than etcd can read them.
+        """
         name, revision = survivor.name, survivor.source.revision
         report = self.reports[name][1] if name in self.reports else DataReport()
         log = replace(report.log, last=max(report.log.last, survivor.index))
@@ -519,31 +609,47 @@ class SurvivorCollector:
         copy = DataCopy(name, report.cluster_id or self.old.id).with_files(report)
         return replace(survivor, copy=copy)
 
-    async def source_of(self, name: str, path: Path) -> RestoreSource:
+    async def verify(self, name: str, path: Path) -> RestoreSource:
+        """Verify the snapshot of a member's data, and return it as the source of a restore."""
         return await asyncio.to_thread(
-            restore_source.judge, path, f"the data of {name}", TERMS, self.floor
+            restore_source.verify_source_blocking, path, f"the data of {name}", TERMS, self.floor
         )
 
 
-def search(kept: Survivor, other: Survivor) -> Relation:
-    """Look for the newest writes of `other`. Data with gaps cannot show that one is missing.
+def lost_revisions(result: Salvage) -> tuple[tuple[int, int], ...]:
+    """Return the ranges of revisions that salvaged data lacks, up to its own last revision.
 
-    Users and roles have no revision of the keys, and recorded changes may lack their last edits.
+    Later losses show in the comparison with the logs.
     """
-    is_stored, has_last = not kept.copy.kind.has_log, None
-    if not ((other.writes or is_stored) and kept.is_exact) or kept.lost:
+    ranges = []
+    for gap in result.lost:
+        if gap.first <= result.revision:
+            ranges.append((gap.first, min(gap.last or result.revision, result.revision)))
+    return tuple(ranges)
+
+
+def compare_writes(kept: Survivor, other: Survivor) -> Relation:
+    """Tell whether `kept` contains the newest writes of `other`, differs, or cannot show either.
+
+    Data with gaps cannot show that a write is missing. Users and roles are compared separately:
+    they have no revision of the keys, and recorded changes may lack their last edits.
+    """
+    is_stored = not kept.copy.kind.has_log
+    if not (other.writes or is_stored) or not kept.is_exact or kept.lost:
         return Relation.UNKNOWN
+    has_last = None
     with (
-        BoltFile.open(Path(kept.source.path)) as database,
-        BoltFile.open(Path(other.source.path)) as own,
+        BoltFile.open(Path(kept.source.path)) as kept_database,
+        BoltFile.open(Path(other.source.path)) as other_database,
     ):
-        pairs = counterparts_in(database, other.writes, reads_all=is_stored)
+        pairs = counterparts_in(kept_database, other.writes, reads_all=is_stored)
         is_found = bool(pairs) and pairs[0][1] == other.writes[0]
         if other.is_exact and other.is_committed:
-            has_last = has_last_change(database, own)
+            has_last = has_last_change(kept_database, other_database)
             is_found = has_last is True
-        users, own_users = (max(1, read_tables(x).auth_revision) for x in (database, own))
-    lacks_users = users < own_users and (is_stored or other.copy.kind is CopyKind.BACKUP)
+        kept_auth = max(1, read_tables(kept_database).auth_revision)
+        other_auth = max(1, read_tables(other_database).auth_revision)
+    lacks_users = kept_auth < other_auth and (is_stored or other.copy.kind is CopyKind.BACKUP)
     if have_diverged(pairs) or has_last is False or lacks_users:
         return Relation.DIFFERS
     return Relation.CONTAINS if is_found else Relation.UNKNOWN

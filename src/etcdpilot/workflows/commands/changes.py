@@ -243,7 +243,7 @@ async def recover_from_members(
     keep_revisions: bool = False,
 ) -> AsyncIterator[Change]:
     """Yield `recover quorum` or `recover data`. Even their plans copy the data of the members."""
-    from etcdpilot.workflows.backup.restore import QuorumRecovery, recovery_change
+    from etcdpilot.workflows.backup.recovery import QuorumRecovery, recovery_change
     from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 
     options = RestoreOptions(verb, tuple(lost), keep_revisions, accept_data_loss)

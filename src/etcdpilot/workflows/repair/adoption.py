@@ -31,7 +31,7 @@ from etcdpilot.model.state.restore_record import Former
 from etcdpilot.state.directory import StateFolder, state_home, state_root
 from etcdpilot.state.lock import locked
 from etcdpilot.state.records import FORMER, LEFT
-from etcdpilot.workflows.backup.restore_plans import clusters_of
+from etcdpilot.workflows.backup.restore_plans import known_cluster_ids
 from etcdpilot.workflows.context.cluster_file import read_file
 from etcdpilot.workflows.context.machines import document_of
 from etcdpilot.workflows.repair.advice_in_run import only_prose
@@ -177,7 +177,7 @@ def write_file(adoption: Adoption, run: RepairRun) -> Path:
 
 def discard_if_unused(file: Path) -> bool:
     """Delete an adoption's cluster file unless a change has used it. Tell whether it is gone."""
-    if not any(clusters_of(StateFolder(state_root(file.parent, read_file(file)[0].name)))):
+    if not any(known_cluster_ids(StateFolder(state_root(file.parent, read_file(file)[0].name)))):
         file.unlink()
     return not file.exists()
 
@@ -202,7 +202,7 @@ def earlier_adoption(evidence: ClusterEvidence, *, are_ours: bool = False) -> Pa
 
         wanted, _ = read_file(file)
         hosts = {each.host for each in logins_of(hosts_to_adopt(evidence))}
-        known = set(clusters_of(StateFolder(state_root(file.parent, wanted.name))))
+        known = set(known_cluster_ids(StateFolder(state_root(file.parent, wanted.name))))
         is_same_cluster = bool(known & cluster_ids if cluster_ids else known)
         if is_same_cluster and any(member.host in hosts for member in wanted.members):
             return file

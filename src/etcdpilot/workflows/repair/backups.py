@@ -62,9 +62,9 @@ async def newer_kept_copies(
     context: ClusterContext, inputs: PlanningInput, stored: StoredCopies
 ) -> Remedy:
     """Return a line for each set-aside copy of the data that may be newer than every backup."""
-    from etcdpilot.workflows.backup.losses import survey_of
+    from etcdpilot.workflows.backup.losses import start_survey
 
-    survey = await survey_of(context, inputs)
+    survey = await start_survey(context, inputs)
     survey.add_stored(stored, inputs.recorded.cluster_id)
     await survey.add_kept(context.state)
     lines = []

@@ -104,7 +104,7 @@ class EmbeddedMembers(ForeignMembers):
 
         An etcd can outlast the unit of RKE2 or k0s.
         """
-        salvaged = {survivor.name: survivor for survivor in survivors.found}
+        salvaged = {survivor.name: survivor for survivor in survivors.usable}
         for name in self.hosts:
             runs = salvaged[name].running if name in salvaged else await survivors.is_running(name)
             await self.stop(name, runs=runs)
@@ -140,7 +140,7 @@ class EmbeddedMembers(ForeignMembers):
         The user's steps rename or delete the data and the members, so no name on a host would last.
         """
         snapshots = {
-            survivor.name: Path(survivor.source.path) for survivor in change.survivors.found
+            survivor.name: Path(survivor.source.path) for survivor in change.survivors.usable
         }
         report, stamp = change.run.report, new_stamp()
         with volumes_locked(change.rebuild, None) as state:

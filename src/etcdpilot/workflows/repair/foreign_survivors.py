@@ -76,7 +76,7 @@ class ForeignSurvivors(SurvivorCollector):
         await self.finish_examination(name)
         return await super().fetch(name, folders)
 
-    async def snapshot_of(self, name: str) -> Path:
+    async def download_snapshot(self, name: str) -> Path:
         """Take a snapshot from a member that still serves, and return its file."""
         assert self.take_snapshot is not None
         return await self.take_snapshot(name)
@@ -85,7 +85,7 @@ class ForeignSurvivors(SurvivorCollector):
         """Return the member list stored in this member's data, or none if it was not read."""
         if name in self.results:
             return self.results[name].members
-        survivor = next((survivor for survivor in self.found if survivor.name == name), None)
+        survivor = next((survivor for survivor in self.usable if survivor.name == name), None)
         if survivor is None:
             return ()
         with BoltFile.open(Path(survivor.source.path)) as database:

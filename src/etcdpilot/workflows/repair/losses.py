@@ -21,7 +21,7 @@ from etcdpilot.model.repair_picture import Cure, HostState
 from etcdpilot.model.reports.histories import worth_offering
 from etcdpilot.observing.keys.key_counts import QUESTION_SECONDS
 from etcdpilot.state.restores import unfinished
-from etcdpilot.workflows.backup.losses import file_row, survey_of, way_to_restore
+from etcdpilot.workflows.backup.losses import restore_command_for, snapshot_row, start_survey
 from etcdpilot.workflows.change.gate import STORE_SECONDS
 from etcdpilot.workflows.change.inventory import Inventory
 from etcdpilot.workflows.context.external import open_endpoints
@@ -100,7 +100,7 @@ def command_for_kept_copy(platform: RepairPlatform) -> Callable[[str], Command]:
     """Return a function that gives the command for rebuilding this cluster from a named copy."""
     gone = platform.picture.names(lambda member: member.host is not HostState.UP)
     if isinstance(platform, OwnMembers):
-        return way_to_restore(gone)
+        return restore_command_for(gone)
     return lambda name: Command("repair --rebuild --backup {}", name)
 
 
@@ -117,7 +117,7 @@ async def open_survey(platform: SurveyedPlatform, run: RepairRun) -> AsyncIterat
     if isinstance(platform, OwnMembers):
         async with platform.goal.cluster.open() as context:
             run.user.log_in(context.connection)
-            survey = await survey_of(context, platform.inputs)
+            survey = await start_survey(context, platform.inputs)
             await add_diagnosed(survey, platform, context.connection)
             if needs_source:
                 hosts = platform.inputs.observed.reachable.keys() & context.wanted.names
@@ -196,7 +196,7 @@ def likely_source(
     restore = unfinished(platform.context.state) if isinstance(platform, OwnMembers) else None
     if restore and any(repair.move.cure is Cure.FINISH_REBUILD for repair in repairs):
         path = restore.source.path
-        survey.add(replace(file_row(restore.source, None), reference=path), Path(path))
+        survey.add(replace(snapshot_row(restore.source, None), reference=path), Path(path))
         return restore.source.name
     if run.backup and any(map(restores_backup, repairs)):
         add_plain_file(survey, run.backup)

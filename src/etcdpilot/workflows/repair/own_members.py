@@ -174,7 +174,7 @@ class OwnMembers:
 
     async def plan_without_data(self, command: Command) -> Plan:
         """Plan a recovery or a restore, but neither copy the members' data nor fetch a backup."""
-        from etcdpilot.workflows.backup.restore_plans import staying
+        from etcdpilot.workflows.backup.restore_plans import staying_members
 
         await require_allowed(self.context, command.verb)
         inputs = replace(self.inputs, observed=self.inputs.observed.without_silent_nodes())
@@ -182,7 +182,7 @@ class OwnMembers:
         if command.verb in RECOVERIES and not inputs.recorded.is_between_clusters:
             for refusal in quorum_refusals(inputs, command.verb, lost):
                 raise refusal.error
-        ids = identity_of(staying(inputs.wanted, lost), ANY_TOKEN)
+        ids = identity_of(staying_members(inputs.wanted, lost), ANY_TOKEN)
         plan = restore_plan(inputs, Restore(command.verb, ANY_DATA, ANY_TOKEN, *ids, 0, lost))
         require_signers(plan, self.context.wanted, self.context.state)
         return plan
@@ -278,6 +278,7 @@ class OwnMembers:
             cure = open_cure(repair, cluster, self.inputs, self.picture)
             return await files.enter_async_context(cure)
         from etcdpilot.workflows.backup import restore
+        from etcdpilot.workflows.backup.recovery import QuorumRecovery, recovery_change
         from etcdpilot.workflows.backup.restore_plans import RestoreOptions
 
         lost, backup = command.values_of("--lost"), None
@@ -290,8 +291,8 @@ class OwnMembers:
             options = RestoreOptions(command.verb, lost, False, accepts, shown)
             member = next(iter(command.values_of("--member")), None)
             shows = partial(run.user.tell, mark="… "), run.user.show_copies
-            recovery = restore.QuorumRecovery(options, member, *shows, backup, repair.consent)
-            return files.enter_context(restore.recovery_change(cluster, recovery))
+            recovery = QuorumRecovery(options, member, *shows, backup, repair.consent)
+            return files.enter_context(recovery_change(cluster, recovery))
         if backup is None:
             return restore.BestBackupRestore(None, RestoreOptions(lost=lost), files=files).change
         from etcdpilot.workflows.context.kept_copies import is_kept

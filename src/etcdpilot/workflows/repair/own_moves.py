@@ -44,7 +44,7 @@ from etcdpilot.model.state.returned import BEFORE
 from etcdpilot.model.steps.steps import StopMembers
 from etcdpilot.planning.checks.data import host_name, lost_data
 from etcdpilot.planning.checks.scattered import moved_members
-from etcdpilot.planning.commands.recover_quorum import only_writer, with_former_id
+from etcdpilot.planning.commands.recover_quorum import members_with_former_data, only_writer
 from etcdpilot.planning.commands.rescue import no_authority_to_sign, rescue_steps
 from etcdpilot.planning.commands.space import disarm_steps
 from etcdpilot.planning.converge.encryption import needs_tls_migration
@@ -262,7 +262,7 @@ class OwnMoves:
         )  # else added by hand
         put_back = {
             each: self.rebuild_from_put_back(cause, each, lost)
-            for each in with_former_id(self.inputs)
+            for each in members_with_former_data(self.inputs)
         }
         if picture.kept in put_back and not picture.is_rebuilding:
             text = f"Shall the cluster go back to the data of {picture.kept}?"

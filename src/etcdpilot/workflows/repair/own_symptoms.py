@@ -17,7 +17,7 @@ from etcdpilot.model.state.rollout import ChangedMember
 from etcdpilot.observing.starts.log_endings import log_report
 from etcdpilot.planning.checks import data
 from etcdpilot.planning.checks.scattered import moved_members, new_address_refusals
-from etcdpilot.planning.commands.recover_quorum import with_former_id
+from etcdpilot.planning.commands.recover_quorum import members_with_former_data
 from etcdpilot.planning.converge.members import voting
 from etcdpilot.planning.converge.membership import is_added_by_others
 from etcdpilot.planning.converge.returned import returned_names
@@ -50,7 +50,7 @@ def own_symptoms(
         has_quorum=quorum.holds,
         traits=PlatformTraits(has_records=True),
         can_spare_member=quorum.is_complete and quorum.tolerance > 0,
-        put_back=tuple(with_former_id(inputs)),
+        put_back=tuple(members_with_former_data(inputs)),
         has_bad_certificates=any(
             finding.rule.startswith(TLS_PREFIX) for finding in faults_in(diagnosis)
         ),

@@ -27,7 +27,7 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.restore_record import RestoreSource
 from etcdpilot.model.steps.step_facts import DataEffect
 from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
-from etcdpilot.observing.restore_source import Terms, judged_source
+from etcdpilot.observing.restore_source import Terms, verify_source
 from etcdpilot.planning.repair.source import SourceCandidates, SourceDecision, SourceWish, decide
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.given_up import note_given_up, note_place
@@ -36,8 +36,8 @@ from etcdpilot.workflows.backup.given_up import given_up_by
 from etcdpilot.workflows.backup.losses import (
     add_survivors,
     loss_by_decision,
+    offering_kept_copies,
     with_kept_losses,
-    with_offers,
 )
 from etcdpilot.workflows.context.cluster_context import ClusterContext, with_lock
 from etcdpilot.workflows.context.copy_sites import CopySite
@@ -202,7 +202,7 @@ class RebuildChange:
             "Old revisions and alarms are dropped. The revision is raised, so clients must restart their watches.",
             self.consent_needed(survivors),
         )
-        copies = (*survivors.found, *survivors.backups)
+        copies = (*survivors.usable, *survivors.backups)
         revisions = [source.revision, *(copy.source.revision for copy in copies)]
         if lost:  # clients may have seen revisions that no copy has
             revisions.append(revision_by_clock(datetime.now(UTC)))
@@ -254,9 +254,9 @@ class RebuildChange:
             run.user.tell(Remedy(doing), "… ")
         for error in survivors.uncopied.values():
             raise error
-        for index, survivor in enumerate(survivors.found):
+        for index, survivor in enumerate(survivors.usable):
             runs = survivor.running or survivor.name in self.answering
-            survivors.found[index] = replace(survivor, running=runs)
+            survivors.usable[index] = replace(survivor, running=runs)
         return survivors
 
     def consent_needed(self, survivors: ForeignSurvivors) -> dict[Option, str]:
@@ -301,7 +301,7 @@ class RebuildChange:
         keeps, named = self.repair.consent.keeps, survivors.named
         if self.is_directory or [*survivors.members] == [named]:
             named = None
-        written = [survivor for survivor in survivors.found if not survivor.copy.has_no_write]
+        written = [survivor for survivor in survivors.usable if not survivor.copy.has_no_write]
         return SourceWish(
             named,
             keeps if named in keeps else (),
@@ -343,9 +343,9 @@ class RebuildChange:
         It covers the writes of the others that were shown.
         """
         self.run.user.show_copies(survivors, None)
-        written = [survivor.copy for survivor in survivors.found if not survivor.copy.has_no_write]
+        written = [survivor.copy for survivor in survivors.usable if not survivor.copy.has_no_write]
         cause, shown = self.repair.cause, tuple(map(as_shown, written))
-        choices = written or [survivor.copy for survivor in survivors.found]
+        choices = written or [survivor.copy for survivor in survivors.usable]
         answers = []
         for copy in choices:
             remedy, options = (
@@ -370,7 +370,7 @@ class RebuildChange:
         candidates = self.candidates(survivors)
         decision = decide(candidates, self.wish(survivors))
         if open_topic(decision.loss, self.repair.consent) is Topic.HISTORY:
-            choice = SourceDecision(rivals=decision.rivals or tuple(survivors.found))
+            choice = SourceDecision(rivals=decision.rivals or tuple(survivors.usable))
             survivors.loss = await self.loss_report(survivors, choice)
             self.ask_history(survivors)
             decision = decide(candidates, self.wish(survivors))
@@ -379,7 +379,7 @@ class RebuildChange:
         file = survivors.base
         if decision.takes_file and file:
             terms = Terms(manifest=file.manifest, without_checksum=True)
-            source = await judged_source(file.path, file.name, terms, survivors.floor)
+            source = await verify_source(file.path, file.name, terms, survivors.floor)
             decision = decision.with_file(source)
             if self.insists_on_backup:  # each write until the stop would make it a new question
                 decision = replace(decision, lost=decision.lost[:1])
@@ -393,7 +393,7 @@ class RebuildChange:
             remedy = Remedy("If its disk is mounted, name a snapshot:", AGAIN.plus("--backup FILE"))
             refusal = Refused("No data of etcd can be salvaged.", remedy=remedy, code="REF-042")
             assert survivors.loss is not None
-            raise with_offers(refusal, survivors.loss)
+            raise offering_kept_copies(refusal, survivors.loss)
         self.run.show_loss(survivors.loss)
         return decision.source
 

@@ -258,7 +258,7 @@ async def drill(cluster: MaintainedCluster, *, has_chain: bool) -> TaskResult:
     else:
         return done(Task.TEST_RESTORE, "; ".join(texts))
     what = f"The backup {backup.name} was restored in a test, but the restored data differs from the snapshot."
-    why = "\n".join(found.found.differences)
+    why = "\n".join(found.comparison.differences)
     remedy = Remedy(
         "Take a new backup, and test it:", Command("backup save"), Command("backup drill")
     )

@@ -56,10 +56,10 @@ def servers(last_unit):
 async def test_a_server_is_stopped_only_if_neither_its_unit_nor_its_etcd_runs(
     unit, etcd_runs, is_refused, has_usable_data
 ):
-    survivors = Mock(found=[Survivor("m1", False, 2, 9, None)])
+    survivors = Mock(usable=[Survivor("m1", False, 2, 9, None)])
     survivors.is_running = AsyncMock(side_effect={"m2": False, "m3": etcd_runs}.get)
     if has_usable_data:
-        survivors.found.append(Survivor("m3", etcd_runs, 2, 9, None))
+        survivors.usable.append(Survivor("m3", etcd_runs, 2, 9, None))
     with refused_if(is_refused):
         assert await servers(unit).is_still_stopped(survivors)
 

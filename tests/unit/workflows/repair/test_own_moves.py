@@ -217,7 +217,7 @@ def test_yes_finishes_no_restore_over_later_writes(verb, host, old, is_asked):
 async def test_a_recovery_gets_only_the_consent_that_was_given(
     monkeypatch, options, shown, accepts, limit
 ):
-    target = "etcdpilot.workflows.backup.restore.recovery_change"
+    target = "etcdpilot.workflows.backup.recovery.recovery_change"
     monkeypatch.setattr(target, lambda _, recovery: nullcontext(recovery))
     repair = Repair(fault(), Remedy(), Command("recover quorum"), shown_loss=shown)
     recovery = await OwnMembers.change_for(Mock(), repair, unattended(options), AsyncExitStack())

@@ -70,7 +70,7 @@ class Disks:
         entries = ENTRIES[: self.listed or self.members]
         listed = tuple(StoredMember(x.id, x.name, x.peer_urls, (), False) for x in entries)
         for each in self.found:
-            survivors.found.append(each)
+            survivors.usable.append(each)
             survivors.logs[each.name] = LogEnd(each.term, each.index, is_certain=True)
             survivors.results[each.name] = Mock(members=listed)
         survivors.logs |= self.logs
@@ -89,7 +89,7 @@ def probe(monkeypatch):
 
 @pytest.fixture
 def change_for(monkeypatch, tmp_path, probe):
-    monkeypatch.setattr(rebuild_change, "judged_source", AsyncMock(return_value=BACKUP))
+    monkeypatch.setattr(rebuild_change, "verify_source", AsyncMock(return_value=BACKUP))
 
     def build(disks, run, **answer):
         monkeypatch.setattr(
@@ -304,7 +304,7 @@ async def test_where_the_peer_url_of_a_member_comes_from(change_for, trusts_opti
 async def test_any_sign_of_life_counts_as_running(change_for, runs, answering, expected):
     change = change_for(Disks([replace(data_of("m1"), running=runs)]), unattended())
     change.answering = answering
-    assert (await change.read()).found[0].running is expected
+    assert (await change.read()).usable[0].running is expected
 
 
 @cases(

@@ -117,7 +117,7 @@ async def test_a_read_error_fails_only_its_member(reader, tmp_path, monkeypatch)
     collector = ForeignSurvivors(members, tmp_path / "work")
     async for _ in collector.gather():
         pass
-    assert [each.name for each in collector.found] == ["new"]
+    assert [each.name for each in collector.usable] == ["new"]
     assert collector.uncopied["old"].why == "Input/output error."
 
 

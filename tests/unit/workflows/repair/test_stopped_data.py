@@ -92,7 +92,7 @@ async def test_a_directory_that_has_just_changed_is_watched(
 
 
 def salvaged(*alarms, damage=()):
-    return Mock(found=[Mock(source=Mock(alarms=alarms))], damage=damage)
+    return Mock(usable=[Mock(source=Mock(alarms=alarms))], damage=damage)
 
 
 @cases(
@@ -109,7 +109,7 @@ def salvaged(*alarms, damage=()):
         "sound, with a backup": (salvaged(), "", "old.db", True),
         "an alarm": (salvaged("NOSPACE"), "", None, True),
         "damaged": (salvaged(damage={"m1": ("its WAL",)}), "", None, True),
-        "empty": (Mock(found=[], damage={}), "", None, True),
+        "empty": (Mock(usable=[], damage={}), "", None, True),
     },
 )
 async def test_sound_data_is_rebuilt_only_on_request(

@@ -1,0 +1,153 @@
+"""Finds the reasons why a restore or a recovery must not go on."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.codes.names import (
+    NEEDED_HOST_UNREACHABLE,
+    START_WITHOUT_OWN_DATA,
+    WOULD_LOSE_QUORUM,
+)
+from etcdpilot.model.edits import SpecEdit
+from etcdpilot.model.etcd.versions import Version
+from etcdpilot.model.knowledge import Absent, Known
+from etcdpilot.model.plans.plans import Refusal
+from etcdpilot.model.sentences import listed
+from etcdpilot.planning.checks.data import foreign, of_somebody
+from etcdpilot.planning.checks.given import given_refusals
+from etcdpilot.planning.checks.ownership import shared_reason, unreachable_by_cause
+from etcdpilot.planning.checks.suspects import suspect_restore_refusals
+from etcdpilot.planning.commands.recover_quorum import nothing_to_recover
+from etcdpilot.planning.commands.restore_input import RestoreInput
+from etcdpilot.platforms.registry import platform_of
+
+
+def restore_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
+    """Yield every reason why this restore must not go on."""
+    yield from outdated_recovery_refusals(inputs)
+    yield from unreachable_host_refusals(inputs)
+    yield from foreign_data_refusals(inputs)
+    yield from changed_place_refusals(inputs)
+    yield from snapshot_refusals(inputs)
+    yield from given_refusals(inputs)
+    if not inputs.begun:
+        yield from suspect_restore_refusals(inputs)
+
+
+def outdated_recovery_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
+    """Refuse a recovery if the old cluster has its quorum back, or has newer writes."""
+    restore, logs = inputs.restore, inputs.restore.source.old_logs
+    if logs is None:
+        return
+    if (
+        logs.ends_with_quorum_of(inputs.recorded.cluster_id)
+        and inputs.observed.membership.quorum.holds
+    ):
+        yield nothing_to_recover(inputs)
+    elif logs.ahead:
+        yield Refusal(
+            f"There are newer writes on {listed(tuple(dict(logs.ahead)))} than in {restore.source.name}.",
+            "The interrupted recovery would lose them.",
+            Remedy(
+                "Recover from the newest data:",
+                Command.recorded(restore.verb).option("--lost", *restore.lost),
+            ),
+            WOULD_LOSE_QUORUM,
+        )
+
+
+def unreachable_host_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
+    """Refuse if hosts that are not declared lost are unreachable, once for each cause.
+
+    Their members may still run, and continue the old cluster.
+    """
+    unreachable = [name for name in inputs.observed.unreachable if name not in inputs.restore.lost]
+    if len(unreachable) == 1:
+        gone = "its machine is"
+    else:
+        gone = f"the machines of {listed(tuple(unreachable))} are"
+    machine = inputs.wanted.abilities.machine
+    again = replace(Command.recorded(inputs.restore.verb), again=True)
+    for hosts in unreachable_by_cause(inputs.observed, unreachable):
+        whose = f"their {machine}s" if len(hosts) > 1 else f"its {machine}"
+        yield Refusal(
+            f"{listed(tuple(hosts))} cannot be stopped, because {whose} cannot be reached.",
+            f"{shared_reason(hosts)}\nIf it still runs, the old cluster could continue next to the restored one.",
+            Remedy(
+                f"Start the {machine}. If {gone} gone for good, leave each lost "
+                "member out and replace it later:",
+                again.option("--lost", *unreachable),
+            ),
+            NEEDED_HOST_UNREACHABLE,
+        )
+
+
+def foreign_data_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
+    """Refuse for each data directory that holds files or a cluster that we do not know as ours."""
+    known = {
+        inputs.recorded.cluster_id,
+        inputs.restore.cluster_id,
+        *(each.cluster_id for each in inputs.recorded.former),
+    }
+    if inputs.wanted.adopted:  # no marker yet, and a damaged WAL does not tell its cluster
+        known |= {"", *inputs.wanted.adopted.separate}
+    for name in inputs.restore.members:
+        host = inputs.observed.reachable.get(name)
+        if host is None:
+            continue
+        if host.data.foreign:
+            yield foreign(inputs.wanted, inputs.wanted.member(name))
+        elif (
+            host.data.has_member
+            and isinstance(host.marker, Absent)
+            and host.data.cluster_id not in known
+        ):
+            yield of_somebody(inputs.wanted, inputs.wanted.member(name), host)
+
+
+def changed_place_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
+    """Refuse another data directory for a member that may have started with the restored data."""
+    platform = platform_of(inputs.wanted)
+    for member, host in inputs.observed.with_hosts(inputs.wanted.members):
+        if isinstance(host.marker, Known) and not inputs.restore.started:
+            is_configured = host.marker.value.cluster_id == inputs.restore.cluster_id
+            place = platform.present_data_place(member, host)
+            if is_configured and place not in ("", platform.data_place(member)):
+                yield Refusal(
+                    f"The unfinished restore has given {member.name} the data directory {place}.",
+                    "Restoring into another one would lose what was written since then.",
+                    Remedy(
+                        f"Set paths.data back to {place}, and change it after this:",
+                        Command.recorded(inputs.restore.verb).option(
+                            "--lost", *inputs.restore.lost
+                        ),
+                        edits=[SpecEdit("hosts.paths.data", place, is_guess=True)],
+                    ),
+                    START_WITHOUT_OWN_DATA,
+                    facts={"present": {"paths.data": place}},
+                )
+
+
+def snapshot_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
+    """Refuse a snapshot of a newer etcd, or one with authentication that we could not log in to."""
+    source, version = inputs.restore.source, inputs.wanted.version
+    if source.etcd and version is not None and Version.parse(source.etcd).line > version.line:
+        minor_release = ".".join(source.etcd.split(".")[:2])
+        yield Refusal(
+            f"{source.name} was written by etcd {minor_release}, but this cluster runs {version}.",
+            "An older etcd cannot start with data of a newer one, or it reads the data wrongly.",
+            f"Set etcd.version to a release of etcd {minor_release}, or restore an older snapshot.",
+            "I19",
+        )
+    may_log_in = inputs.wanted.encrypted or inputs.recorded.has_root_password
+    if source.auth_enabled and not may_log_in:
+        yield Refusal(
+            f"{source.name} was taken with etcd's auth enabled, but {inputs.wanted.name} has no TLS.",
+            "The restored cluster could not be checked: etcdpilot has no certificate or password of root.",
+            "Write the password that root had then into passwords/root in the state directory, with mode 0600. "
+            "Or restore it into a cluster with TLS.",
+            "REF-028",
+        )

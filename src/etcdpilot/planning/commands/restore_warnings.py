@@ -1,0 +1,220 @@
+"""Words what the user should know before agreeing to a restore or a recovery."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from etcdpilot.model.advice import Advice, Command, Remedy
+from etcdpilot.model.etcd.deleted_files import DEADLINE
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.spec.cluster import ClusterSpec
+from etcdpilot.model.spec.consumers import Program
+from etcdpilot.model.state.restore_record import DEFAULT_QUOTA, V2_IS_MISSING, MiB, Programs
+from etcdpilot.model.state.upgrade_first import UPGRADE_FIRST
+from etcdpilot.planning.checks import nodes
+from etcdpilot.planning.checks.certificates import authority_steps
+from etcdpilot.planning.checks.deleted_data import with_deleted_data
+from etcdpilot.planning.checks.learners import upgrade_first
+from etcdpilot.planning.checks.scattered import moved_members
+from etcdpilot.planning.checks.v2_api import serving_v2
+from etcdpilot.planning.commands.open_operations import way_to_cancel
+from etcdpilot.planning.commands.restore_input import RestoreInput
+from etcdpilot.planning.converge.returned import returned_warnings
+from etcdpilot.platforms.registry import platform_of
+
+
+def restore_warnings(inputs: RestoreInput) -> Iterator[Advice]:
+    """Yield all that the user should know before agreeing to a restore, the loss of data first."""
+    source = inputs.restore.source
+    if inputs.recorded.formed and not inputs.begun:
+        yield from present_data_warnings(inputs)
+        yield from client_warnings(inputs)
+    yield from interruption_warnings(inputs)
+    yield from lost_member_warnings(inputs)
+    yield from source.accepted_loss
+    if inputs.begun and source.old_logs is None:
+        yield from returned_warnings(inputs)
+        yield from old_cluster_warnings(inputs)
+    yield from auth_warnings(inputs)
+    if not any(moved_members(inputs)):  # these have brought their data along
+        yield from earlier_host_warnings(inputs.wanted)
+    yield from snapshot_warnings(inputs)
+
+
+def present_data_warnings(inputs: RestoreInput) -> Iterator[Advice]:
+    """Say what becomes of the cluster's present keys, and how to restore only a few instead."""
+    source = inputs.restore.source
+    kept = fate_of_present_data(inputs)
+    is_recovery = source.old_logs is not None
+    if is_recovery:
+        yield f"The cluster continues with {source.name}. {kept}"
+    else:
+        yield f"The cluster will only have the keys in {source.name}: newer writes are lost. {kept}"
+    if inputs.observed.membership.quorum.answering and not is_recovery:
+        option = (
+            ["--revision", str(source.revision)] if source.moment else ["--backup", source.name]
+        )
+        undo = Command("kv undo PREFIX {} --only-missing", option)
+        yield "If only some keys are missing, restore only these keys:\n      " + undo
+    if serving_v2(inputs) or inputs.wanted.serves_v2:
+        yield (
+            f"{V2_IS_MISSING} So {inputs.wanted.name} starts without v2 keys. Its present ones are exported first, if "
+            "a member still answers. The last lines say how to write them back."
+        )
+
+
+def client_warnings(inputs: RestoreInput) -> Iterator[Advice]:
+    """Say how to prepare Kubernetes and Patroni for the restore, if they use this cluster."""
+    programs = client_programs(inputs.wanted, inputs.restore.source.programs)
+    if nodes.control_planes(inputs):  # the plan stops and starts them
+        programs = replace(programs, kubernetes=False)
+    if lines := programs.before_restore:
+        yield Remedy(
+            "These clients keep their state in this cluster. Prepare them before you go on.",
+            Remedy(*lines).indented("    "),
+        )
+
+
+def snapshot_warnings(inputs: RestoreInput) -> Iterator[str]:
+    """Warn if the revision is not raised, or the snapshot has alarms or nearly fills the quota."""
+    source, restore = inputs.restore.source, inputs.restore
+    if not restore.bump:
+        yield (
+            f"The revision is not raised: the cluster continues at revision {source.revision}. A client that has "
+            "watched later revisions gets no events until the cluster reaches them again. "
+            "Restart every client that watches: kube-apiserver, controllers, Patroni, APISIX"
+        )
+    if source.alarms:
+        yield f"{source.name} contains the alarms {', '.join(source.alarms)}; they are disarmed at the end"
+    for name in restore.members:
+        quota = inputs.wanted.member(name).quota or DEFAULT_QUOTA
+        if 0 < quota < source.size * 1.25:
+            yield (
+                f"{source.name} has {source.size // MiB} MiB, and the quota of {name} is {quota // MiB} MiB: raise "
+                "quota-backend-bytes if the members raise NOSPACE"
+            )
+            return
+
+
+def fate_of_present_data(inputs: RestoreInput) -> str:
+    """Return the sentences which say that the present data is kept, even deleted open files."""
+    wording = platform_of(inputs.wanted).wording
+    kept = f"The present data is {wording.data_is_kept}, not deleted."
+    if holders := tuple(with_deleted_data(inputs)):
+        kept += (
+            f" Files of {listed(holders)} are already deleted or moved, but still open: they are copied first, "
+            f"if etcd still runs then. {DEADLINE}"
+        )
+    return kept
+
+
+def interruption_warnings(inputs: RestoreInput) -> Iterator[Advice]:
+    """Repeat what an interrupted restore loses, and how to cancel it, while it still can be."""
+    source = inputs.restore.source
+    if not inputs.begun or inputs.restore.replaced is None:
+        return
+    if source.old_logs is None:
+        yield f"The cluster will only have the keys in {source.name}: newer writes are lost."
+    if how_to_cancel := way_to_cancel(inputs.restore):
+        yield how_to_cancel
+
+
+def old_cluster_warnings(inputs: RestoreInput) -> Iterator[str]:
+    """Warn if old members run again during an interrupted restore: their newer writes are lost."""
+    restore = inputs.restore
+    running = (name for name, host in inputs.observed.reachable.items() if host.is_up)
+    old = tuple(
+        member
+        for member in running
+        if member in restore.members and not inputs.has_restored_data(member)
+    )
+    if old and not restore.started:
+        yield f"The old cluster runs again on {listed(old)}: its newer writes are lost."
+
+
+def lost_member_warnings(inputs: RestoreInput) -> Iterator[Advice]:
+    """Say that the cluster continues without its lost members, and what to do about them."""
+    restore = inputs.restore
+    if not restore.lost or restore.started:
+        return
+    lost = tuple(name for name in restore.lost if name in inputs.wanted.names)
+    if first := upgrade_first(inputs):
+        yield (
+            f"The cluster continues without {listed(restore.lost)}. To get all members back, take the lost ones out of "
+            f"the cluster file, and follow these steps:\n"
+            + Remedy(replace(first, down=()).steps(restore.lost), UPGRADE_FIRST)
+        )
+    elif inputs.wanted.abilities.follows_manager:
+        yield (
+            f"The cluster continues without {listed(restore.lost)}. A lost node must not boot again with its data: "
+            "a quorum of them forms the old cluster, and their API servers serve it."
+        )
+    elif lost:
+        yield (
+            f"The cluster continues without {listed(lost)}. When you have a new machine:\n      "
+            + Command("member replace {} HOST", lost[0])
+        )
+
+
+def auth_warnings(inputs: RestoreInput) -> Iterator[Advice]:
+    """Warn of new CAs, and that users, roles and passwords will be those of the snapshot.
+
+    A snapshot also says whether authentication is enabled, but it has no CAs.
+    """
+    source = inputs.restore.source
+    has_copies = inputs.wanted.backup and inputs.wanted.backup.recovery_key
+    if has_copies and not inputs.recorded.formed and any(authority_steps(inputs)):
+        yield (
+            "The cluster gets new CAs, so every client needs a new certificate. To keep the old CAs, restore from "
+            "the store, with the recovery key in --decrypt-with FILE or $ETCDPILOT_PASSPHRASE."
+        )
+    if differences := source.differences_from(inputs.wanted.auth):
+        yield Remedy(
+            "After the restore, authentication is as in the backup, not as in the cluster file:",
+            *(f"  {each}" for each in differences.sentences),
+            "You can correct this when the restore is complete. " + differences.remedy,
+        )
+    if source.auth_enabled and inputs.restore.verb == "restore":
+        yield "All users get the passwords back that they had when the backup was taken."
+
+
+def earlier_host_warnings(wanted: ClusterSpec) -> Iterator[Advice]:
+    """Warn of each host that a member has left in the cluster file: its old etcd is not stopped.
+
+    Nobody has declared that host lost. It may run the original, of which this cluster is a copy, so
+    no later plan touches it.
+    """
+    hosts = {member.host for member in wanted.members}
+    for old in wanted.before:
+        if old.host not in hosts:
+            yield (
+                f"{old.name} was on {old.host}. etcdpilot does not stop its old etcd there, also not later. If a "
+                "quorum of the old members runs, it accepts writes that this cluster never gets. For a rehearsal, "
+                "leave that host alone, and use --rehearse in a new directory. Only if this cluster replaces the old one, "
+                "and that is another machine, free it when it is back:\n      "
+                + Command("destroy --only-host {}", old.host)
+            )
+
+
+def client_programs(wanted: ClusterSpec, in_snapshot: Programs) -> Programs:
+    """Return the programs with keys in the snapshot, and those that the cluster file lists.
+
+    The latter may have begun to use the cluster after the backup.
+    """
+    patroni_hosts = [
+        client.host for client in wanted.consumers if client.program is Program.PATRONI
+    ]
+    api_server_hosts = [
+        client.host for client in wanted.consumers if client.program is Program.KUBE_APISERVER
+    ]
+    scopes = in_snapshot.patroni
+    if patroni_hosts and not scopes:
+        scopes = ("/service/SCOPE",)
+    return replace(
+        in_snapshot,
+        patroni=scopes,
+        kubernetes=in_snapshot.kubernetes or bool(api_server_hosts),
+        patroni_hosts=tuple(filter(None, patroni_hosts)),
+        kubernetes_hosts=tuple(filter(None, api_server_hosts)),
+    )

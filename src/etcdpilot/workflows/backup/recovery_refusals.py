@@ -1,0 +1,133 @@
+"""Words the refusals of a recovery: no usable data, separate histories, or lost writes."""
+
+from collections.abc import Collection
+from dataclasses import replace
+
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.codes.names import SPLIT_BRAIN, WOULD_LOSE_WRITES
+from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
+from etcdpilot.model.plans.plans import Refusal
+from etcdpilot.model.reports.copies import as_shown
+from etcdpilot.model.reports.survivors import Survivor
+from etcdpilot.model.sentences import listed
+from etcdpilot.model.units import plural
+from etcdpilot.planning.repair.source import SourceDecision, SourceWish
+from etcdpilot.workflows.backup.restore_plans import RestoreOptions
+from etcdpilot.workflows.backup.survivors import SurvivorCollector
+
+
+def require_data(
+    collector: SurvivorCollector, decision: SourceDecision, lost: tuple[str, ...]
+) -> None:
+    """Raise ClusterFailed without usable data, and SpecError if the named member has none."""
+    survivors, named = collector.usable, collector.named
+    if not (survivors or (decision.chosen and collector.logs)):
+        restore = Command("restore latest").option("--lost", *lost)
+        raise ClusterFailed(
+            "None of the survivors' data can be used.",
+            why="\n".join(f"{name}: {why}" for name, why in collector.failed.items()),
+            remedy=Remedy(copy_failure_advice(collector), "Restore the newest backup:", restore),
+        ).with_facts(no_data=not collector.logs)
+    if named is not None and all(survivor.name != named for survivor in survivors):
+        raise SpecError(
+            f"No data could be read from {named}.",
+            remedy=f"Survivors: {', '.join(survivor.name for survivor in survivors)}.",
+        )
+
+
+def loss_refusal(
+    collector: SurvivorCollector,
+    decision: SourceDecision,
+    wish: SourceWish,
+    options: RestoreOptions,
+) -> Refused:
+    """Return the refusal that names the lost writes, and how to avoid or accept their loss."""
+    remedy = advice_against_loss(collector, decision, wish, options)
+    recovery = replace(recovery_command(options, wish.member), again=True)
+    what = "The recovery would lose writes that may have been acknowledged."
+    if not wish.newer:
+        what += " Nothing was changed."
+    refusal = Refused(
+        what,
+        why="\n".join(decision.loss.writes),
+        remedy=Remedy(
+            remedy,
+            "To recover without these writes, which then remain only in the renamed data:",
+            recovery.plus("--accept-data-loss"),
+        ),
+        code=WOULD_LOSE_WRITES,
+    )
+    refusal.recovery = recovery
+    return refusal
+
+
+def advice_against_loss(
+    collector: SurvivorCollector,
+    decision: SourceDecision,
+    wish: SourceWish,
+    options: RestoreOptions,
+) -> Remedy:
+    """Say how a recovery could lose less: with newer data, or with data that was not read."""
+    source = decision.chosen
+    assert source is not None
+    if wish.member and (wish.newer or decision.lacks_stored):
+        return Remedy("To use the newest data instead:", recovery_command(options, None))
+    ahead = [name for name, log in collector.logs_left_out.items() if log.goes_beyond(source)]
+    if ahead and not wish.member:
+        others = tuple(name for name in options.lost if name not in ahead)
+        return Remedy(
+            f"To use the data of {listed(tuple(ahead))} too, even if it is damaged, do not leave it out:",
+            recovery_command(replace(options, lost=others), None),
+        )
+    hint = ""
+    if collector.failed.keys() - collector.damage.keys():
+        hint = "If the cause above can be removed, such as a full disk on this machine, do that and run this again."
+    elif collector.uncopied:
+        hint = "Nothing is lost if its files can be copied. Fix this, and run this again:"
+    remedy = Remedy(hint, copy_failure_advice(collector))
+    if collector.stored.unexamined:
+        unread = (f"  {name}: {why}" for name, why in collector.stored.unexamined.items())
+        remedy = Remedy(remedy, "These may have the writes, but could not be used:", *unread)
+        remedy = Remedy(remedy, *collector.stored.remedies)
+    return remedy
+
+
+def choice_refusal(choices: Collection[Survivor], options: RestoreOptions) -> Refused:
+    """Return the refusal that lists separate histories, each with the command that keeps it.
+
+    A person must choose, because the longer history need not be the right one.
+    """
+    summaries, commands = [], []
+    for survivor in choices:
+        summaries.append(
+            f"{survivor.name}: {plural(survivor.certain or 0, 'certain key')}, "
+            f"last revision {survivor.source.revision}, raft index {survivor.index}"
+        )
+        commands.append(recovery_command(options, survivor.name))
+    refusal = Refusal(
+        "The members have separate histories, which etcd cannot merge.",
+        "\n".join(summaries),
+        Remedy("Choose the data to keep:", *commands),
+        SPLIT_BRAIN,
+        recovery=recovery_command(options, None),
+    )
+    copies = [as_shown(survivor.copy)._asdict() for survivor in choices]
+    return refusal.error.with_facts(copies=copies)
+
+
+def copy_failure_advice(collector: SurvivorCollector) -> Remedy:
+    """Say why the files of members could not be copied, unless that was said, and what helps."""
+    causes, advice = [], {}
+    for name, error in collector.uncopied.items():
+        if name not in collector.failed:
+            causes.append(f"{name}: {error.what} {error.why}")
+        advice[str(error.advice)] = error.advice  # the same advice is given once
+    return Remedy(*causes, *advice.values())
+
+
+def recovery_command(options: RestoreOptions, named: str | None) -> Command:
+    """Return the recovery command with these options, and with `--member` if one is named."""
+    command = (
+        Command.recorded(options.verb).option("--lost", *options.lost).option("--member", named)
+    )
+    return command.plus("--keep-revisions") if options.keep_revisions else command
