@@ -12,7 +12,8 @@ from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.raft_logs import Relation
 from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.state.restore_record import RestoreSource
-from etcdpilot.workflows.backup.survivors import SurvivorCollector, compare_writes
+from etcdpilot.workflows.backup.survivor_evidence import compare_writes
+from etcdpilot.workflows.backup.survivors import SurvivorCollector
 
 
 def test_a_damaged_copy_of_a_running_member_does_not_make_it_damaged() -> None:

@@ -9,7 +9,8 @@ from etcdpilot.model.reports.survivors import Survivor
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.planning.repair.source import SourceDecision
-from etcdpilot.workflows.backup.survivors import SurvivorCollector, compare_writes
+from etcdpilot.workflows.backup.survivor_evidence import compare_writes
+from etcdpilot.workflows.backup.survivors import SurvivorCollector
 
 
 def given_up_by(decision: SourceDecision, read: SurvivorCollector) -> list[GivenUpCopy]:

@@ -58,7 +58,8 @@ from etcdpilot.workflows.backup.restore_plans import (
     restore_change,
     with_interrupted_options,
 )
-from etcdpilot.workflows.backup.survivors import OldCluster, SurvivorCollector
+from etcdpilot.workflows.backup.survivor_evidence import OldCluster
+from etcdpilot.workflows.backup.survivors import SurvivorCollector
 from etcdpilot.workflows.change.execute import execute
 from etcdpilot.workflows.change.gate import evidence_for_plan
 from etcdpilot.workflows.change.interface import Change, Dialog

@@ -32,14 +32,10 @@ from etcdpilot.hosts.local_copy import is_unchanged
 from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.hosts.wal_extent import log_end
 from etcdpilot.libs.durable_files import rename_durably
-from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.libs.salvage.places import find_places
 from etcdpilot.libs.salvage.results import Salvage, Unsalvageable
 from etcdpilot.libs.snapshot.bbolt import BoltFile
 from etcdpilot.libs.snapshot.samples import (
-    counterparts_in,
-    has_last_change,
-    have_diverged,
     newest_writes,
 )
 from etcdpilot.libs.snapshot.tables import read_progress, read_tables
@@ -72,30 +68,12 @@ from etcdpilot.state.directory import StateFolder
 from etcdpilot.state.places import RECOVERY
 from etcdpilot.state.restores import keep_fetched, recovery_folder
 from etcdpilot.state.store_patience import store_patience
+from etcdpilot.workflows.backup.survivor_evidence import OldCluster, compare_writes, lost_revisions
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.context.stored_copies import StoredCopies
 
 TERMS = restore_source.Terms(of_another=True)  # it comes from the member itself
 MOST_OPENED = 4  # stored copies, if the first ones do not help
-
-
-@dataclass(frozen=True, slots=True)
-class OldCluster:
-    """Identifies the cluster that is recovered, by its IDs in hex and the names of its voters."""
-
-    id: str = ""
-    member_ids: frozenset[str] = frozenset()
-    voters: frozenset[str] = frozenset()
-
-    def may_own(self, result: Salvage) -> bool:
-        """Tell whether salvaged data may be of this cluster. In doubt, it may.
-
-        Without the beginning of its WAL, only the member list tells whose data it is.
-        """
-        if result.cluster_id and self.id:
-            return as_hex(result.cluster_id) == self.id
-        listed = {as_hex(each.id) for each in result.members}
-        return not (listed and self.member_ids) or bool(listed & self.member_ids)
 
 
 @dataclass
@@ -614,42 +592,3 @@ class SurvivorCollector:
         return await asyncio.to_thread(
             restore_source.verify_source_blocking, path, f"the data of {name}", TERMS, self.floor
         )
-
-
-def lost_revisions(result: Salvage) -> tuple[tuple[int, int], ...]:
-    """Return the ranges of revisions that salvaged data lacks, up to its own last revision.
-
-    Later losses show in the comparison with the logs.
-    """
-    ranges = []
-    for gap in result.lost:
-        if gap.first <= result.revision:
-            ranges.append((gap.first, min(gap.last or result.revision, result.revision)))
-    return tuple(ranges)
-
-
-def compare_writes(kept: Survivor, other: Survivor) -> Relation:
-    """Tell whether `kept` contains the newest writes of `other`, differs, or cannot show either.
-
-    Data with gaps cannot show that a write is missing. Users and roles are compared separately:
-    they have no revision of the keys, and recorded changes may lack their last edits.
-    """
-    is_stored = not kept.copy.kind.has_log
-    if not (other.writes or is_stored) or not kept.is_exact or kept.lost:
-        return Relation.UNKNOWN
-    has_last = None
-    with (
-        BoltFile.open(Path(kept.source.path)) as kept_database,
-        BoltFile.open(Path(other.source.path)) as other_database,
-    ):
-        pairs = counterparts_in(kept_database, other.writes, reads_all=is_stored)
-        is_found = bool(pairs) and pairs[0][1] == other.writes[0]
-        if other.is_exact and other.is_committed:
-            has_last = has_last_change(kept_database, other_database)
-            is_found = has_last is True
-        kept_auth = max(1, read_tables(kept_database).auth_revision)
-        other_auth = max(1, read_tables(other_database).auth_revision)
-    lacks_users = kept_auth < other_auth and (is_stored or other.copy.kind is CopyKind.BACKUP)
-    if have_diverged(pairs) or has_last is False or lacks_users:
-        return Relation.DIFFERS
-    return Relation.CONTAINS if is_found else Relation.UNKNOWN
