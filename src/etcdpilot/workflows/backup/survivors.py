@@ -94,7 +94,7 @@ class SurvivorCollector:
     state: StateFolder
     floor: RevisionFloor
     left_out: tuple[str, ...] = ()
-    old: OldCluster = OldCluster()
+    old: OldCluster = field(default_factory=OldCluster)
     context: ClusterContext | None = None  # for snapshots of the running members
     base: BackupInput | None = None
     named: str | None = None
