@@ -135,7 +135,7 @@ def no_space(evidence: ClusterEvidence) -> Iterator[Finding]:
         prevention = ""
         if history:
             prevention = (
-                "Then keep the history short: set `auto-compaction-retention` on all members. With Kubernetes, "
+                "Keep the history short from now on: set `auto-compaction-retention` on all members. With Kubernetes, "
                 "check that kube-apiserver runs, which compacts every five minutes."
             )
         yield Finding.critical(

@@ -224,6 +224,9 @@ def restart_of_managed(name: str, evidence: ClusterEvidence) -> HealthAnswer:
     if any(each.member == name for each in evidence.edited_starts):
         return HealthAnswer.not_checked("the files differ from the cluster file")
     if desired.is_changing or desired.plan.steps or desired.plan.refusals:
+        # A member that is down also gives `apply` something to do, although nobody edited a file.
+        if not all(standing(member, evidence).works for member in evidence.members):
+            return HealthAnswer.not_checked("another member does not work")
         return HealthAnswer.not_checked("the cluster differs from its cluster file")
     if drop_ins := host.observed.value.service.drop_ins:
         return HealthAnswer.not_checked(f"the drop-in {drop_ins[0]} was not read")

@@ -11,7 +11,6 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import click
-import click
 import pytest
 from click.testing import CliRunner
 

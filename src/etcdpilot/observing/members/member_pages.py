@@ -122,7 +122,7 @@ async def others_reach(connection: ClusterConnection, name: str, member_id: str)
     began = time.monotonic()
     pages = await asyncio.gather(*(page(other, "/metrics", context, within) for other in others))
     too_slow = time.monotonic() - began >= within
-    metrics = [read_page(page, read_metrics) for page in pages]
+    metrics = [read_page(response, read_metrics) for response in pages]
     shown = [each.value for each in metrics if isinstance(each, Known)]
     if not shown:
         return too_slow

@@ -162,7 +162,8 @@ def issue_client(chosen: SelectedCluster, options: ClientOptions) -> IssuedClien
         if has_run_without_tls(wanted, held):
             make_missing(authority_names(wanted), wanted, held, clock.now())
         issued = clients.issue_client(wanted, held, options, clock.now())
-        words = f"issue a client certificate {options.name} for {issued.common_name}, {issued.fingerprint}"
+        user = f" for {issued.common_name}" if issued.common_name else ""
+        words = f"issue a client certificate {options.name}{user}, {issued.fingerprint}"
         write_journal(held, "client", words)
     return issued
 

@@ -30,6 +30,7 @@ from etcdpilot.model.reports.maintenance import (
     UpkeepRecord,
 )
 from etcdpilot.model.spec.upkeep_policy import Action, AutomaticChange
+from etcdpilot.model.units import plural
 from etcdpilot.planning.commands.maintenance import WEEKLY, due_tasks, intervals
 from etcdpilot.platforms.registry import platform_of
 from etcdpilot.state.last_backup import predates_restore
@@ -148,9 +149,7 @@ async def back_up(cluster: MaintainedCluster) -> TaskResult:
         saving = partial(save, context, store, scheduled=True)
         saved = await with_room(saving, store, wanted, cluster.root)
     note_verified(cluster.root, saved.manifest, saved.where)
-    text = (
-        f"{saved.manifest.name} from {saved.manifest.member}, {saved.manifest.keys} keys, verified"
-    )
+    text = f"{saved.manifest.name} from {saved.manifest.member}, {plural(saved.manifest.keys, 'key')}, verified"
     warnings, troubles = saved.warnings, await store_warnings(saved.manifest, store, cluster.state)
     troubles += unfinished_work("contents", saved.lacks, Command("backup save"), wanted)
     if wanted.backup is not None and wanted.backup.keep is not None:
