@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import examination_of, standing
 from etcdpilot.diagnosing.option_edits import installed_as
-from etcdpilot.diagnosing.pod_rules import with_pod_claim, with_pod_readiness
+from etcdpilot.diagnosing.pod_rules import OF_VOLUME_LOSS, with_pod_claim, with_pod_readiness
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.codes.names import (
     ADVERTISES_LOCALHOST,
@@ -17,7 +17,6 @@ from etcdpilot.model.codes.names import (
     BAD_CONTAINER_SETTING,
     CERTIFICATE_NOT_LOADED,
     CONTRADICTING_OPTION,
-    DATA_DELETED_WITH_POD,
     DISK_FAULT,
     FAILING_HEALTH_CHECK,
     FILE_PERMISSION_DENIED,
@@ -30,7 +29,6 @@ from etcdpilot.model.codes.names import (
     NO_PERSISTENT_VOLUME,
     OPTIONS_REJECTED,
     PEERS_BLOCKED,
-    PODS_CANNOT_ALL_STOP,
     SECOND_MANIFEST,
     SERVICE_NOT_ENABLED,
     TLS_PREFIX,
@@ -58,8 +56,7 @@ OF_LOSS = (
     DISK_FAULT,
     NO_PERSISTENT_VOLUME,
     UNSUITABLE_FILE_SYSTEM,
-    DATA_DELETED_WITH_POD,
-    PODS_CANNOT_ALL_STOP,
+    *OF_VOLUME_LOSS,
     FORCE_NEW_CLUSTER,
 )
 OF_START = (NEXT_START_FAILS, FILE_PERMISSION_DENIED, OPTIONS_REJECTED, CERTIFICATE_NOT_LOADED)
