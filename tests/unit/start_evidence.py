@@ -12,9 +12,9 @@ from etcdpilot.model.reports.starts import (
     Damage,
     DataReport,
     ListedFile,
+    MemberLocation,
     StartEvidence,
     StartFault,
-    StartQuestion,
 )
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.observing.starts.log_endings import log_report
@@ -37,7 +37,7 @@ def seen(
     """A member that does not run. Its data is sound, unless `data` has other fields."""
     peers = ",".join(f"m{each}={entry(each).peer_urls[0]}" for each in (1, 2, 3))
     options = {"initial-advertise-peer-urls": entry(number).peer_urls[0], "initial-cluster": peers}
-    asked = StartQuestion(
+    asked = MemberLocation(
         f"m{number}",
         options,
         "/var/lib/etcd",

@@ -17,7 +17,7 @@ from etcdpilot.model.corrections import MemberCorrection
 from etcdpilot.model.edits import ServiceEdit
 from etcdpilot.model.errors import ClusterFailed, StalePlanError
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.starts import StartFault, StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation, StartFault
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.steps.correction_steps import CorrectMembers, EmptyMembers, RecordCorrections
@@ -105,7 +105,7 @@ async def shows_next_fault(correction: MemberCorrection, member: ForeignMember) 
     before = member.installed
     if correction.was_working or after_edits(before, correction.edits).options != before.options:
         return False
-    asked = StartQuestion(correction.name, {}, correction.data, before.log)
+    asked = MemberLocation(correction.name, {}, correction.data, before.log)
     log = (await examine(before.machine.run, asked, with_data=False)).log
     crash = log.value.crash if isinstance(log, Known) else None
     return crash is not None and crash.fault is StartFault.OPTION

@@ -177,7 +177,7 @@ async def comparable(copy: DataCopy, copies: Sequence[DataCopy], context: StepCo
     driver = context.driver(copy.name)
     with suppress(EtcdpilotError, TimeoutError):
         async with asyncio.timeout(READING_SECONDS), driver.at_data() as run:
-            read = await entries_at(run, driver.start_question(), copy.cluster_id, indexes)
+            read = await entries_at(run, driver.member_location(), copy.cluster_id, indexes)
         return replace(copy, log=replace(copy.log, marks={**read.marks, **copy.log.marks}))
     return copy
 
@@ -191,7 +191,7 @@ async def files_of(name: str, context: StepContext) -> DataReport | None:
     driver = context.driver(name)
     with suppress(EtcdpilotError, TimeoutError):
         async with asyncio.timeout(READING_SECONDS), driver.at_data() as run:
-            data = await data_at(run, driver.start_question(), runs=False)
+            data = await data_at(run, driver.member_location(), runs=False)
         return data.value if isinstance(data, Known) else None
     return None
 

@@ -45,7 +45,7 @@ async def has_only_copy(name: str, context: StepContext) -> bool:
     if not context.wanted.abilities.has_shell:
         return False
     driver = context.driver(name)
-    asked = arguments(driver.start_question())
+    asked = arguments(driver.member_location())
     said = answers(await driver.run_script("looking at its etcd", GLANCE, *asked))
     return bool(said["detached"]) and not (await context.membership()).quorum.holds
 

@@ -134,7 +134,7 @@ async def last_term(name: str, statuses: Mapping[str, MemberStatus], context: St
         return statuses[name].raft_term
     driver = context.driver(name)
     try:
-        data = await data_at(driver.run_script, driver.start_question(), runs=False)
+        data = await data_at(driver.run_script, driver.member_location(), runs=False)
     except HostFailed:
         return 0
     return data.value.log.term if isinstance(data, Known) else 0

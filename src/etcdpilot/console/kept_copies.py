@@ -22,7 +22,7 @@ from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.errors import EtcdpilotError, SpecError
 from etcdpilot.model.reports.kept_copies import KeptCopies, KeptCopy, split_name
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.units import size, time_text
 from etcdpilot.observing.installed.own_machine import find_own_containers, find_own_etcds
@@ -71,7 +71,7 @@ def directory_site(path: str, wal_dir: str | None) -> CopySite:
     data = re.sub(r"/member(/snap|/wal)?$", "", path)
     installed = (*find_own_containers(), *find_own_etcds())
     known = installed_sites(x for x in installed if os.path.realpath(x.data) == data)
-    place = known[0].place if known else StartQuestion(Path(data).name, {}, data, LogSource())
+    place = known[0].place if known else MemberLocation(Path(data).name, {}, data, LogSource())
     if wal_dir:
         place = replace(place, options={**place.options, "wal-dir": wal_dir})
     return CopySite.at(LocalMachine().run, place, (each.data for each in installed))

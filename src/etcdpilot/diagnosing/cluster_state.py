@@ -93,7 +93,7 @@ def signs_of_silence(member: MemberEvidence, evidence: ClusterEvidence) -> Signs
     has_had_leader = (
         examination and isinstance(examination.log, Known) and examination.log.value.is_serving
     )
-    if examination and examination.asked.log.unit and evidence.manager.owns_members:
+    if examination and examination.location.log.unit and evidence.manager.owns_members:
         has_had_leader = False  # the journal of k3s has the lines of a temporary etcd too
     lacks_witness = any(voter.signs.proves_quorum for voter in voters) and not metrics_of(evidence)
     if len(voters) == 1 or has_had_leader or lacks_witness:
@@ -106,9 +106,9 @@ def examination_of(member: MemberEvidence, evidence: ClusterEvidence) -> StartEv
 
     Without a member list, the member is known only by its URL.
     """
-    own = [start for start in evidence.starts if start.asked.name == member.name]
+    own = [start for start in evidence.starts if start.location.name == member.name]
     if not own:
-        own = [start for start in evidence.starts if member.url in start.asked.client_urls]
+        own = [start for start in evidence.starts if member.url in start.location.client_urls]
     if not own and len(evidence.members) == len(evidence.installed) == 1:
         own = list(evidence.starts)
     return own[0] if len(own) == 1 else None
@@ -160,7 +160,9 @@ def has_stale_connections(member: MemberEvidence, evidence: ClusterEvidence) -> 
     signs = member.signs
     if not (signs.is_connected and signs.client_port.is_closed and signs.peer_port.is_closed):
         return False
-    return {start.runs for start in evidence.starts if start.asked.name == member.name} == {False}
+    return {start.runs for start in evidence.starts if start.location.name == member.name} == {
+        False
+    }
 
 
 def is_forming(evidence: ClusterEvidence) -> bool:

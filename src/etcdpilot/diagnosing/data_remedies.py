@@ -74,7 +74,7 @@ def after_rebuilding(member: MatchedMember, evidence: ClusterEvidence) -> Member
 
 def is_dispensable(member: FailedMember, evidence: ClusterEvidence) -> bool:
     """Tell whether its data may be set aside without a question."""
-    own_copies = (each for each in evidence.copies if each.place == member.asked)
+    own_copies = (each for each in evidence.copies if each.place == member.location)
     return member.has_no_write or any(may_set_aside(x, evidence.copies) for x in own_copies)
 
 
@@ -101,23 +101,23 @@ def still_needed(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
         save,
         "Then restore that, or the newest sound backup if it is damaged too. Later writes are lost, so stop the "
         "clients before you take it.",
-        evidence.manager_of(member.asked.name).restoring,
+        evidence.manager_of(member.location.name).restoring,
     )
 
 
 def on_host(member: FailedMember) -> str:
-    return f"On {member.asked.host}" if member.asked.host else "On this machine"
+    return f"On {member.location.host}" if member.location.host else "On this machine"
 
 
 def start(member: FailedMember, evidence: ClusterEvidence) -> Command:
     """Without a quorum, a plain start of a unit would not return."""
     if evidence.managed:
         return Command("apply")
-    if member.seen.unit.properties and (member.seen.runs or not member.is_supported):
-        return Command.shell("systemctl restart --no-block {}", member.asked.log.unit).doing(
+    if member.examination.unit.properties and (member.examination.runs or not member.is_supported):
+        return Command.shell("systemctl restart --no-block {}", member.location.log.unit).doing(
             Act.RESTART, on=[member.name]
         )
-    manager = evidence.manager_of(member.asked.name)
+    manager = evidence.manager_of(member.location.name)
     if isinstance(manager, K3s | Rancher) and not member.is_supported:
         return manager.start_without_waiting
     return manager.start
@@ -129,9 +129,11 @@ def suffix(evidence: ClusterEvidence) -> str:
 
 def renaming(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
     """The data directory itself may be a mount point, and has the right owner."""
-    places = member.asked.folders
-    if isinstance(member.seen.data, Known):
-        places = tuple(x for x in places if any(x == file.path for file in member.seen.files))
+    places = member.location.folders
+    if isinstance(member.examination.data, Known):
+        places = tuple(
+            x for x in places if any(x == file.path for file in member.examination.files)
+        )
     return Remedy(*(setting_aside(x, evidence.now) for x in places)).on(member.name)
 
 
@@ -139,8 +141,8 @@ def stopping(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
     """Also if it does not run at this moment: its manager may start it again."""
     return (
         Remedy()
-        if member.asked.obstacle
-        else Remedy(evidence.manager_of(member.asked.name).stop).on(member.name)
+        if member.location.obstacle
+        else Remedy(evidence.manager_of(member.location.name).stop).on(member.name)
     )
 
 
@@ -174,7 +176,7 @@ def replacement(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
 
 
 def others_have_its_writes(member: FailedMember, evidence: ClusterEvidence) -> bool:
-    return any(each.found_in for each in evidence.copies if each.place == member.asked)
+    return any(each.found_in for each in evidence.copies if each.place == member.location)
 
 
 def what_the_others_have(member: FailedMember, evidence: ClusterEvidence) -> str:
@@ -185,24 +187,24 @@ def what_the_others_have(member: FailedMember, evidence: ClusterEvidence) -> str
         return "The other members have a quorum, and its writes."
     return (
         "First check that the other members have your keys. If they have started over with empty data, "
-        f"{member.asked.database} may be the only copy: then stop here, and restore from that. If they have them:"
+        f"{member.location.database} may be the only copy: then stop here, and restore from that. If they have them:"
     )
 
 
 def adding(member: FailedMember) -> Command:
-    return Command("member add {} {}", member.asked.name, member.asked.peer_urls[0])
+    return Command("member add {} {}", member.location.name, member.location.peer_urls[0])
 
 
 def joining(member: FailedMember, evidence: ClusterEvidence, change: Command | None) -> Remedy:
     """`change` puts it into the member list; None if it is there already."""
-    manager, name = evidence.manager_of(member.asked.name), member.asked.name
+    manager, name = evidence.manager_of(member.location.name), member.location.name
     if isinstance(manager, Embedded) and member.entry is None:
         return manager.rejoining((name,))
     if manager.owns_members:
         return Remedy(change or Command("member replace {}", member.name))
     others = (each for each in entries_of(evidence) if each != member.entry)
     peers = [f"{each.name or 'NAME'}={url}" for each in others for url in each.peer_urls]
-    own = member.entry.peer_urls if member.entry else member.asked.peer_urls[:1]
+    own = member.entry.peer_urls if member.entry else member.location.peer_urls[:1]
     cluster = ",".join(sorted((*peers, *(f"{name}={url}" for url in own))))
     rename = renaming(member, evidence)
     is_learner = change is not None or bool(member.entry and member.entry.is_learner)
@@ -212,10 +214,10 @@ def joining(member: FailedMember, evidence: ClusterEvidence, change: Command | N
     options = {"initial-cluster-state": "existing", "initial-cluster": cluster}
     may_have_left = member.entry is None and not member.is_empty
     is_guess = may_have_left or not is_dispensable(member, evidence)
-    target = target_of(member.asked)
+    target = target_of(member.location)
     may_be_retired = member.entry is None and (member.log.has_served or not member.failure)
-    guessed_start = [ServiceEdit(target, member.asked.log.unit, is_guess=True)]
-    if (installed := installed_as(member.asked, evidence)) and installed.can_rejoin_on_volume:
+    guessed_start = [ServiceEdit(target, member.location.log.unit, is_guess=True)]
+    if (installed := installed_as(member.location, evidence)) and installed.can_rejoin_on_volume:
         intro = "This sets its data aside, and lets it rejoin with its present options:"
         return Remedy(intro, Command("repair"), edits=[Rejoin(target, is_guess)])
     return Remedy(
@@ -223,7 +225,7 @@ def joining(member: FailedMember, evidence: ClusterEvidence, change: Command | N
         stopping(member, evidence),
         Remedy(register, change) if change else "",
         Remedy("Rename its data:", rename) if rename else "",
-        change_options(installed_as(member.asked, evidence), options),
+        change_options(installed_as(member.location, evidence), options),
         "Start it:",
         reloading(member),
         manager.with_changes,
@@ -233,7 +235,7 @@ def joining(member: FailedMember, evidence: ClusterEvidence, change: Command | N
 
 
 def reloading(member: FailedMember) -> Command | None:
-    is_unit = member.asked.where.endswith(".service")
+    is_unit = member.location.where.endswith(".service")
     return Command.shell("systemctl daemon-reload") if is_unit else None
 
 
@@ -245,7 +247,7 @@ def can_be_rebuilt(member: FailedMember, evidence: ClusterEvidence) -> bool:
     if isinstance(evidence.manager, K3s | Rancher):
         return False
     is_database = member.is_spoiled and member.faults[-1].fault is StartFault.DATABASE
-    has_command = evidence.managed or member.asked.log.container
+    has_command = evidence.managed or member.location.log.container
     return is_database and bool(member.data.in_the_way) and not has_command
 
 
@@ -261,14 +263,14 @@ def rebuilding(member: FailedMember, evidence: ClusterEvidence) -> Remedy:
         *moves,
         "Then start it:",
         start(member, evidence),
-        edits=[SetAside(target_of(member.asked), member.data.in_the_way)]
+        edits=[SetAside(target_of(member.location), member.data.in_the_way)]
         if reloading(member)
         else (),
     )
 
 
 def aside(path: str, member: FailedMember, evidence: ClusterEvidence) -> str:
-    return f"{member.asked.data}/member/{posixpath.basename(path)}.{suffix(evidence)}"
+    return f"{member.location.data}/member/{posixpath.basename(path)}.{suffix(evidence)}"
 
 
 def waiting(
@@ -279,7 +281,7 @@ def waiting(
     repaired = tuple(
         x.name for x in others if x.faults and (not x.is_spoiled or can_be_rebuilt(x, evidence))
     )
-    stopped = tuple(x for x in others if not x.faults and x.seen.runs is False)
+    stopped = tuple(x for x in others if not x.faults and x.examination.runs is False)
     if not others:
         return Remedy(
             f"{keep} The other members can form a quorum without it, but show none from here. Start those that "
@@ -301,9 +303,9 @@ def last_resort(
 ) -> Advice:
     """Too few members have their data for a quorum."""
     damaged = [x for x in spoiled if x.faults[-1].fault in DAMAGES]
-    manager = evidence.manager_of(member.asked.name)
+    manager = evidence.manager_of(member.location.name)
     has_others = len(spoiled) < voters
-    is_reached = voters > 1 or member.asked.host or member.asked.log.container
+    is_reached = voters > 1 or member.location.host or member.location.log.container
     if has_others and not all(each.manager.can_start for each in evidence.installed):
         return "Too few members have sound data for a quorum. Keep their data, and rebuild by hand."
     if manager.allows_repair and (damaged or has_others) and is_reached:
@@ -352,18 +354,18 @@ def by_repair(
 
 
 def saving(member: FailedMember, evidence: ClusterEvidence) -> Command:
-    asked = member.asked
-    file = f"{asked.data}-{suffix(evidence)}.db"
-    command = Command("recover data {} --out {}", asked.data, file, selects=False)
-    return command.option("--wal-dir", asked.options.get("wal-dir"))
+    location = member.location
+    file = f"{location.data}-{suffix(evidence)}.db"
+    command = Command("recover data {} --out {}", location.data, file, selects=False)
+    return command.option("--wal-dir", location.options.get("wal-dir"))
 
 
 def salvaging_by_hand(
     member: FailedMember, spoiled: tuple[FailedMember, ...], evidence: ClusterEvidence
 ) -> Remedy:
-    asked, manager = member.asked, evidence.manager_of(member.asked.name)
+    location, manager = member.location, evidence.manager_of(member.location.name)
     others = tuple(each.name for each in spoiled if each != member)
-    repair = Command("repair --data-dir {}", asked.data, selects=False)
+    repair = Command("repair --data-dir {}", location.data, selects=False)
     return Remedy(
         instruct(f"First stop {listed(others)}.", Act.STOP, on=others) if others else "",
         f"{on_host(member)}, salvage its data in place. This says what is lost, and asks:",

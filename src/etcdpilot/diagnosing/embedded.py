@@ -59,7 +59,7 @@ def with_embedded_outages(found: list[Finding], evidence: ClusterEvidence) -> li
 def unexplained_outsiders(idle: list[FailedMember], evidence: ClusterEvidence) -> Iterator[Finding]:
     """Report a host that the member list lacks, also if its examination has shown no more."""
     for each in idle if entries_of(evidence) else ():
-        if each.entry is None and each.seen.runs is None and not each.faults:
+        if each.entry is None and each.examination.runs is None and not each.faults:
             yield Finding.error(
                 "CLU-032",
                 each.name,
@@ -73,31 +73,31 @@ def failing_servers(evidence: ClusterEvidence) -> Iterator[Finding]:
     """Report a service of RKE2 that crash-loops while its pod serves. At each start it gives
     `etcd-arg` to a temporary etcd too, which then finds the ports of the pod taken."""
     for seen in evidence.servers:
-        asked, is_down = seen.asked, seen.unit.properties.get("ActiveState") in RESTARTING
+        location, is_down = seen.location, seen.unit.properties.get("ActiveState") in RESTARTING
         crash = seen.log.value.crash if isinstance(seen.log, Known) else None
         if not (crash and is_down and seen.unit.restarts >= MANY_RESTARTS):
             continue
-        remedy = Remedy("Leave etcd and its data as they are. Read its log:", asked.log.command)
+        remedy = Remedy("Leave etcd and its data as they are. Read its log:", location.log.command)
         if crash.fault is StartFault.PORT:
             remedy = Remedy(
                 "If etcd has that port: the service starts a temporary etcd with the same `etcd-arg`. "
                 "Remove the `listen-` option there. For metrics, use `etcd-expose-metrics: true`.",
                 evidence.manager.options_place,
             )
-        what = f"etcd serves, but {asked.log.unit} is crash-looping."
+        what = f"etcd serves, but {location.log.unit} is crash-looping."
         why = f"Restarts by systemd: {seen.unit.restarts}. Its log says: {crash.line}"
-        yield Finding.error("CLU-037", asked.name, what, why, remedy)
+        yield Finding.error("CLU-037", location.name, what, why, remedy)
 
 
 def lost_voters(idle: list[FailedMember], evidence: ClusterEvidence) -> Iterator[Finding]:
     """Take the voters from the data: a survivor that has restarted gives no member list."""
-    waiting = [each for each in idle if each.log.awaits_quorum and not each.seen.resume]
+    waiting = [each for each in idle if each.log.awaits_quorum and not each.examination.resume]
     if not waiting or any(each.answers for each in evidence.members):
         return
     newest = max(waiting, key=lambda each: each.data.logged)
     voters = [each for each in newest.data.stored if not each.is_learner]
     read = {each.data.member_id for each in idle}
-    examined = {each.asked.name for each in idle if not isinstance(each.seen.data, Known)}
+    examined = {each.location.name for each in idle if not isinstance(each.examination.data, Known)}
     others = (x for x in voters if as_hex(x.id) not in read and x.name not in examined)
     absent = tuple(sorted(each.name or as_hex(each.id) for each in others))
     if absent and 2 * len(absent) >= len(voters):
@@ -138,7 +138,7 @@ def blocked_starts(
         )
         steps = manager.with_caveat(steps)
     if isinstance(manager, K0s):
-        stopped = (each for each in blocked if each.seen.runs is False)
+        stopped = (each for each in blocked if each.examination.runs is False)
         starts = (Remedy(f"{on_host(x)}, start it:", manager.start) for x in stopped)
         steps = Remedy(*starts, BETWEEN_CRASHES, steps)
     else:
@@ -154,18 +154,25 @@ def blocked_starts(
 
 def is_closed(member: FailedMember, evidence: ClusterEvidence) -> bool:
     """Tell whether it is known not to listen: from its host, or else from its client port."""
-    if member.seen.listeners is not None:
-        return not member.seen.listeners
-    asked = (x for x in evidence.members if examination_of(x, evidence) == member.seen)
-    return not (member.seen.resume or any(x.answers or x.signs.client_port.accepts for x in asked))
+    if member.examination.listeners is not None:
+        return not member.examination.listeners
+    asked = (x for x in evidence.members if examination_of(x, evidence) == member.examination)
+    return not (
+        member.examination.resume or any(x.answers or x.signs.client_port.accepts for x in asked)
+    )
 
 
 def larger_quota(blocked: list[FailedMember], evidence: ClusterEvidence) -> Iterator[Remedy]:
     """A server defragments and disarms at its start, and its temporary etcd gets `etcd-arg` too."""
-    sizes = [x.size for each in blocked for x in each.seen.files if x.path == each.asked.database]
-    quota = 2 * max([*sizes, *(quota_in(each.asked.options) for each in blocked)])
+    sizes = [
+        x.size
+        for each in blocked
+        for x in each.examination.files
+        if x.path == each.location.database
+    ]
+    quota = 2 * max([*sizes, *(quota_in(each.location.options) for each in blocked)])
     for member in blocked:
-        manager = evidence.manager_of(member.asked.name)
+        manager = evidence.manager_of(member.location.name)
         yield Remedy(
             f"{raising_quota(member, quota, evidence)} Restart it, which clears the alarm and loses nothing:",
             manager.stop,
@@ -174,7 +181,7 @@ def larger_quota(blocked: list[FailedMember], evidence: ClusterEvidence) -> Iter
 
 
 def raising_quota(member: FailedMember, quota: int, evidence: ClusterEvidence) -> str:
-    manager, option = evidence.manager_of(member.asked.name), f"quota-backend-bytes={quota}"
+    manager, option = evidence.manager_of(member.location.name), f"quota-backend-bytes={quota}"
     if isinstance(manager, K3s):
         return f"{on_host(member)}, set `{option}` in {manager.etcd_arg_place}."
     return f"{member.name} needs `{option}`. {manager.options_place}"
@@ -183,7 +190,7 @@ def raising_quota(member: FailedMember, quota: int, evidence: ClusterEvidence) -
 def stops_before_removal(idle: list[FailedMember], evidence: ClusterEvidence) -> Iterator[Remedy]:
     """Stop the servers that would restart empty once removed. The quorum holds without them."""
     for member in idle:
-        manager = evidence.manager_of(member.asked.name)
+        manager = evidence.manager_of(member.location.name)
         if member.entry and not isinstance(manager, K0s):
             yield Remedy(f"{on_host(member)}, stop it:", manager.stop).on(member.name)
 

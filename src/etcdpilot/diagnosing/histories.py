@@ -129,7 +129,7 @@ def with_histories(earlier: list[Finding], evidence: ClusterEvidence) -> list[Fi
 
 def is_about_deleted_files(finding: Finding, evidence: ClusterEvidence) -> bool:
     """Tell whether this is the finding that a member runs on a database that was deleted."""
-    holders = {start.asked.name for start in evidence.starts if start.is_detached}
+    holders = {start.location.name for start in evidence.starts if start.is_detached}
     return finding.rule == DISK_FAULT and finding.where in holders
 
 

@@ -54,7 +54,7 @@ def full_disk(evidence: ClusterEvidence) -> Iterator[Finding]:
 def short_of_space(evidence: ClusterEvidence) -> set[str]:
     """Name the members whose disks are worth a search for what fills them."""
     names = {each.where for each in full_disk(evidence)}
-    return names | {start.asked.name for start in evidence.starts if is_full(start)}
+    return names | {start.location.name for start in evidence.starts if is_full(start)}
 
 
 def unfit_filesystem(evidence: ClusterEvidence) -> Iterator[Finding]:

@@ -115,7 +115,7 @@ def misses_stopped_container(event: LogEvent, evidence: ClusterEvidence) -> bool
     if lookup is None:
         return False
     failed = (each for each in failed_members(evidence) if not each.works)
-    down = {each.asked.where for each in failed if not each.seen.runs or each.faults}
+    down = {each.location.where for each in failed if not each.examination.runs or each.faults}
     engines = (each.engine for each in evidence.installed if each.where in down)
     return any(each and lookup[1] in each.aliases for each in engines)
 
@@ -137,7 +137,11 @@ def is_of_peers(event: LogEvent, evidence: ClusterEvidence) -> bool:
 
 def can_cause(event: LogEvent, symptom: Finding, evidence: ClusterEvidence) -> bool:
     """No line explains that a member is stopped, and no refused connection that it hangs."""
-    stopped = {x.name for x in failed_members(evidence) if x.seen.runs is False or x.seen.resume}
+    stopped = {
+        x.name
+        for x in failed_members(evidence)
+        if x.examination.runs is False or x.examination.resume
+    }
     running = {each.member for each in evidence.events if not each.is_over} - stopped
     running |= {x.name for x in evidence.members if standing(x, evidence).runs_in_vain}
     if event.is_over or event.member in stopped:

@@ -9,10 +9,12 @@ from etcdpilot.model.reports.starts import DAMAGES
 def data_faults(evidence: ClusterEvidence) -> list[LossCause]:
     causes = []
     for member in (each for each in failed_members(evidence) if not each.works):
-        place = member.asked
+        place = member.location
         crash = next((each for each in member.faults if each.fault.spoils_data), None)
         if member.is_empty and not place.is_data_guessed:
-            detail = member.seen.unmounted and f"{member.seen.unmounted} is not mounted"
+            detail = (
+                member.examination.unmounted and f"{member.examination.unmounted} is not mounted"
+            )
             causes.append(
                 LossCause(member.name, DataTrouble.MISSING, place.data, place.host, detail)
             )

@@ -55,7 +55,7 @@ def match_listed(
     """Join a member of the member list with its host, and with its examination if it has one."""
     failed = next((each for each in examined if each.entry and each.entry == member.entry), None)
     seat = Seat.LEARNER if member.entry and member.entry.is_learner else Seat.VOTER
-    installed = installed_as(failed.asked if failed else member.name, evidence)
+    installed = installed_as(failed.location if failed else member.name, evidence)
     name = failed.name if failed else member.name
     urls = member.entry.peer_urls if member.entry else ()
     return MatchedMember(name, seat, standing(member, evidence), installed, failed, urls)
@@ -65,7 +65,7 @@ def match_unlisted(failed: FailedMember, evidence: ClusterEvidence) -> MatchedMe
     """Describe a member that no member list has: it is down, and a voter unless known to be out."""
     is_out = failed.is_supported or is_outsider(failed, evidence) or not may_vote(failed)
     seat = Seat.OUT if is_out else Seat.VOTER
-    installed = installed_as(failed.asked, evidence)
+    installed = installed_as(failed.location, evidence)
     return MatchedMember(failed.name, seat, Standing.DOWN, installed, failed)
 
 
@@ -93,13 +93,13 @@ def other_voters(read: list[FailedMember]) -> dict[str, tuple[str, ...]]:
     stored = (entry for entry in newest.data.stored if not entry.is_learner)
     voters = {entry.name or f"{entry.id:x}": entry.peer_urls for entry in stored}
     if not voters:
-        for peer in newest.asked.options.get("initial-cluster", "").split(","):
+        for peer in newest.location.options.get("initial-cluster", "").split(","):
             name, _, url = peer.partition("=")
             if url:
                 voters[name.strip()] = (url.strip(),)
     known: set[str] = set()
     for member in read:
-        known.update((member.name, *member.asked.peer_urls))
+        known.update((member.name, *member.location.peer_urls))
     return {name: urls for name, urls in voters.items() if known.isdisjoint((name, *urls))}
 
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
 from etcdpilot.model.edits import EditTarget, FileEdit
 from etcdpilot.model.reports.evidence import ClusterEvidence
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.state.installed import FileRole, InstalledMember, StartFile
@@ -24,7 +24,7 @@ NO_VARIABLES = re.compile(
 )
 
 
-def installed_as(member: str | StartQuestion, evidence: ClusterEvidence) -> InstalledMember | None:
+def installed_as(member: str | MemberLocation, evidence: ClusterEvidence) -> InstalledMember | None:
     """Find the files of a member. A name that two of them have, as after a copy, finds none."""
     if isinstance(member, str):
         matches = [each for each in evidence.installed if each.name == member]
@@ -35,7 +35,7 @@ def installed_as(member: str | StartQuestion, evidence: ClusterEvidence) -> Inst
     return matches[0] if len(matches) == 1 else None
 
 
-def target_of(member: InstalledMember | StartQuestion) -> EditTarget:
+def target_of(member: InstalledMember | MemberLocation) -> EditTarget:
     return EditTarget(member.name, member.host, member.where)
 
 

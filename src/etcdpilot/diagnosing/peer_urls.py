@@ -91,11 +91,11 @@ def correction(name: str, listed: str, real: MemberUrl, evidence: ClusterEvidenc
 
 def left_urls(evidence: ClusterEvidence) -> Iterator[str]:
     """Yield the listed peer URLs that members without a leader have left. Schemes do not count."""
-    advertised = {url.partition(":")[2] for x in evidence.starts for url in x.asked.peer_urls}
+    advertised = {url.partition(":")[2] for x in evidence.starts for url in x.location.peer_urls}
     for member in failed_members(evidence):
         has_left = advertised.isdisjoint(url.partition(":")[2] for url in member.stored_urls)
-        is_named = set(member.asked.peer_urls) & set(member.first_peers)
-        is_meant = member.seen.runs and not member.faults and is_named
+        is_named = set(member.location.peer_urls) & set(member.first_peers)
+        is_meant = member.examination.runs and not member.faults and is_named
         if has_left and (is_meant or isinstance(evidence.manager, Embedded)):
             yield from member.stored_urls
     awake = [x for x in evidence.members if x.signs.peer_port is Port.RESPONDS and not x.answers]

@@ -80,8 +80,8 @@ def switched_members(evidence: ClusterEvidence) -> Iterator[tuple[str, str]]:
     for failed in () if evidence.managed or members_of(evidence) else failed_members(evidence):
         for url in failed.stored_urls if failed.data.voters > 1 and not failed.faults else ():
             scheme, _, address = url.partition(":")
-            listens = failed.asked.options.get("listen-peer-urls", "").startswith("https:")
-            if scheme == "http" and listens and f"https:{address}" in failed.asked.peer_urls:
+            listens = failed.location.options.get("listen-peer-urls", "").startswith("https:")
+            if scheme == "http" and listens and f"https:{address}" in failed.location.peer_urls:
                 yield failed.name, url
 
 

@@ -66,9 +66,9 @@ def advised_cluster(evidence: ClusterEvidence) -> AdvisedCluster:
     if not members.quorum.holds and any(each.is_supported for each in failed):
         members = Membership()  # the others have a quorum, which this machine does not see
     aliases = {as_hex(x.entry.id): x.name for x in evidence.members if x.entry}
-    aliases |= {each.asked.name: each.name for each in failed}
+    aliases |= {each.location.name: each.name for each in failed}
     aliases |= {
-        x.name: each.name for each in failed for x in evidence.copies if x.place == each.asked
+        x.name: each.name for each in failed for x in evidence.copies if x.place == each.location
     }
     apart = (x.name for x in unlisted_members(evidence) if not is_left_behind(x, evidence))
     unstarted = {x.name for x in evidence.members if x.entry and not x.entry.client_urls}

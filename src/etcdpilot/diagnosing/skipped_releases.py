@@ -14,7 +14,7 @@ def skipped_releases(
     failed: Sequence[FailedMember], evidence: ClusterEvidence
 ) -> Iterator[Finding]:
     """Compare the members that run or crash. The log of a stopped one may be outdated."""
-    versions = {x.name: x.log.version for x in failed if x.seen.runs or x.faults}
+    versions = {x.name: x.log.version for x in failed if x.examination.runs or x.faults}
     versions |= {name: each.version for name, each in statuses_of(evidence).items()}
     versions = {name: each for name, each in versions.items() if PATTERN.fullmatch(each)}
     minors = [Version.parse(each).minor for each in versions.values()]

@@ -31,9 +31,9 @@ from etcdpilot.model.reports.starts import (
     DataReport,
     ListedFile,
     LogReport,
+    MemberLocation,
     StartEvidence,
     StartFault,
-    StartQuestion,
 )
 from etcdpilot.model.sentences import listed as in_words
 from etcdpilot.model.spec.embedded_etcd import Embedded, K0s
@@ -55,7 +55,7 @@ class FailedMember:
     """
 
     name: str
-    seen: StartEvidence
+    examination: StartEvidence
     entry: MemberEntry | None
     is_supported: bool
     works: bool
@@ -63,43 +63,47 @@ class FailedMember:
     loop: Crash | None = None  # how its runs end, if it is crash-looping
 
     @property
-    def asked(self) -> StartQuestion:
+    def location(self) -> MemberLocation:
         """Return where the member's data, log and options are."""
-        return self.seen.asked
+        return self.examination.location
 
     @property
     def data(self) -> DataReport:
         """Return what its data directory shows, or an empty report if that was not read."""
-        return self.seen.data.value if isinstance(self.seen.data, Known) else NOT_READ
+        return self.examination.data.value if isinstance(self.examination.data, Known) else NOT_READ
 
     @property
     def log(self) -> LogReport:
         """Return what the end of its log shows, or an empty report if that was not read."""
-        return self.seen.log.value if isinstance(self.seen.log, Known) else LogReport()
+        return (
+            self.examination.log.value if isinstance(self.examination.log, Known) else LogReport()
+        )
 
     @property
     def failure(self) -> Crash | None:
         """Return how it has last failed. If it works now, only a repeated failure counts."""
-        crash = self.log.repeated if self.works else last_failure(self.seen, self.log)
+        crash = self.log.repeated if self.works else last_failure(self.examination, self.log)
         return crash or self.loop
 
     @property
     def changed_file(self) -> str:
         """Name a file whose change may have cured its last failure."""
         crash = self.failure
-        if crash is None or files_at_fault(crash, self.seen):
+        if crash is None or files_at_fault(crash, self.examination):
             return ""
-        return changed_since(crash, self.seen, self.log)
+        return changed_since(crash, self.examination, self.log)
 
     @property
     def is_empty(self) -> bool:
         """Tell whether its data directory was read, and has neither a WAL nor damaged files."""
-        return isinstance(self.seen.data, Known) and not (self.data.has_wal or self.data.damage)
+        return isinstance(self.examination.data, Known) and not (
+            self.data.has_wal or self.data.damage
+        )
 
     @property
     def has_no_write(self) -> bool:
         """Tell whether its data was read, and no client has ever written to it."""
-        return isinstance(self.seen.data, Known) and self.data.has_no_write
+        return isinstance(self.examination.data, Known) and self.data.has_no_write
 
     @property
     def must_keep_running(self) -> bool:
@@ -107,8 +111,8 @@ class FailedMember:
 
         A quorum can do without the deleted data of a member that takes no part.
         """
-        is_spare = self.is_supported and not (self.works or self.seen.displaced)
-        return self.seen.is_detached and not is_spare
+        is_spare = self.is_supported and not (self.works or self.examination.displaced)
+        return self.examination.is_detached and not is_spare
 
     @property
     def is_spoiled(self) -> bool:
@@ -124,17 +128,17 @@ class FailedMember:
     @property
     def first_peers(self) -> list[str]:
         """Return the peer URLs in its option `initial-cluster`."""
-        return re.findall(r"=(\w+://[^,\s]+)", self.asked.options.get("initial-cluster", ""))
+        return re.findall(r"=(\w+://[^,\s]+)", self.location.options.get("initial-cluster", ""))
 
     @property
     def foreign_files(self) -> tuple[ListedFile, ...]:
         """Return the files and directories of its data that its user probably may not write."""
         unusable = []
-        for file in self.seen.files:
+        for file in self.examination.files:
             is_opened = stat.S_ISDIR(file.mode) or file.path.endswith(OPENED)
             if not is_opened or file.path.endswith("/lost+found"):
                 continue
-            if not is_usable(file, self.seen.uid):
+            if not is_usable(file, self.examination.uid):
                 unusable.append(file)
         return tuple(unusable)
 
@@ -150,7 +154,7 @@ def is_usable(file: ListedFile, uid: int) -> bool:
 
 
 def member_for(
-    asked: StartQuestion, evidence: ClusterEvidence, own_id: str = ""
+    location: MemberLocation, evidence: ClusterEvidence, own_id: str = ""
 ) -> MemberEvidence | None:
     """Find the listed member that belongs to this etcd on a host, by name, peer URL or `own_id`.
 
@@ -158,22 +162,22 @@ def member_for(
     is the member ID in its data.
     """
     if evidence.managed:
-        return next((member for member in evidence.members if member.name == asked.name), None)
-    installed = installed_as(asked, evidence)
-    name = running_name(installed, evidence) if installed else asked.name
+        return next((member for member in evidence.members if member.name == location.name), None)
+    installed = installed_as(location, evidence)
+    name = running_name(installed, evidence) if installed else location.name
     # Without its own peer URL, as when its file is gone, its host must identify it.
-    is_known_by_host = asked.host and "initial-advertise-peer-urls" not in asked.options
+    is_known_by_host = location.host and "initial-advertise-peer-urls" not in location.options
     named, at_urls, with_id, on_host = [], [], [], []
     for member in evidence.members:
         if member.entry is None:
             continue
         if member.entry.name == name:
             named.append(member)
-        if set(member.entry.peer_urls) & set(asked.peer_urls):
+        if set(member.entry.peer_urls) & set(location.peer_urls):
             at_urls.append(member)
         if as_hex(member.entry.id) == own_id:
             with_id.append(member)
-        if is_known_by_host and f"//{asked.host}:" in str(member.entry.peer_urls):
+        if is_known_by_host and f"//{location.host}:" in str(member.entry.peer_urls):
             on_host.append(member)
     certain = [member for member in named if member in at_urls]
     silent = [each for each in (*at_urls, *with_id, *on_host) if not standing(each, evidence).works]
@@ -210,17 +214,17 @@ def failed_member(examination: StartEvidence, evidence: ClusterEvidence) -> Fail
     It also notes whether the others have a quorum. The faults are not filled in yet.
     """
     own_id = examination.data.value.member_id if isinstance(examination.data, Known) else ""
-    member = member_for(examination.asked, evidence, own_id)
+    member = member_for(examination.location, evidence, own_id)
     works = member is not None and bool(standing(member, evidence).works)
     if examination.runs is False and member is not None and standing(member, evidence).runs_in_vain:
         examination = replace(examination, runs=None)  # its process was not recognised
     entry = member.entry if member else None
-    name = member.name if member and entry and entry.name else examination.asked.name
+    name = member.name if member and entry and entry.name else examination.location.name
     failed = FailedMember(name, examination, entry, is_supported=False, works=works)
     is_ours = entry is not None or names_listed_peer(failed, evidence)
     is_ours |= failed.is_empty and is_outsider(failed, evidence)  # a founder names only itself
     # The kubelet starts a stopped member again. Another one may have been stopped on purpose.
-    comes_back = bool(evidence.manager.stopped_by) and not examination.asked.obstacle
+    comes_back = bool(evidence.manager.stopped_by) and not examination.location.obstacle
     is_recent = has_run_less(LAST_HOUR, member, evidence) if works else comes_back
     loop = failed.log.cut_short if is_recent and examination.restarts >= MANY_RESTARTS else None
     return replace(failed, is_supported=is_ours and quorum_of(evidence).holds, loop=loop)
@@ -231,7 +235,7 @@ def names_listed_peer(member: FailedMember, evidence: ClusterEvidence) -> bool:
     peer_urls = set(member.first_peers)
     for _, _, urls in member.data.members:
         peer_urls.update(urls)
-    peer_urls -= set(member.asked.peer_urls)
+    peer_urls -= set(member.location.peer_urls)
     return any(peer_urls.intersection(entry.peer_urls) for entry in entries_of(evidence))
 
 
@@ -246,7 +250,7 @@ def is_outsider(member: FailedMember, evidence: ClusterEvidence) -> bool:
 
     The list does not count if another etcd has taken the member's ports: it may be that one's.
     """
-    return bool(entries_of(evidence)) and member.entry is None and not member.seen.listeners
+    return bool(entries_of(evidence)) and member.entry is None and not member.examination.listeners
 
 
 def is_unfounded(evidence: ClusterEvidence) -> bool:
@@ -258,8 +262,8 @@ def is_unfounded(evidence: ClusterEvidence) -> bool:
     urls: set[str] = set()
     for member in members:
         is_blank = member.is_empty or member.data.never_had_leader
-        if is_blank and not (member.log.has_served or member.seen.unmounted):
-            urls.update(member.asked.peer_urls)
+        if is_blank and not (member.log.has_served or member.examination.unmounted):
+            urls.update(member.location.peer_urls)
     return all(member.first_peers and urls.issuperset(member.first_peers) for member in members)
 
 
@@ -272,12 +276,12 @@ def faults_of(member: FailedMember, evidence: ClusterEvidence) -> Iterator[Crash
     """Yield what is wrong with a member: at most one fault of its surroundings, then one of its
     data.
     """
-    if place := member.seen.unmounted:  # whatever lies there now is not its data
+    if place := member.examination.unmounted:  # whatever lies there now is not its data
         yield Crash("", StartFault.DISK_FAILS, f"the disk of its data is not mounted at {place}")
         return
     if member.works:
         if member.failure and not member.changed_file:
-            yield with_culprits(member.failure, member.seen)
+            yield with_culprits(member.failure, member.examination)
         elif crash := fault_while_running(member) or cluster_id_mismatch(member, evidence):
             yield crash
         return
@@ -286,7 +290,11 @@ def faults_of(member: FailedMember, evidence: ClusterEvidence) -> Iterator[Crash
         return
     logged = logged_fault(member, evidence)
     of_data = data_fault(member, evidence)
-    if member.seen.is_detached and (member.seen.resume or member.is_empty) and not evidence.managed:
+    if (
+        member.examination.is_detached
+        and (member.examination.resume or member.is_empty)
+        and not evidence.managed
+    ):
         of_data = Crash("", StartFault.LOST_DATA, "its database or WAL was deleted")
     if logged and logged.fault.spoils_data:
         of_data, logged = replace(of_data or logged, line=logged.line), None
@@ -303,13 +311,13 @@ def logged_fault(member: FailedMember, evidence: ClusterEvidence) -> Crash | Non
 
     This is the one place where an observation outranks the line with which a member has failed.
     """
-    log, examination = member.log, member.seen
+    log, examination = member.log, member.examination
     crash = member.failure
     if crash is None or member.changed_file:
         is_locked = log.waiting and log.waiting.fault is StartFault.LOCKED and examination.runs
         return log.waiting if is_locked else None
     if crash.fault.spoils_data and crash.fault is not StartFault.LOST_DATA:
-        place = f"{member.asked.data}/member"
+        place = f"{member.location.data}/member"
         changes = (file.changed for file in examination.files if file.path == place)
         is_new = any(changed > log.written + LATER for changed in changes)
         may_be_whole = member.data.has_wal or not isinstance(examination.data, Known)
@@ -328,7 +336,7 @@ def logged_fault(member: FailedMember, evidence: ClusterEvidence) -> Crash | Non
 
 def has_got_further(member: FailedMember, evidence: ClusterEvidence) -> bool:
     """Tell whether the member's present process has given us its status, and logged no failure."""
-    answering, started = member_for(member.asked, evidence), member.seen.started
+    answering, started = member_for(member.location, evidence), member.examination.started
     if (
         answering is None
         or answering.signs.answer is None
@@ -374,7 +382,7 @@ def is_failed_join(member: FailedMember, evidence: ClusterEvidence) -> bool:
 
 def explained_fault(crash: Crash, member: FailedMember) -> Crash:
     """Make a crash more exact with what the host shows now, such as the file or port at fault."""
-    examination, sentence = member.seen, crash.sentence
+    examination, sentence = member.examination, crash.sentence
     if (named := with_culprits(crash, examination)) != crash:
         return named
     # A new cluster has the version 3.0 until its members have agreed on one.
@@ -382,20 +390,20 @@ def explained_fault(crash: Crash, member: FailedMember) -> Crash:
     if crash.fault is StartFault.UNKNOWN and minors and int(minors[-1]) > int(minors[0]) + 1:
         crash, sentence = replace(crash, fault=StartFault.RELEASE), "its binary is too new"
     if crash.fault is StartFault.PERMISSION:
-        sentence = wrong_owner(member) or permission_denied_text(crash, member.asked)
+        sentence = wrong_owner(member) or permission_denied_text(crash, member.location)
     elif crash.fault is StartFault.DISK_FULL and examination.free_bytes is not None:
         left = "no inodes" if examination.free_inodes == 0 else size(examination.free_bytes)
-        sentence = f"the disk of {member.asked.data} {'is' if is_full(examination) else 'was'} full, and has {left} left"
+        sentence = f"the disk of {member.location.data} {'is' if is_full(examination) else 'was'} full, and has {left} left"
     elif crash.fault is StartFault.PORT and (taken := port_holder(crash, examination)):
         sentence = f"its port is in use: {taken[1] or 'another program'} listens on {taken[0]}"
     elif crash.fault is StartFault.DISK_FAILS and examination.is_read_only:
-        sentence = f"the file system of {member.asked.data} is mounted read-only"
+        sentence = f"the file system of {member.location.data} is mounted read-only"
     elif crash.fault is StartFault.CERTIFICATE and not crash.values:
         # etcd loads the pair for peers before it starts, and that for clients in a listener.
         ports = {"discovery failed": ["peer-"], "listener failed": [""]}
         for port in ports.get(crash.line.partition(":")[0], ["peer-", ""]):
-            if key := member.asked.options.get(f"{port}key-file"):
-                sentence += f"; see {key} and {member.asked.options.get(f'{port}cert-file')}"
+            if key := member.location.options.get(f"{port}key-file"):
+                sentence += f"; see {key} and {member.location.options.get(f'{port}cert-file')}"
     elif crash.fault is StartFault.RELEASE and member.data.version and member.log.version:
         sentence += (
             f" (the data is of etcd {member.data.version}, the binary is {member.log.version})"
@@ -405,13 +413,13 @@ def explained_fault(crash: Crash, member: FailedMember) -> Crash:
     return replace(crash, sentence=sentence)
 
 
-def permission_denied_text(crash: Crash, asked: StartQuestion) -> str:
+def permission_denied_text(crash: Crash, location: MemberLocation) -> str:
     """Say which file etcd was denied, and for a container, where its data is on the host."""
     sentence = (
         f"it may not read or write {denied_path(crash) or 'one of its files'} (permission denied)"
     )
-    is_mounted = asked.log.container and not asked.is_data_guessed
-    return f"{sentence}. On the host, its data is {asked.data}" if is_mounted else sentence
+    is_mounted = location.log.container and not location.is_data_guessed
+    return f"{sentence}. On the host, its data is {location.data}" if is_mounted else sentence
 
 
 def denied_path(crash: Crash) -> str:
@@ -422,7 +430,9 @@ def denied_path(crash: Crash) -> str:
 
 def not_added(member: FailedMember) -> str:
     """Return the sentence that this member's peer URL is not in the member list."""
-    return f"it was not added to the cluster: {member.asked.peer_urls[0]} is not in the member list"
+    return (
+        f"it was not added to the cluster: {member.location.peer_urls[0]} is not in the member list"
+    )
 
 
 def unlogged_fault(member: FailedMember) -> Crash | None:
@@ -430,15 +440,15 @@ def unlogged_fault(member: FailedMember) -> Crash | None:
 
     That is a wrong owner, a read-only or full disk, a port in use, or a missing `member add`.
     """
-    if member.seen.runs is not False:
+    if member.examination.runs is not False:
         return None
     if sentence := wrong_owner(member):
         return Crash("", StartFault.PERMISSION, sentence)
-    if member.seen.is_read_only:
+    if member.examination.is_read_only:
         return explained_fault(Crash("", StartFault.DISK_FAILS), member)
-    if 0 in (member.seen.free_bytes, member.seen.free_inodes):
+    if 0 in (member.examination.free_bytes, member.examination.free_inodes):
         return explained_fault(Crash("", StartFault.DISK_FULL), member)
-    if member.seen.listeners:
+    if member.examination.listeners:
         return explained_fault(Crash("", StartFault.PORT), member)
     if member.is_empty and member.is_supported and not member.entry:
         return Crash("", StartFault.NOT_ADDED, not_added(member))
@@ -450,10 +460,10 @@ def fault_while_running(member: FailedMember) -> Crash | None:
 
     Owners count only under systemd, which shows the files of a dynamic user as nobody's.
     """
-    examination = member.seen
+    examination = member.examination
     if examination.displaced:
         sentence = (
-            f"its next start would use {member.asked.data}, which is not the data it has open"
+            f"its next start would use {member.location.data}, which is not the data it has open"
         )
         return Crash("", StartFault.DISK_FAILS, sentence)
     if examination.is_detached:
@@ -490,9 +500,9 @@ def ways_to_free_disk(name: str, evidence: ClusterEvidence) -> Remedy:
 def wrong_owner(member: FailedMember) -> str:
     """Describe the first data file that the member's user may not write. Empty if there is none."""
     for file in member.foreign_files:
-        if file.uid == member.seen.uid:
+        if file.uid == member.examination.uid:
             return f"its user may not write {file.path}, whose mode is {stat.S_IMODE(file.mode):o}"
-        return f"{file.path} belongs to {file.owner}, but etcd runs as {member.asked.user}"
+        return f"{file.path} belongs to {file.owner}, but etcd runs as {member.location.user}"
     return ""
 
 
@@ -523,11 +533,11 @@ def data_fault(member: FailedMember, evidence: ClusterEvidence) -> Crash | None:
         return Crash("", data.damage[0].fault, ", and ".join(x.sentence for x in data.damage))
     has_run = bool(member.entry.client_urls) if member.entry else member.log.has_served
     is_out = member.is_supported and member.entry is None
-    is_down = member.seen.runs is False or bool(member.log.crash)
+    is_down = member.examination.runs is False or bool(member.log.crash)
     if member.entry and isinstance(evidence.manager, K0s):  # its unit runs while it tries to join
-        is_down |= member.seen.listeners == ()
+        is_down |= member.examination.listeners == ()
     if member.is_empty and has_run and is_down and not is_out:
-        sentence = f"it has lost its data, and {member.asked.data} is empty or missing"
+        sentence = f"it has lost its data, and {member.location.data} is empty or missing"
         return Crash("", StartFault.LOST_DATA, sentence)
     return None
 
@@ -537,7 +547,7 @@ def foreign_data(member: FailedMember, evidence: ClusterEvidence) -> str:
 
     The WAL begins with the IDs of its member and of its cluster.
     """
-    data, place = member.data, member.asked.data
+    data, place = member.data, member.location.data
     clusters = {
         as_hex(member.status.value.cluster_id)
         for member in evidence.members
@@ -555,7 +565,7 @@ def foreign_data(member: FailedMember, evidence: ClusterEvidence) -> str:
         )
     owner_urls = [urls for member_id, _, urls in listed if member_id == data.member_id]
     own_ids = {
-        member_id for member_id, _, urls in listed if set(urls) & set(member.asked.peer_urls)
+        member_id for member_id, _, urls in listed if set(urls) & set(member.location.peer_urls)
     }
     is_new = member.is_supported and member.entry is None
     if owner_urls and (own_ids or is_new) and data.member_id not in own_ids:
@@ -572,7 +582,7 @@ def cluster_id_mismatch(member: FailedMember, evidence: ClusterEvidence) -> Cras
     waiting, answering = member.log.waiting, sum(member.answers for member in evidence.members)
     if waiting is None or waiting.fault is not StartFault.OTHER_CLUSTER:
         return None
-    if evidence.managed or answering > 1 or not (member.works or member.seen.runs):
+    if evidence.managed or answering > 1 or not (member.works or member.examination.runs):
         return None
     own = f" Its own is {member.data.cluster_id}" if member.data.cluster_id else ""
     return replace(

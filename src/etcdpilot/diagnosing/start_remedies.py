@@ -62,13 +62,13 @@ def start_commands(
     member: FailedMember, evidence: ClusterEvidence, *, is_edited: bool = False
 ) -> Remedy:
     """systemd may have given up on the unit, or still have its old files."""
-    unit, name = member.seen.unit, member.asked.log.unit
+    unit, name = member.examination.unit, member.location.log.unit
     has_given_up = unit.restarts > 1 or unit.properties.get("Result") == "start-limit-hit"
-    if member.asked.log.container and (
-        is_edited or is_on(member.asked.options, "force-new-cluster")
+    if member.location.log.container and (
+        is_edited or is_on(member.location.options, "force-new-cluster")
     ):
-        return evidence.manager_of(member.asked.name).with_changes
-    manager = evidence.manager_of(member.asked.name)
+        return evidence.manager_of(member.location.name).with_changes
+    manager = evidence.manager_of(member.location.name)
     if isinstance(manager, Kubeadm) and not (manager.parked or evidence.managed):
         # It probably runs, and waits for its back-off or for an API server.
         return Remedy(Command.shell("systemctl restart {}", manager.unit).doing(Act.START))
@@ -85,7 +85,7 @@ def start_commands(
 
 def remedy_for(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice:
     """For a fault that is not in its data."""
-    if member.seen.unmounted:
+    if member.examination.unmounted:
         stop = (
             Command("member stop {}", member.name)
             if evidence.managed
@@ -97,15 +97,18 @@ def remedy_for(crash: Crash, member: FailedMember, evidence: ClusterEvidence) ->
             else None,
             f"{on_host(member)}, mount it. If the disk is gone for good, remove its line in "
             "/etc/fstab or its mount unit instead.",
-            Command.shell("mount {}", member.seen.unmounted),
+            Command.shell("mount {}", member.examination.unmounted),
             "Then run: " + Command("doctor"),
         )
     if crash == member.loop and not crash.line:
-        return Remedy(evidence.manager.stopped_by or OF_HOST, "Its log:", member.asked.log.command)
+        return Remedy(
+            evidence.manager.stopped_by or OF_HOST, "Its log:", member.location.log.command
+        )
     tokens = {each.options.get("initial-cluster-token") for each in evidence.installed}
     if crash.fault is StartFault.OTHER_CLUSTER and len(tokens) == 1 and is_unfounded(evidence):
         edit = SetAside(
-            target_of(member.asked), (f"{member.asked.data}/member", *data_folders(member)[1:])
+            target_of(member.location),
+            (f"{member.location.data}/member", *data_folders(member)[1:]),
         )
         intro = "No member has ever had a leader, so their data holds nothing but the wrong IDs."
         return Remedy(intro, edit, *service_edits(member))
@@ -124,7 +127,7 @@ def remedy_for(crash: Crash, member: FailedMember, evidence: ClusterEvidence) ->
         if not member.is_supported and member.is_empty:  # every edit implies a start
             repair = Remedy(Remedy(repair).parts)
         return Remedy(repair, "Do not start it yet: its data has a finding too.")
-    if member.seen.unit.needs_reload and not member.works and not member_edits(repair):
+    if member.examination.unit.needs_reload and not member.works and not member_edits(repair):
         outdated = "systemd still uses an older version of its unit. First try the present one:"
         retry = Remedy(outdated, start_commands(member, evidence), edits=service_edits(member))
         return Remedy(retry, "If that fails too:", repair)
@@ -132,7 +135,7 @@ def remedy_for(crash: Crash, member: FailedMember, evidence: ClusterEvidence) ->
         return repair
     is_edited = crash.fault in (StartFault.OPTION, StartFault.OTHER) or bool(crash.failure)
     is_edited |= any(isinstance(each, FileEdit) for each in member_edits(repair))
-    is_edited |= bool(member.asked.log.container) and crash.fault is StartFault.RELEASE
+    is_edited |= bool(member.location.log.container) and crash.fault is StartFault.RELEASE
     return Remedy(repair, "Then start it:", start_commands(member, evidence, is_edited=is_edited))
 
 
@@ -159,9 +162,11 @@ def repair_of(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> 
     is_of_user = crash.fault is StartFault.PERMISSION or crash.failure in ("USER", "CHDIR")
     if is_of_user and (change := former_user(member, evidence)):
         return change
-    if files := files_at_fault(crash, member.seen):
+    if files := files_at_fault(crash, member.examination):
         return Remedy(*dict.fromkeys(file_repair(each, member, evidence) for each in files))
-    is_of_binary = crash.failure in ("EXEC", "core-dump") and not suspects(crash, member.seen)
+    is_of_binary = crash.failure in ("EXEC", "core-dump") and not suspects(
+        crash, member.examination
+    )
     if is_of_binary and (binary := new_binary(member, evidence)):
         return binary
     return (unit_repair if crash.failure else host_repair)(crash, member, evidence)
@@ -169,7 +174,7 @@ def repair_of(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> 
 
 def rescuing(member: FailedMember) -> Advice:
     """etcd lists its directories every 30 seconds, and exits if one is gone."""
-    seen = member.seen
+    seen = member.examination
     resume = Command.shell("{}", seen.resume) if seen.resume else None
     if not seen.open_database:
         return reattaching(member)
@@ -186,15 +191,15 @@ def rescuing(member: FailedMember) -> Advice:
 def copying_database(member: FailedMember) -> Remedy:
     return Remedy(
         f"{on_host(member)}, first copy its database, which may lack the last writes:",
-        Command.shell("cp {} rescued.db", member.seen.open_database).doing(Act.COPY),
+        Command.shell("cp {} rescued.db", member.examination.open_database).doing(Act.COPY),
     )
 
 
 def saving(member: FailedMember, evidence: ClusterEvidence) -> Advice:
     """Advise the copy first: it is quick, and works with every release."""
-    if not member.seen.open_database:
+    if not member.examination.open_database:
         return SAVE
-    fetched = ", after you have fetched it to this machine:" if member.asked.host else ":"
+    fetched = ", after you have fetched it to this machine:" if member.location.host else ":"
     if can_send_snapshot(member, evidence):
         then = Remedy(
             "Then save the keys that it has now:",
@@ -208,7 +213,7 @@ def saving(member: FailedMember, evidence: ClusterEvidence) -> Advice:
 
 
 def can_send_snapshot(member: FailedMember, evidence: ClusterEvidence) -> bool:
-    asked = member_for(member.asked, evidence)
+    asked = member_for(member.location, evidence)
     if asked is None or not isinstance(asked.status, Known):
         return False
     try:
@@ -218,11 +223,11 @@ def can_send_snapshot(member: FailedMember, evidence: ClusterEvidence) -> bool:
 
 
 def reattaching(member: FailedMember) -> Advice:
-    if not member.seen.displaced:
+    if not member.examination.displaced:
         return "Then replace it, or restore that backup."
-    pid, database = member.seen.displaced
+    pid, database = member.examination.displaced
     undo = "Then undo what has changed since its start: `data-dir`, a link, or the name of a directory."
-    if not member.asked.log.container:
+    if not member.location.log.container:
         return Remedy(undo, f"It writes to {database}.")
     return Remedy(
         undo,
@@ -232,40 +237,44 @@ def reattaching(member: FailedMember) -> Advice:
 
 
 def host_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice:
-    asked, there = member.asked, on_host(member)
+    location, there = member.location, on_host(member)
     match crash.fault:
         case StartFault.PERMISSION:
-            return asked.way_to_permit or permitting(crash, member)
-        case StartFault.DISK_FULL if is_full(member.seen) or member.seen.free_bytes is None:
+            return location.way_to_permit or permitting(crash, member)
+        case StartFault.DISK_FULL if (
+            is_full(member.examination) or member.examination.free_bytes is None
+        ):
             return Remedy(
-                f"{there}, free space on this disk, or enlarge it. Keep {asked.database} and the WAL.",
-                Command.shell("df -h {}", asked.data),
-                ways_to_free_disk(asked.name, evidence),
+                f"{there}, free space on this disk, or enlarge it. Keep {location.database} and the WAL.",
+                Command.shell("df -h {}", location.data),
+                ways_to_free_disk(location.name, evidence),
             )
         case StartFault.DISK_FULL:
             return "There is room again. If the disk has a quota, check that."
-        case StartFault.DISK_FAILS if member.seen.is_detached:
+        case StartFault.DISK_FAILS if member.examination.is_detached:
             return Remedy("Do not restart it.", saving(member, evidence), reattaching(member))
         case StartFault.DISK_FAILS:
             return Remedy(
-                f"{there}, read the kernel's log. Copy {asked.data} to another disk before you repair the file system.",
+                f"{there}, read the kernel's log. Copy {location.data} to another disk before you repair the file system.",
                 Command.shell("dmesg --level err,crit"),
-                "If it shows no error, mount it read-write." if member.seen.is_read_only else "",
+                "If it shows no error, mount it read-write."
+                if member.examination.is_read_only
+                else "",
             )
         case StartFault.PORT:
             return f"{there}, stop the program that has the port, or give it another one. It may be a second etcd."
         case StartFault.LOCKED:
             return Remedy(
                 f"{there}, stop the other process that uses this data:",
-                Command.shell("fuser -v {}", asked.database),
+                Command.shell("fuser -v {}", location.database),
             )
         case StartFault.OPTION if crash.entry == "foreign-address" and crash.values:
             return for_missing_address(crash.values[0].rpartition(":")[0], member, evidence)
         case StartFault.CERTIFICATE:
-            renewal = evidence.manager_of(asked.name).renewal
+            renewal = evidence.manager_of(location.name).renewal
             return Remedy(
                 f"{there}, put the file back from a copy, or issue the certificate and its key again with the same CA. "
-                f"If a path is wrong, correct it in {asked.where}.",
+                f"If a path is wrong, correct it in {location.where}.",
                 renewal if crash.values == () else "",
             )
         case StartFault.RELEASE:
@@ -279,54 +288,56 @@ def host_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
             sound = "No damage was found in its data. " if member.data.has_wal else ""
             check = Remedy(
                 "Its database is too large to be checked here. This reads every page:",
-                Command("backup verify {}", asked.database, selects=False),
+                Command("backup verify {}", location.database, selects=False),
             )
             return Remedy(
                 f"{sound}Keep its data as it is. {there}, read the lines before this one:",
-                asked.log.command,
+                location.log.command,
                 check if member.data.unchecked else "",
             )
         case _:
-            return crash.general_todo or f"{there}, correct what this line names in {asked.where}."
+            return (
+                crash.general_todo or f"{there}, correct what this line names in {location.where}."
+            )
 
 
 def permitting(crash: Crash, member: FailedMember) -> Advice:
-    asked, there = member.asked, on_host(member)
-    target, user, path = target_of(asked), asked.user or "etcd", denied_path(crash)
-    if asked.log.container:  # its log has the paths inside
-        user, path = asked.user or "of its container", asked.data
+    location, there = member.location, on_host(member)
+    target, user, path = target_of(location), location.user or "etcd", denied_path(crash)
+    if location.log.container:  # its log has the paths inside
+        user, path = location.user or "of its container", location.data
     if member.foreign_files:
-        mode = "u+rwX" if any(x.uid == member.seen.uid for x in member.foreign_files) else ""
+        mode = "u+rwX" if any(x.uid == member.examination.uid for x in member.foreign_files) else ""
         # Other programs may have files in the data directory. The slash follows a symlink.
         is_new = (
             member.is_empty
             and not member.log.has_served
-            and ("etcd" in asked.data or asked.log.container)
+            and ("etcd" in location.data or location.log.container)
         )
         is_guess = not (member.data.has_wal or is_new)
         owner = user if user.isdecimal() else f"{user}:"
-        edit = AccessEdit(target, f"{asked.data}/", owner, mode, is_guess=is_guess)
-        folders = (each.path for each in member.seen.files if each.path in asked.folders)
+        edit = AccessEdit(target, f"{location.data}/", owner, mode, is_guess=is_guess)
+        folders = (each.path for each in member.examination.files if each.path in location.folders)
         return Remedy(
-            edit if any(each.path == asked.data for each in member.foreign_files) else None,
+            edit if any(each.path == location.data for each in member.foreign_files) else None,
             *(replace(edit, path=f"{each}/", is_recursive=True) for each in folders),
         )
-    is_of_data = asked.data in crash.line or (asked.log.container and "mkdir" in crash.line)
-    if asked.user and not member.seen.files and is_of_data:
-        return Remedy(AccessEdit(target, asked.data, user, "700", creates=True))
+    is_of_data = location.data in crash.line or (location.log.container and "mkdir" in crash.line)
+    if location.user and not member.examination.files and is_of_data:
+        return Remedy(AccessEdit(target, location.data, user, "700", creates=True))
     return Remedy(
         f"{there}, let the user {user} use this path. If its owners and modes are right, SELinux or AppArmor denies it.",
-        Command.shell("namei -l {}", path or asked.data),
+        Command.shell("namei -l {}", path or location.data),
     )
 
 
 def for_missing_address(old: str, member: FailedMember, evidence: ClusterEvidence) -> Remedy:
     """Advise on an address that the machine lacks. k3s and the like issue their certificates."""
-    manager = evidence.manager_of(member.asked.name)
+    manager = evidence.manager_of(member.location.name)
     if not isinstance(manager, Embedded):
         change = readdressing(old, member, evidence)
         return Remedy(change, "With TLS, its certificates need the new address too.")
-    installed = installed_as(member.asked, evidence)
+    installed = installed_as(member.location, evidence)
     addresses = tuple(sorted(installed.seen.addresses)) if installed else ()
     return Remedy(
         f"{on_host(member)}, bring back the address {old}, or set {manager.address_setting} to an address of the machine.",
@@ -336,10 +347,10 @@ def for_missing_address(old: str, member: FailedMember, evidence: ClusterEvidenc
 
 def readdressing(old: str, member: FailedMember, evidence: ClusterEvidence) -> Advice:
     """Replace an address that its machine lacks. The one at which it was reached is a guess."""
-    options, new = member.asked.options, member.asked.host
+    options, new = member.location.options, member.location.host
     names = [name for name, urls in options.items() if f"//{old}:" in urls]
     if names and re.fullmatch(r"[\d.]+", new) and new != old:
         changes = {name: options[name].replace(f"//{old}:", f"//{new}:") for name in names}
-        return change_options(installed_as(member.asked, evidence), changes, is_guess=True)
+        return change_options(installed_as(member.location, evidence), changes, is_guess=True)
     places = listed(tuple(f"`{name}`" for name in names)) if names else "its options"
     return f"{on_host(member)}, replace {old} with an address of the machine in {places}."

@@ -82,7 +82,7 @@ def with_failed_starts(found: list[Finding], evidence: ClusterEvidence) -> list[
     """The causes come first. Their consequences follow, and point to them."""
     failed = failed_members(evidence)
     lost = dict(evidence.desired.lost) if evidence.desired else {}
-    unexplained = (x for x in failed if x.name not in lost or x.seen.unmounted)
+    unexplained = (x for x in failed if x.name not in lost or x.examination.unmounted)
     faults = [(x, each) for x in unexplained for each in x.faults]
     faults.sort(
         key=lambda each: each[1].fault.spoils_data and not can_be_rebuilt(each[0], evidence)
@@ -91,11 +91,11 @@ def with_failed_starts(found: list[Finding], evidence: ClusterEvidence) -> list[
     stopped = [
         only_stopped(x, evidence)
         for x in failed
-        if x.seen.runs is False and not (x.faults or x.works)
+        if x.examination.runs is False and not (x.faults or x.works)
         if not evidence.managed or (x.changed_file and x.data.has_wal)
-        if isinstance(x.seen.log, Known) or isinstance(x.seen.data, Known)
+        if isinstance(x.examination.log, Known) or isinstance(x.examination.data, Known)
     ]
-    hung = (x for x in failed if x.seen.resume and not (x.must_keep_running or x.is_spoiled))
+    hung = (x for x in failed if x.examination.resume and not (x.must_keep_running or x.is_spoiled))
     causes += (suspended(x, evidence) for x in hung if not (x.works or evidence.managed))
     if not causes and not stopped:
         return found
@@ -147,21 +147,21 @@ def finding(
 ) -> Finding:
     state = (
         "does not work"
-        if member.seen.runs is not False and not member.log.crash
+        if member.examination.runs is not False and not member.log.crash
         else "does not start"
     )
     if crash.was_serving:
         state = "crashed"
-    if member.seen.runs and not member.log.crash and is_out_of_sight(member, evidence):
+    if member.examination.runs and not member.log.crash and is_out_of_sight(member, evidence):
         state = "runs, and may still serve, but has a fault"
     if member.works:
         state = "works alone" if crash.fault is StartFault.OTHER_CLUSTER else "runs with a fault"
-    if member.failure and (member.loop or member.works) and not member.seen.unmounted:
+    if member.failure and (member.loop or member.works) and not member.examination.unmounted:
         state = "is crash-looping"
     sentence = crash.sentence or "it exits with a line that etcdpilot does not know"
     if crash.fault.spoils_data:
         remedy: Advice = data_remedy(member, failed, evidence)
-    elif member.must_keep_running and not (member.works or member.seen.unmounted):
+    elif member.must_keep_running and not (member.works or member.examination.unmounted):
         remedy = Remedy("Do not restart it: only its process has its data.", rescuing(member))
     elif isinstance(evidence.manager, K0s) and is_failed_join(member, evidence) and crash.line:
         remedy = after_failed_join(crash, member, evidence, evidence.manager)
@@ -171,15 +171,15 @@ def finding(
     why = f"{source} says: {crash.line}" if crash.line else "Its host shows this."
     if crash.line and not member.works and is_unconfirmed(crash, member):
         why += "\nIts host could not confirm that this still holds."
-    if member.seen.unit.restarts:
-        why = f"Restarts by systemd: {member.seen.unit.restarts}. {why}"
+    if member.examination.unit.restarts:
+        why = f"Restarts by systemd: {member.examination.unit.restarts}. {why}"
     elif member.loop:
-        why = f"Restarts: {member.seen.restarts}. {why}"
+        why = f"Restarts: {member.examination.restarts}. {why}"
     if drift := drift_behind(crash, member, evidence):
         return Finding(
             "CLU-070", severity_of(member, evidence), member.name, drift, why, USE_REPAIR
         )
-    is_lost = crash.fault is StartFault.LOST_DATA or (member.works and member.seen.unmounted)
+    is_lost = crash.fault is StartFault.LOST_DATA or (member.works and member.examination.unmounted)
     return Finding(
         CODE_OF[crash.fault],
         Severity.CRITICAL if is_lost else severity_of(member, evidence),
@@ -193,8 +193,8 @@ def finding(
 def is_unconfirmed(crash: Crash, member: FailedMember) -> bool:
     """Tell whether the probe has failed that could show this cause to be gone."""
     if crash.fault is StartFault.PORT:
-        return member.seen.listeners is None and not member.asked.log.container
-    return crash.fault.spoils_data and isinstance(member.seen.data, Unknown)
+        return member.examination.listeners is None and not member.location.log.container
+    return crash.fault.spoils_data and isinstance(member.examination.data, Unknown)
 
 
 def drift_behind(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> str:
@@ -213,7 +213,7 @@ def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
         how = f"its last start failed, but {member.changed_file} has changed since"
     elif member.failure:
         how = "its last start failed, but the cause is gone"
-    elif member.log.awaits_quorum and member.seen.unit.ending:
+    elif member.log.awaits_quorum and member.examination.unit.ending:
         how = "it waited for a quorum until systemd stopped it"
     elif member.log.killed:
         how = member.log.killed.sentence
@@ -227,10 +227,10 @@ def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
     )
     is_new = member.entry is not None and not member.entry.client_urls
     is_new &= not is_forming(evidence)  # the first members do not join
-    if isinstance(member.seen.data, Unknown):
-        data = f"Its data was not checked: {member.seen.data.why}."
+    if isinstance(member.examination.data, Unknown):
+        data = f"Its data was not checked: {member.examination.data.why}."
     elif member.is_empty:
-        data = f"It has no data in {member.asked.data}."
+        data = f"It has no data in {member.location.data}."
         careful = Remedy(
             "If it has run before, do not start it empty: mount its disk, or look at all hosts: "
             + LOOK_AT_ALL,
@@ -239,28 +239,30 @@ def only_stopped(member: FailedMember, evidence: ClusterEvidence) -> Finding:
             edits=service_edits(member),
         )
         remedy = joining(member, evidence, None) if is_new else careful
-    if is_on(member.asked.options, "force-new-cluster"):
+    if is_on(member.location.options, "force-new-cluster"):
         warning = "First remove `force-new-cluster`. With it, the member leaves the others."
-        removal = change_options(installed_as(member.asked, evidence), {"force-new-cluster": None})
+        removal = change_options(
+            installed_as(member.location, evidence), {"force-new-cluster": None}
+        )
         remedy = Remedy(warning, removal, reloading(member), remedy)
-    reason = member.asked.obstacle or how
+    reason = member.location.obstacle or how
     what, severity = f"The member is down: {reason}.", severity_of(member, evidence)
     return Finding(MEMBER_DOWN, severity, member.name, what, data, remedy, reason=reason)
 
 
 def suspended(member: FailedMember, evidence: ClusterEvidence) -> Finding:
-    resume = Command.shell("{}", member.seen.resume)
+    resume = Command.shell("{}", member.examination.resume)
     edits = service_edits(member)
     how = "container is paused" if "unpause" in resume.words else "process is suspended"
-    installed = installed_as(member.asked, evidence)
+    installed = installed_as(member.location, evidence)
     engine = installed.engine if installed else None
     if engine and engine.allows_repair:
         kill = Command.shell("{} kill {}", engine.program, engine.container).doing(Act.STOP)
         resume = kill.then(engine.telling("restart").doing(Act.START))
-    elif member.seen.unit.properties and not engine:
+    elif member.examination.unit.properties and not engine:
         resume = resume.then(start(member, evidence))
     elif isinstance(evidence.manager, Kubeadm) and member.data.has_wal:
-        edits = [ServiceEdit(target_of(member.asked), "")]
+        edits = [ServiceEdit(target_of(member.location), "")]
     todo = "resume it" if "unpause" in resume.words else "kill it and start it again"
     caution = "A former leader that is resumed may delete keys that have a lease."
     task = f"{on_host(member)}, {todo}, unless its data is being copied:"
@@ -272,12 +274,12 @@ def suspended(member: FailedMember, evidence: ClusterEvidence) -> Finding:
 def start_gaps(evidence: ClusterEvidence) -> Iterator[str]:
     for member in failed_members(evidence):
         if member.works:
-            if isinstance(member.seen.log, Unknown) and not member.seen.is_examined:
-                yield f"the files and restarts of {member.name}: {member.seen.log.why}"
+            if isinstance(member.examination.log, Unknown) and not member.examination.is_examined:
+                yield f"the files and restarts of {member.name}: {member.examination.log.why}"
             continue
-        if isinstance(member.seen.log, Unknown):
-            yield f"the log of {member.name}: {member.seen.log.why}"
-        if isinstance(member.seen.data, Unknown):
-            yield f"the data of {member.name}: {member.seen.data.why}"
+        if isinstance(member.examination.log, Unknown):
+            yield f"the log of {member.name}: {member.examination.log.why}"
+        if isinstance(member.examination.data, Unknown):
+            yield f"the data of {member.name}: {member.examination.data.why}"
         if member.data.unchecked:
             yield f"{member.name}: {member.data.unchecked}"

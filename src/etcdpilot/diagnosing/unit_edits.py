@@ -27,10 +27,10 @@ class Directive(NamedTuple):
         return f"`{name}={'…' if 'Credential' in name else value}` in {self.path}"
 
 
-def directives(seen: StartEvidence, names: Collection[str]) -> list[Directive]:
+def directives(examination: StartEvidence, names: Collection[str]) -> list[Directive]:
     """List the lines in force with these names: by name, and the last one first."""
     by_name: dict[str, list[Directive]] = {name: [] for name in names}
-    for path, text in seen.unit.files:
+    for path, text in examination.unit.files:
         for section, line in unit_settings(text):
             lines = by_name.get(line["name"], [])
             lines.insert(0, Directive(path, section, line))
@@ -43,12 +43,12 @@ def failure_of(crash: Crash) -> ServiceFailure:
     return (failures() | failures("symptoms"))[crash.failure]
 
 
-def suspects(crash: Crash, seen: StartEvidence) -> list[Directive]:
+def suspects(crash: Crash, examination: StartEvidence) -> list[Directive]:
     """List the directives that can cause a failure. If the log names the values of some, only
     those count."""
     names = [*failure_of(crash).directives]
-    lines = directives(seen, [*names, "TimeoutSec"] if crash.failure == "timeout" else names)
-    words = " ".join((crash.line, *seen.unit.unmet))
+    lines = directives(examination, [*names, "TimeoutSec"] if crash.failure == "timeout" else names)
+    words = " ".join((crash.line, *examination.unit.unmet))
     named = [x for x in lines if any(y.lstrip("-") in words for y in x.line["value"].split())]
     if crash.failure in ("hidden", "read-only"):
         return [x for x in lines if "/" not in x.line["value"] or x in named]
@@ -56,7 +56,12 @@ def suspects(crash: Crash, seen: StartEvidence) -> list[Directive]:
 
 
 def set_directive(
-    seen: StartEvidence, name: str, value: str, old: Directive | None, *, is_guess: bool = False
+    examination: StartEvidence,
+    name: str,
+    value: str,
+    old: Directive | None,
+    *,
+    is_guess: bool = False,
 ) -> Remedy:
     """Replace the `old` line, or remove it for an empty value. The files of a package stay as
     they are, so they get a drop-in."""
@@ -65,12 +70,14 @@ def set_directive(
         path, text = old.path, old.line.string
         after = text[: old.line.start()] + (new if value else "") + text[old.line.end() + 1 :]
     else:
-        path = DROP_IN.format(seen.unit.properties.get("Id") or seen.asked.log.unit, name.lower())
-        text = dict(seen.unit.files).get(path, "")
+        path = DROP_IN.format(
+            examination.unit.properties.get("Id") or examination.location.log.unit, name.lower()
+        )
+        text = dict(examination.unit.files).get(path, "")
         if old and name in LISTS:
-            lines = reversed(directives(seen, [name]))
+            lines = reversed(directives(examination, [name]))
             values = (value if str(x) == str(old) else x.line["value"] for x in lines)
             new = "".join(f"{name}={each}\n" for each in ("", *filter(None, values)))
         after = f"{text}\n[{old.section if old else 'Service'}]\n{new}".lstrip()
-    before = dict(seen.unit.files).get(path)
-    return Remedy(FileEdit(target_of(seen.asked), path, before, after, is_guess))
+    before = dict(examination.unit.files).get(path)
+    return Remedy(FileEdit(target_of(examination.location), path, before, after, is_guess))

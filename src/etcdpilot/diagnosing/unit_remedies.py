@@ -39,13 +39,15 @@ def service_edits(member: FailedMember, *, unmasks: bool = False) -> list[Servic
 
     So is unmasking, because somebody wanted the member to stay down.
     """
-    unit = member.asked.where
-    edit = ServiceEdit(target_of(member.asked), unit, unmasks, unmasks or not member.data.has_wal)
-    return [edit] if unit.endswith(".service") or member.asked.log.container else []
+    unit = member.location.where
+    edit = ServiceEdit(
+        target_of(member.location), unit, unmasks, unmasks or not member.data.has_wal
+    )
+    return [edit] if unit.endswith(".service") or member.location.log.container else []
 
 
 def unit_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -> Advice:
-    seen, failure, unit = member.seen, failure_of(crash), member.asked.log.unit
+    seen, failure, unit = member.examination, failure_of(crash), member.location.log.unit
     culprit = next(iter(suspects(crash, seen)), None)
     name = culprit.line["name"] if culprit else ""
     value = failure.directives.get(name, "")
@@ -64,7 +66,7 @@ def unit_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
             if later <= earlier and lines[0].path.startswith("/etc/"):  # it adds nothing
                 return set_directive(seen, "ExecStart", "", lines[0])
         case "USER":
-            create = Command.shell("useradd --system {}", member.asked.user)
+            create = Command.shell("useradd --system {}", member.location.user)
             return Remedy(f"{on_host(member)}, correct `User`, or create the user:", create)
         case "NAMESPACE" if culprit and name == "ReadWritePaths":  # a dash allows a missing path
             value, is_certain = re.sub(r"(?<!\S)/", "-/", culprit.line["value"]), True
@@ -75,7 +77,7 @@ def unit_repair(crash: Crash, member: FailedMember, evidence: ClusterEvidence) -
             value = " ".join(map(optional_path, data_folders(member)))
     if not name:
         task = TASKS.get(crash.failure, "correct what its log names")
-        return Remedy(f"{on_host(member)}, {task}. Its log:", member.asked.log.command)
+        return Remedy(f"{on_host(member)}, {task}. Its log:", member.location.log.command)
     if evidence.managed and not (culprit and culprit.path.endswith(".conf")):
         change_of_file = f"set `{name}: {value}`" if value else f"remove `{name}`"
         return f"If the cluster file has it in `hosts.service.settings`, {change_of_file} there."
@@ -90,32 +92,36 @@ def dependency_repair(
 ) -> Remedy:
     """Offer to do without units that do not exist. No drop-in can remove a dependency."""
     intro = f"{on_host(member)}, repair what it requires. Do not start it without its disk."
-    repair = Remedy(intro, Command.shell("systemctl list-dependencies {}", member.asked.log.unit))
+    repair = Remedy(
+        intro, Command.shell("systemctl list-dependencies {}", member.location.log.unit)
+    )
     if not culprit or not culprit.path.startswith("/etc/") or member.is_spoiled or evidence.managed:
         return repair
     units = culprit.line["value"].split()
-    rest = [each for each in units if f"{each} (not-found)" not in member.seen.unit.unmet]
-    edit = set_directive(member.seen, culprit.line["name"], " ".join(rest), culprit, is_guess=True)
+    rest = [each for each in units if f"{each} (not-found)" not in member.examination.unit.unmet]
+    edit = set_directive(
+        member.examination, culprit.line["name"], " ".join(rest), culprit, is_guess=True
+    )
     return repair if rest == units else Remedy(repair, "If it does not need that unit:", edit)
 
 
 def new_binary(member: FailedMember, evidence: ClusterEvidence) -> Remedy | None:
     """Advise the release that it has last run. A missing directory may be a disk, or a typo."""
-    installed = installed_as(member.asked, evidence)
+    installed = installed_as(member.location, evidence)
     folder, name = posixpath.split(installed.program if installed else "")
-    if name != "etcd" or all(each.path != folder for each in member.seen.used_files):
+    if name != "etcd" or all(each.path != folder for each in member.examination.used_files):
         return None
     of_peers = {each.version for each in statuses_of(evidence).values()}
     release = member.log.version or (of_peers.pop() if len(of_peers) == 1 else member.data.version)
-    return Remedy(BinaryEdit(target_of(member.asked), f"{folder}/{name}", release))
+    return Remedy(BinaryEdit(target_of(member.location), f"{folder}/{name}", release))
 
 
 def former_user(member: FailedMember, evidence: ClusterEvidence) -> Remedy | None:
     """Advise the owner of its data as `User`, if the unit has changed later than the data."""
-    seen = member.seen
+    seen = member.examination
     owners = {each.owner for each in seen.files}
     line = next(iter(directives(seen, ["User"])), None)
-    if evidence.managed or line is None or len(owners) != 1 or member.asked.user in owners:
+    if evidence.managed or line is None or len(owners) != 1 or member.location.user in owners:
         return None
     last_use = max(each.changed for each in seen.files)
     is_newer = any(each.path == line.path and each.changed > last_use for each in seen.used_files)
@@ -126,7 +132,7 @@ def former_user(member: FailedMember, evidence: ClusterEvidence) -> Remedy | Non
 
 
 def file_repair(file: BadFile, member: FailedMember, evidence: ClusterEvidence) -> Advice:
-    target, user = target_of(member.asked), member.asked.user
+    target, user = target_of(member.location), member.location.user
     if file.barrier and file.barrier.path != file.path:
         is_far = file.barrier.path != posixpath.dirname(file.path)
         if is_far and file.barrier.path.endswith("/etcd"):  # its own, and opened to nobody else
@@ -134,7 +140,7 @@ def file_repair(file: BadFile, member: FailedMember, evidence: ClusterEvidence) 
         return Remedy(AccessEdit(target, file.barrier.path, mode="a+x", is_guess=is_far))
     if file.barrier and file.role == "ExecStart":
         return Remedy(AccessEdit(target, file.path, mode="a+rx"))
-    is_of_data = f"{member.asked.data}/".startswith(posixpath.join(file.path, ""))
+    is_of_data = f"{member.location.data}/".startswith(posixpath.join(file.path, ""))
     if file.barrier:
         is_foreign = file.role == "WorkingDirectory" and not is_of_data
         return Remedy(AccessEdit(target, file.path, user, "u+rX", is_guess=is_foreign))
@@ -146,12 +152,16 @@ def file_repair(file: BadFile, member: FailedMember, evidence: ClusterEvidence) 
         is_guess = is_of_data and not member.data.has_wal
         return Remedy(AccessEdit(target, file.path, user, creates=True, is_guess=is_guess))
     lines = [
-        x for x in directives(member.seen, ["EnvironmentFile"]) if x.line["value"] == file.path
+        x
+        for x in directives(member.examination, ["EnvironmentFile"])
+        if x.line["value"] == file.path
     ]
-    options, served = member.asked.options, member.log.served_with
+    options, served = member.location.options, member.log.served_with
     if lines and "listen-client-urls" in options:  # a dash allows a missing file
         is_guess = not (served and served.items() <= options.items())
-        return set_directive(member.seen, file.role, f"-{file.path}", lines[0], is_guess=is_guess)
+        return set_directive(
+            member.examination, file.role, f"-{file.path}", lines[0], is_guess=is_guess
+        )
     task = "copy it from another member" if file.role in SHARED_FILES else "put it back"
     if file.role == "ExecStart":
         task += " (in a script, change that member's name and addresses)"
@@ -159,4 +169,4 @@ def file_repair(file: BadFile, member: FailedMember, evidence: ClusterEvidence) 
 
 
 def data_folders(member: FailedMember) -> list[str]:
-    return [member.asked.data, *filter(None, [member.asked.options.get("wal-dir")])]
+    return [member.location.data, *filter(None, [member.location.options.get("wal-dir")])]

@@ -28,13 +28,13 @@ def with_unkept_data(found: list[Finding], evidence: ClusterEvidence) -> list[Fi
     """That comes first, so it is as severe as the worst finding. A move stops a member, so those
     that work wait for those that do not."""
     worst = min((Severity.ERROR, *(x.severity for x in found)), key=lambda each: each.rank)
-    failed = {each.asked.name: each for each in failed_members(evidence) if not each.works}
+    failed = {each.location.name: each for each in failed_members(evidence) if not each.works}
     absent = (name for name, each in standings_of_voters(evidence).items() if not each.works)
     awaited = tuple(dict.fromkeys((*failed, *absent)))  # some have no container on these hosts
     misplaced = {
         x for each in found if each.rule == EMPTY_CONTAINER for x in re.split("[ ,]", each.where)
     }
-    detached = {x.asked.name for x in failed_members(evidence) if x.must_keep_running}
+    detached = {x.location.name for x in failed_members(evidence) if x.must_keep_running}
     urgent: list[Finding] = []
     waiting: list[Finding] = []
     for member in evidence.installed:
@@ -61,7 +61,7 @@ def with_unkept_data(found: list[Finding], evidence: ClusterEvidence) -> list[Fi
         has_data = not (
             uncreated and f"{place.path}/".startswith(posixpath.join("/", uncreated[1], ""))
         )
-        is_paused = own is not None and "unpause" in own.seen.resume
+        is_paused = own is not None and "unpause" in own.examination.resume
         steps = moving(member, engine, has_data=has_data, is_paused=is_paused)
         finding = finding.instead(Remedy(member.host and f"On {member.host}:", steps))
         if fails_for_mounted_file(own, engine):
@@ -123,7 +123,7 @@ def fails_for_mounted_file(member: FailedMember | None, engine: Engine) -> bool:
     """Tell whether it has never served, and can be cured without a new container."""
     if member is None or not member.failure or member.log.has_served or engine.stop_deletes_data:
         return False
-    files = (path for name, path in member.asked.options.items() if name.endswith("-file"))
+    files = (path for name, path in member.location.options.items() if name.endswith("-file"))
     return denied_path(member.failure) in filter(None, map(engine.inside, files))
 
 

@@ -18,7 +18,7 @@ from etcdpilot.drivers.log_readers import HostLog, LogReader
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Command
 from etcdpilot.model.knowledge import Absent, Known, Unknown
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.spec.files import FileSpec, FileToWrite
 from etcdpilot.model.state.last_run import LastRun
 from etcdpilot.model.state.observation import HostObservation
@@ -52,7 +52,7 @@ class Driver(ABC):
         return (await self.inspect()).data.snapshot_index
 
     @abstractmethod
-    def start_question(self) -> StartQuestion:
+    def member_location(self) -> MemberLocation:
         """Where its log and its data are."""
 
     @abstractmethod
@@ -64,7 +64,7 @@ class Driver(ABC):
         """Open a shell beside its data, for scripts that may take long."""
 
     def log(self) -> LogReader:
-        asked = self.start_question()
+        asked = self.member_location()
         return HostLog(self.run_script, asked.log, asked.host)
 
     # Configuring and running.

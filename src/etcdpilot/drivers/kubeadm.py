@@ -8,7 +8,7 @@ from etcdpilot.hosts import static_pods
 from etcdpilot.hosts.interface import HostQuery
 from etcdpilot.hosts.script_output import Answers, answers
 from etcdpilot.model.advice import Command
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.spec import kubeadm
 from etcdpilot.model.state.installed import POD_LOG
 from etcdpilot.model.state.nodes import NodeObservation
@@ -68,8 +68,8 @@ class KubeadmDriver(SystemdDriver):
     async def way_to_stop(self) -> Command | None:
         return self.wanted.manager.stop
 
-    def start_question(self) -> StartQuestion:
-        return replace(super().start_question(), log=POD_LOG, where=self.member.service.unit)
+    def member_location(self) -> MemberLocation:
+        return replace(super().member_location(), log=POD_LOG, where=self.member.service.unit)
 
     async def enable(self) -> None:
         """`start` does that."""

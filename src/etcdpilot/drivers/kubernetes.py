@@ -31,7 +31,7 @@ from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import plain_name
 from etcdpilot.model.next_step import USE_REPAIR
 from etcdpilot.model.plans.pod_claims import claim_refusal
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.spec.files import FileObservation, FileSpec, FileToWrite
 from etcdpilot.model.spec.pods import (
     CONTAINER,
@@ -148,10 +148,10 @@ class KubernetesDriver(PodData):
             .doing(Act.STOP)
         )
 
-    def start_question(self) -> StartQuestion:
+    def member_location(self) -> MemberLocation:
         urls = {"initial-advertise-peer-urls": ",".join(self.member.advertise_peer_urls)}
         data, where = self.member.paths.data, "the cluster file"
-        asked = StartQuestion(self.name, urls, data, LogSource(), self.member.host, where=where)
+        asked = MemberLocation(self.name, urls, data, LogSource(), self.member.host, where=where)
         way_to_permit = (
             "Where a volume ignores `fsGroup`, as hostPath and NFS do, the kubelet creates the data "
             f"directory for root. On the volume of {self.name}, give {self.own_name}-data-* with its "

@@ -19,7 +19,7 @@ from etcdpilot.model.advice import Act, Command
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.knowledge import Absent, Known, Unknown
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.spec.files import FileSpec
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.last_run import LastRun
@@ -59,9 +59,9 @@ class LocalDriver(HostDriver):
         process = (await self.inspect()).process
         return Command.shell("kill {}", process.pid).doing(Act.STOP) if process else None
 
-    def start_question(self) -> StartQuestion:
+    def member_location(self) -> MemberLocation:
         log = LogSource(file=f"{self.member.paths.config}/etcd.log")
-        return replace(super().start_question(), log=log)
+        return replace(super().member_location(), log=log)
 
     async def run_script(self, doing: str, script: str, *arguments: str) -> bytes:
         return await LocalMachine().run(doing, script, *arguments)

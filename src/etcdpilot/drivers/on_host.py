@@ -14,7 +14,7 @@ from etcdpilot.hosts.probe_listener import Trial
 from etcdpilot.hosts.uninstall import Installation
 from etcdpilot.hosts.v2_store import MISSING, NONE, verdict
 from etcdpilot.model.knowledge import Absent, Known, Unknown
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.files import FileSpec, FileToWrite
 from etcdpilot.model.state.installed import LogSource
@@ -61,7 +61,7 @@ class HostDriver(Driver):
     async def _look(self, question: HostQuery) -> HostObservation:
         return host_observation(await (await self.host()).look(question), self.member)
 
-    def start_question(self) -> StartQuestion:
+    def member_location(self) -> MemberLocation:
         member = self.member
         urls = {
             "initial-advertise-peer-urls": member.advertise_peer_urls,
@@ -70,7 +70,7 @@ class HostDriver(Driver):
         }
         options = {name: ",".join(each) for name, each in urls.items()}
         options |= {"wal-dir": member.paths.wal} if member.paths.wal else {}
-        return StartQuestion(
+        return MemberLocation(
             self.name, options, member.paths.data, LogSource(), where="the cluster file"
         )
 

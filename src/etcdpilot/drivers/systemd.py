@@ -12,7 +12,7 @@ from etcdpilot.hosts.interface import COPY_SECONDS
 from etcdpilot.hosts.stand_in import IN_PLACE_OF_UNIT, StandIn, arguments
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Act, Command
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.spec.files import FileToWrite
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.rendering.unit import unit_path
@@ -46,10 +46,10 @@ class SystemdDriver(HostDriver):
     async def way_to_stop(self) -> Command | None:
         return Command.shell("systemctl stop {}", self.member.service.unit).doing(Act.STOP)
 
-    def start_question(self) -> StartQuestion:
+    def member_location(self) -> MemberLocation:
         service = self.member.service
         log = LogSource(unit=service.unit)
-        return replace(super().start_question(), log=log, host=self.member.host, user=service.user)
+        return replace(super().member_location(), log=log, host=self.member.host, user=service.user)
 
     async def run_script(self, doing: str, script: str, *arguments: str) -> bytes:
         host = await self.hosts.ssh(self.name)

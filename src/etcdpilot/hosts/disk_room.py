@@ -7,7 +7,7 @@ from etcdpilot.hosts.script_output import Answers, answers
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.disk_room import DiskSpace, DiskUse
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation
 
 # $1 the data directory, $2 that of the WAL, then further paths. A directory that is missing will
 # be on the disk of the nearest one above it, or above the target of its link.
@@ -35,7 +35,7 @@ for each in "$snap"/*.snap; do [ ! -e "$each" ] || say snapshot ""; done
 DISK = re.compile(r"(\d+) .*? [1-9]\d* +\d+ +(-?\d+) +\d+% +(.+)")
 
 
-async def disk_use(run: RunScript, place: StartQuestion) -> Known[DiskUse] | Unknown:
+async def disk_use(run: RunScript, place: MemberLocation) -> Known[DiskUse] | Unknown:
     try:
         said = answers(await run(f"measuring {place.data}", MEASURE, place.data, place.wal))
     except HostFailed as error:
@@ -64,7 +64,7 @@ async def disk_use(run: RunScript, place: StartQuestion) -> Known[DiskUse] | Unk
 
 
 async def disks_of(
-    run: RunScript, place: StartQuestion, paths: list[str]
+    run: RunScript, place: MemberLocation, paths: list[str]
 ) -> dict[str, DiskSpace | None]:
     """Tell on which disk each of these paths is. Raises HostFailed."""
     said = answers(await run(f"measuring {place.data}", MEASURE, place.data, place.wal, *paths))

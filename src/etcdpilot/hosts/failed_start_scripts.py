@@ -8,7 +8,7 @@ from etcdpilot.hosts.file_stamps import STAMPS
 from etcdpilot.hosts.moved_files import MOVED_FILE
 from etcdpilot.hosts.same_process import SAME_PROCESS
 from etcdpilot.hosts.script_output import UNLESS_KILLED
-from etcdpilot.model.reports.starts import BadFile, FileState, ListedFile, StartQuestion
+from etcdpilot.model.reports.starts import BadFile, FileState, ListedFile, MemberLocation
 from etcdpilot.model.spec.containers import ENGINE_LOG, OWN_ENGINE
 from etcdpilot.model.spec.managers import MANIFESTS
 
@@ -263,24 +263,24 @@ READ_BLOCKS = (
 )
 
 
-def arguments(asked: StartQuestion) -> tuple[str, ...]:
-    log = asked.log
-    names = (name for name in (*TLS_FILES, "config-file") if name in asked.options)
-    files = [f"{name}={asked.options[name]}" for name in names]
-    if asked.where.startswith(MANIFESTS):
-        files.append(f"manifest={asked.where}")
-    ports = (f"{int(port):04X}" for _, port in client_places(asked) if port.isdecimal())
+def arguments(location: MemberLocation) -> tuple[str, ...]:
+    log = location.log
+    names = (name for name in (*TLS_FILES, "config-file") if name in location.options)
+    files = [f"{name}={location.options[name]}" for name in names]
+    if location.where.startswith(MANIFESTS):
+        files.append(f"manifest={location.where}")
+    ports = (f"{int(port):04X}" for _, port in client_places(location) if port.isdecimal())
     files.append(f"client-ports={'|'.join(ports)}")
-    if asked.directory:
-        files.append(f"directory={asked.directory}")
-    if asked.program:
-        files.append(f"program={asked.program}")
+    if location.directory:
+        files.append(f"directory={location.directory}")
+    if location.program:
+        files.append(f"program={location.program}")
     logs = (log.unit, log.file, log.pods, *(log.container or ("", "")))
-    return (asked.data, asked.wal, asked.user, *logs, *files)
+    return (location.data, location.wal, location.user, *logs, *files)
 
 
-def client_places(asked: StartQuestion) -> list[tuple[str, str]]:
-    return places_in(asked.options.get("listen-client-urls", LISTENING["listen-client-urls"]))
+def client_places(location: MemberLocation) -> list[tuple[str, str]]:
+    return places_in(location.options.get("listen-client-urls", LISTENING["listen-client-urls"]))
 
 
 def places_in(urls: str) -> list[tuple[str, str]]:
@@ -298,10 +298,10 @@ def bad_file(role: str, path: str, state: str, barrier: str) -> BadFile:
     return BadFile(role, path, FileState[state], listed_file(barrier) if barrier else None)
 
 
-def listeners(sockets: str, asked: StartQuestion) -> tuple[tuple[str, str], ...]:
+def listeners(sockets: str, location: MemberLocation) -> tuple[tuple[str, str], ...]:
     """Address and program of what listens where the member does, from the output of `ss`. That
     names only programs of this user, unless it is root."""
-    urls = ",".join(asked.options.get(name, default) for name, default in LISTENING.items())
+    urls = ",".join(location.options.get(name, default) for name, default in LISTENING.items())
     wanted = places_in(urls)
     found = []
     for words in (line.split(None, 5) for line in sockets.splitlines()):

@@ -16,7 +16,7 @@ from etcdpilot.model.codec import decode, encode
 from etcdpilot.model.corrections import MemberCorrection
 from etcdpilot.model.edits import AccessEdit, BinaryEdit, FileEdit, ServiceEdit, SetAside, SwapEdit
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.spec.containers import OWN_ENGINE
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.spec.other_managers import Supervisord, Unmanaged
@@ -232,7 +232,7 @@ class ForeignMember:
 
     def data_of(self, correction: MemberCorrection) -> MemberData:
         member, options = self.installed, {"wal-dir": correction.wal}
-        place = StartQuestion(
+        place = MemberLocation(
             member.name, options, correction.data, member.log, member.host, member.user
         )
         return MemberData(member.machine.run, place)

@@ -11,7 +11,7 @@ from etcdpilot.hosts.script_output import answers
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.reports.kept_copies import KeptCopy
 from etcdpilot.model.reports.pruned_copies import Hold
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.rebuild_record import ACCEPTED_MARK, JOIN_MARK, REBUILD_FILE
 
 # $1 the copy, $2 its real folders and files, one a line, $3 the fingerprint from before the
@@ -110,21 +110,21 @@ class GuardAnswer:
 
 
 async def inspect_files(
-    run: RunScript, copy: KeptCopy, members: Iterable[StartQuestion]
+    run: RunScript, copy: KeptCopy, members: Iterable[MemberLocation]
 ) -> GuardAnswer:
     """Tell whether the copy must stay. Raises HostFailed."""
     return parse_answer(await run(f"reading {copy.path}", GUARDS, *arguments(copy, "", members)))
 
 
 async def delete_files(
-    run: RunScript, copy: KeptCopy, members: Iterable[StartQuestion], fingerprint: str
+    run: RunScript, copy: KeptCopy, members: Iterable[MemberLocation], fingerprint: str
 ) -> GuardAnswer:
     """Ask all guards again, and delete the copy if none holds it. Raises HostFailed."""
     words = arguments(copy, fingerprint, members)
     return parse_answer(await run(f"deleting {copy.path}", DELETE_KEPT, *words))
 
 
-def arguments(copy: KeptCopy, fingerprint: str, members: Iterable[StartQuestion]) -> list[str]:
+def arguments(copy: KeptCopy, fingerprint: str, members: Iterable[MemberLocation]) -> list[str]:
     live = (path for each in members for path in (each.data, each.wal))
     parts = "\n".join(each for each in copy.parts if each.isprintable())
     return [copy.path, parts, fingerprint, *live]

@@ -23,7 +23,7 @@ from etcdpilot.hosts.failed_start_scripts import RunScript
 from etcdpilot.hosts.file_stamps import STAMPS, with_stamps
 from etcdpilot.hosts.script_output import answers
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.reports.starts import ListedFile, StartQuestion
+from etcdpilot.model.reports.starts import ListedFile, MemberLocation
 from etcdpilot.model.state.rebuild_record import JOIN_MARK, REBUILD_FILE
 from etcdpilot.model.state.written_cluster import WrittenCluster
 
@@ -204,7 +204,7 @@ class MemberData:
     """Needs only a shell beside the data. The methods raise HostFailed."""
 
     run_script: RunScript
-    place: StartQuestion
+    place: MemberLocation
     bitnami_volume: str = ""  # has the old data, because the script empties the data directory
     mirror: DataMirror | None = None  # if its data may be copied more than once
 
@@ -217,7 +217,7 @@ class MemberData:
         await self.send("log", BytesIO(wal))
         return bool(await self.run("replacing the data in", BEGIN_ANEW, f"{member_id:x}"))
 
-    def start_question(self) -> StartQuestion:
+    def member_location(self) -> MemberLocation:
         return self.place
 
     async def run(self, doing: str, script: str, *arguments: str, stdin: bytes = b"") -> bytes:

@@ -12,7 +12,7 @@ import pytest
 from etcdpilot.hosts.failed_start_scripts import EXAMINE, READ_BLOCKS
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.observing.starts.failed_starts import examine
 
@@ -40,7 +40,7 @@ def holder(tmp_path):
 
 def question(folder, port=1):
     options = dict.fromkeys(("listen-client-urls", "listen-peer-urls"), f"http://127.0.0.1:{port}")
-    return StartQuestion(
+    return MemberLocation(
         "m1", options | {"trusted-ca-file": f"{folder}/ca.pem"}, str(folder), LogSource()
     )
 

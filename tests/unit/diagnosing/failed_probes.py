@@ -38,7 +38,7 @@ def of_start(seen):
     yield "systemctl", replace(seen, unit=UnitReport())
     yield "ss", replace(seen, listeners=None)
     yield "stat", replace(seen, data=LATE, files=(), used_files=(), free_bytes=None)
-    yield "everything", StartEvidence(seen.asked, LATE, LATE)
+    yield "everything", StartEvidence(seen.location, LATE, LATE)
 
 
 def with_one_changed(whole, field, variants):

@@ -6,7 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from etcdpilot.model.state.installed import HostInspection, InstalledMember
-from etcdpilot.workflows.change.failed_starts import question_about
+from etcdpilot.workflows.change.failed_starts import locate_member
 from tests.unit.diagnosing.installed_files import (
     install,
     layouts,
@@ -39,4 +39,4 @@ def member(root: Path, number: int, changes=None, layout="variables", **view) ->
 
 
 def start_of(installed: InstalledMember, *lines: str, **changes):
-    return seen(int(installed.host[1]), *lines, asked=question_about(installed), **changes)
+    return seen(int(installed.host[1]), *lines, location=locate_member(installed), **changes)

@@ -113,7 +113,9 @@ def test_a_pod_is_judged_by_how_its_last_container_has_ended(lines, rules):
 
 def test_repair_can_restart_a_suspended_static_pod():
     start = seen(2, SERVES, runs=True, resume=("kill", "-KILL", "9"))
-    start = replace(start, asked=replace(start.asked, where="/etc/kubernetes/manifests/etcd.yaml"))
+    start = replace(
+        start, location=replace(start.location, where="/etc/kubernetes/manifests/etcd.yaml")
+    )
     assert errors(all_down(start, shown_manager=Kubeadm()))[0].remedy.edits
 
 

@@ -24,14 +24,14 @@ from etcdpilot.model.advice import Remedy
 from etcdpilot.model.edits import ServiceEdit
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.next_step import Repair, covers
-from etcdpilot.model.reports.starts import StartFault, StartQuestion, UnitReport
+from etcdpilot.model.reports.starts import MemberLocation, StartFault, UnitReport
 from etcdpilot.model.spec.embedded_etcd import K0s, K3s, Rke2
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.member_state import Port, Signs
 from etcdpilot.observing.installed.own_machine import find_own_etcds
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.observing.starts.log_endings import log_report, plain_lines
-from etcdpilot.workflows.change.failed_starts import question_about
+from etcdpilot.workflows.change.failed_starts import locate_member
 from lab.support.samples.sample_wal import framed
 from tests.unit.doctor_evidence import cluster_evidence, dead, entry
 from tests.unit.start_evidence import (
@@ -219,9 +219,9 @@ def test_an_empty_member_is_not_started_while_the_others_are_unknown() -> None:
 def test_another_etcd_on_its_port_does_not_make_its_data_foreign() -> None:
     own = seen(2, LINES["CLU-034"], data={"cluster_id": "ff", "member_id": "ee"})
     asked = replace(
-        own.asked, name="own", options={"initial-advertise-peer-urls": own.asked.peer_urls[0]}
+        own.location, name="own", options={"initial-advertise-peer-urls": own.location.peer_urls[0]}
     )
-    found = diagnose(cluster_evidence(starts=(replace(own, asked=asked),)))
+    found = diagnose(cluster_evidence(starts=(replace(own, location=asked),)))
     assert [each.rule for each in found] == ["CLU-034"]
 
 
@@ -242,7 +242,7 @@ def test_only_what_listens_at_its_own_addresses_is_in_its_way() -> None:
         'LISTEN 0 4096 10.0.0.2:2379 0.0.0.0:* users:(("etcd",pid=1,fd=7))\n'
         'LISTEN 0 4096 *:2380 *:* users:(("my proxy",pid=2,fd=7))\n'
     )
-    found = listeners(sockets, replace(seen(2).asked, options=urls))
+    found = listeners(sockets, replace(seen(2).location, options=urls))
     assert found == (("*:2380", "my proxy (process 2)"),)
     assert "my proxy" in diagnose(one_down(seen(2, listeners=found)))[0].what
 
@@ -262,16 +262,16 @@ def test_what_could_not_be_read_is_named() -> None:
 async def examined(folder: Path, log: LogSource):
     """No other etcd of this machine has its port."""
     urls = dict.fromkeys(("listen-client-urls", "listen-peer-urls"), "http://127.0.0.1:1")
-    return await examine(LocalMachine().run, StartQuestion("m1", urls, str(folder / "a b'c"), log))
+    return await examine(LocalMachine().run, MemberLocation("m1", urls, str(folder / "a b'c"), log))
 
 
-def asked_about(root: Path, command: str) -> StartQuestion:
+def asked_about(root: Path, command: str) -> MemberLocation:
     (root / "etc/systemd/system").mkdir(parents=True)
     (root / "etc/systemd/system/gone.service").write_text(f"[Service]\nExecStart={command}\n")
     (root / "typo.yml").write_text("name: a\n data-dir: /srv/a\n")
     (root / "sample.yml").write_text("name: a\ndata-dir: /srv/a\nwal-dir: ''\n")
     (etcd,) = find_own_etcds(root)
-    return replace(question_about(etcd), log=LogSource(), data=f"{root}/data")
+    return replace(locate_member(etcd), log=LogSource(), data=f"{root}/data")
 
 
 @pytest.mark.parametrize(
@@ -399,7 +399,7 @@ def test_the_start_after_a_rebuild_does_not_wait_for_a_quorum() -> None:
 @pytest.mark.parametrize("manager", [K3s(), Rke2(), K0s()], ids=lambda each: each.name)
 def test_embedded_data_is_repaired_between_steps_that_are_marked_as_never_run(manager) -> None:
     start = seen(1, data={"damage": BAD_WAL, "voters": 1})
-    start = replace(start, asked=replace(start.asked, options={}))
+    start = replace(start, location=replace(start.location, options={}))
     first, *_ = diagnose(all_down(start, shown_manager=manager))
     steps = commands(first)
     assert str(first.remedy).startswith(manager.notice)
@@ -410,8 +410,10 @@ def test_embedded_data_is_repaired_between_steps_that_are_marked_as_never_run(ma
 @pytest.mark.parametrize("value", ["true", "True", "1", "t"])
 def test_a_stopped_member_loses_force_new_cluster_before_its_start(value) -> None:
     start = seen(1, SERVES, STOPS)
-    options = {**start.asked.options, "force-new-cluster": value}
-    first, *_ = diagnose(all_down(replace(start, asked=replace(start.asked, options=options))))
+    options = {**start.location.options, "force-new-cluster": value}
+    first, *_ = diagnose(
+        all_down(replace(start, location=replace(start.location, options=options)))
+    )
     assert str(first.remedy).startswith("First remove `force-new-cluster`")
 
 
@@ -457,8 +459,8 @@ def test_k3s_is_not_started_without_a_database() -> None:
 def outsider(*lines: str, **data):
     """The first host of a cluster names only itself, and has left the member list."""
     start = seen(4, SERVES, STOPS, *lines, data=data)
-    options = {**start.asked.options, "initial-cluster": f"m4={entry(4).peer_urls[0]}"}
-    return replace(start, asked=replace(start.asked, options=options))
+    options = {**start.location.options, "initial-cluster": f"m4={entry(4).peer_urls[0]}"}
+    return replace(start, location=replace(start.location, options=options))
 
 
 @pytest.mark.parametrize(

@@ -150,7 +150,7 @@ def test_a_refused_value_is_the_cause_although_the_log_is_empty(tmp_path: Path) 
 def test_the_missing_binary_of_a_script_is_named(tmp_path: Path) -> None:
     binary = BadFile("ExecStart", "/opt/etcd/etcd", FileState.MISSING)
     start = start_of(member(tmp_path, 2), STOPS, bad_files=(binary,))
-    start = replace(start, asked=replace(start.asked, program=binary.path))
+    start = replace(start, location=replace(start.location, program=binary.path))
     first, *_ = diagnose(cluster_evidence(dead(2), starts=(start,)))
     assert "its binary /opt/etcd/etcd" in first.what
 

@@ -23,7 +23,7 @@ from etcdpilot.model.spec.managers import MANIFEST
 from etcdpilot.model.state.installed import HostInspection, NextStart
 from etcdpilot.observing.installed.containers import parse_check
 from etcdpilot.rendering.manifests import host_mounts
-from etcdpilot.workflows.change.failed_starts import question_about
+from etcdpilot.workflows.change.failed_starts import locate_member
 from tests.unit.diagnosing.installed_files import install, layouts
 from tests.unit.diagnosing.sound_members import DATA, member, sound
 from tests.unit.doctor_evidence import NOW, cluster_evidence, dead, managed
@@ -142,7 +142,7 @@ def test_a_member_whose_files_have_lost_its_name_still_works(tmp_path, start, ru
     second = replace(second, seen=replace(second.seen, running=running))
     evidence = replace(evidence, installed=(first, second, third))
 
-    assert member_for(question_about(second), evidence).name == "m2"
+    assert member_for(locate_member(second), evidence).name == "m2"
     assert judged(evidence, restart_answer) == ("no", "CLU-081")
 
 

@@ -12,7 +12,7 @@ from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.reports.kept_copies import KeptCopy
 from etcdpilot.model.reports.pruned_copies import Hold
-from etcdpilot.model.reports.starts import LogSource, StartQuestion
+from etcdpilot.model.reports.starts import LogSource, MemberLocation
 
 WAL = "wal/0000000000000000-0000000000000000.wal"
 FILES = ("snap/db", "snap/tmp123456", WAL, "wal/0.tmp")
@@ -25,7 +25,7 @@ class Folders:
         for file in (folder / name for folder in (self.live, self.old) for name in FILES):
             file.parent.mkdir(parents=True, exist_ok=True)
             file.write_text("x")
-        self.members = [StartQuestion("a", {}, str(self.data), LogSource())]
+        self.members = [MemberLocation("a", {}, str(self.data), LogSource())]
         self.copy = KeptCopy("a", str(self.old), parts=(f"{self.old}/snap", f"{self.old}/wal"))
 
     async def delete(self, fingerprint="", before=""):

@@ -27,7 +27,7 @@ from etcdpilot.observing.installed.own_machine import members_at
 from etcdpilot.observing.probes.served_certificates import port_at
 from etcdpilot.observing.starts.container_endings import container_crash
 from etcdpilot.observing.starts.log_endings import log_report
-from etcdpilot.workflows.change.failed_starts import question_about
+from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.repair.containers import ContainerRejoin, rebuild_of
 from tests.unit.doctor_evidence import NOW
 from tests.unit.start_evidence import LINES, all_down, fatal, one_down, seen
@@ -153,7 +153,7 @@ async def test_data_without_a_lasting_volume_comes_first_and_no_advice_deletes_i
 ):
     (member,) = found("etcd", "--data-dir=/d", labels=PROJECT, config="etcd abc data", **how)
     member = await with_container(member)
-    start = replace(seen(2, line), asked=question_about(member))
+    start = replace(seen(2, line), location=locate_member(member))
 
     first, *others = diagnose(all_down(start, installed=(member,)))
 
@@ -260,7 +260,7 @@ def test_the_engine_tells_a_failed_start_from_a_stop(state, last_line, sentence)
 
 def test_a_member_without_a_name_is_called_like_its_container():
     (member,) = found("etcd", "--data-dir=/d")
-    start = replace(seen(2, next(iter(LINES.values()))), asked=question_about(member))
+    start = replace(seen(2, next(iter(LINES.values()))), location=locate_member(member))
     first, *others = diagnose(all_down(start, installed=(member,)))
     assert (first.where, first.subject) == ("default", "store")
     assert not any("default" in str(each.remedy) for each in others)
@@ -349,7 +349,7 @@ async def test_a_rejoin_ends_when_its_container_keeps_exiting(monkeypatch):
 def test_an_advertised_url_is_not_the_cause_of_another_crash():
     urls = (f"ETCD_{x}_CLIENT_URLS=http://0.0.0.0:2379" for x in ("LISTEN", "ADVERTISE"))
     (member,) = found("etcd", "--name=m2", "--data-dir=/d", env=urls)
-    start = replace(seen(2, fatal("nobody knows this")), asked=question_about(member))
+    start = replace(seen(2, fatal("nobody knows this")), location=locate_member(member))
     assert diagnose(all_down(start, installed=(member,)))[0].rule == "CLU-038"
 
 
@@ -357,12 +357,12 @@ def test_a_url_with_a_published_port_is_no_mistake():
     urls = ("--listen-peer-urls=http://0.0.0.0:2380", "--initial-advertise-peer-urls=http://h:82")
     words = ("etcd", "--name=m2", "--data-dir=/d", "--initial-cluster=m2=http://h:82", *urls)
     (member,) = found(*words, env=(), PortBindings={"2380/tcp": [{"HostPort": "82"}]})
-    start = replace(seen(2, fatal("nobody knows this")), asked=question_about(member))
+    start = replace(seen(2, fatal("nobody knows this")), location=locate_member(member))
     assert not [x for x in diagnose(all_down(start, installed=(member,))) if "peer-urls" in x.what]
 
 
 def first_finding(member, error, **changes):
-    start = replace(seen(2, fatal(error), **changes), asked=question_about(member))
+    start = replace(seen(2, fatal(error), **changes), location=locate_member(member))
     return diagnose(all_down(start, installed=(member,)))[0]
 
 

@@ -10,7 +10,7 @@ from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.libs.varint import varint
 from etcdpilot.libs.wal.frames import ENTRY, SNAPSHOT
 from etcdpilot.model.reports.raft_logs import RaftLog, Relation, compare_logs
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.observing.starts.data_files import data_at, entries_at
 from tests.unit.libs.wal_records import commit, entries, entry, file_of
@@ -34,7 +34,7 @@ def member_with(folder, files):
     (folder / "member/snap").mkdir()
     for number, (first, records) in enumerate(files.items()):
         (wal / f"{number:016x}-{first:016x}.wal").write_bytes(file_of(*records) + bytes(1 << 16))
-    return StartQuestion(folder.name, {}, str(folder), LogSource())
+    return MemberLocation(folder.name, {}, str(folder), LogSource())
 
 
 def log_at(place):

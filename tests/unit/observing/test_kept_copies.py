@@ -28,7 +28,7 @@ from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.libs.wal.frames import CHECKSUM, ENTRY, METADATA, SNAPSHOT, STATE
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.kept_copies import split_name
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.spec.backups import BackupKeys
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.state.directory import StateFolder
@@ -80,7 +80,7 @@ def write_data(data, later=None, keys=3, value=b"v", url=URL):
 def site_in(folder, script="", wal="", run=RUN, others=()):
     subprocess.run(["sh", "-ec", script], cwd=folder, check=True)
     options = {"initial-advertise-peer-urls": URL, "wal-dir": wal and str(folder / wal)}
-    return CopySite.at(run, StartQuestion("a", options, f"{folder}/etcd", LogSource()), others)
+    return CopySite.at(run, MemberLocation("a", options, f"{folder}/etcd", LogSource()), others)
 
 
 def listed(site):
@@ -214,7 +214,7 @@ def test_a_silent_host_is_named(tmp_path, monkeypatch):
 
     impatient = replace(ON_VOLUME, seconds=0.01)
     write_data(tmp_path / "etcd.old")
-    other = CopySite(StartQuestion("b", {}, "/data", LogSource()), silent, access=impatient)
+    other = CopySite(MemberLocation("b", {}, "/data", LogSource()), silent, access=impatient)
     kept = asyncio.run(copies_at([other, site_in(tmp_path)]))
     assert len(kept.copies) == 1 and list(kept.unexamined) == ["b"]
 

@@ -9,7 +9,7 @@ import pytest
 from etcdpilot.hosts import file_stamps
 from etcdpilot.hosts.failed_start_scripts import READ_BLOCKS
 from etcdpilot.hosts.this_machine import LocalMachine
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.observing.starts import data_files
 from etcdpilot.observing.starts.failed_starts import examine
@@ -20,7 +20,7 @@ class CountedMember:
     def __init__(self, folder: Path):
         self.wal = folder / f"member/wal/{0:016x}-{0:016x}.wal"
         self.wal.parent.mkdir(parents=True)
-        self.place = StartQuestion("m1", {}, str(folder), LogSource())
+        self.place = MemberLocation("m1", {}, str(folder), LogSource())
         self.reads, self.longest_piece = 0, None
         self.write(20)
 

@@ -18,7 +18,7 @@ from etcdpilot.model.reports.copies import (
     may_set_aside,
 )
 from etcdpilot.model.reports.raft_logs import RaftLog, Relation
-from etcdpilot.model.reports.starts import Damage, DataReport, StartFault, StartQuestion
+from etcdpilot.model.reports.starts import Damage, DataReport, MemberLocation, StartFault
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.model.steps.member_steps import AddLearner, RemoveMember, StartLearner
@@ -42,7 +42,7 @@ def member(name, requests, *, first=1, term=2, **more):
     """`requests` has a letter for each entry of its log, which it still has from `first` on."""
     marks = {at: EntryMark(2, ord(x)) for at, x in enumerate(requests, 1) if at >= first}
     log = RaftLog(term, len(requests), len(requests), marks)
-    place = StartQuestion(name, {}, f"/{name}", LogSource())
+    place = MemberLocation(name, {}, f"/{name}", LogSource())
     return DataCopy(name, "c1", name, MEMBERS, len(requests), place=place, log=log, **more)
 
 

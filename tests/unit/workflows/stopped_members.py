@@ -10,7 +10,7 @@ from etcdpilot.libs.snapshot.trailer import DIGEST
 from etcdpilot.libs.snapshot.writer import write_snapshot
 from etcdpilot.libs.varint import varint
 from etcdpilot.libs.wal.frames import CHECKSUM, ENTRY, METADATA, SNAPSHOT, STATE
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.installed import LogSource
 
 MEMBERS = {
@@ -49,4 +49,4 @@ def stopped_member(folder, name, term, requests):
         (STATE, message(term, 1, len(entries))),
     )
     (data / f"member/wal/{0:016x}-{0:016x}.wal").write_bytes(wal + bytes(4096))
-    return MemberData(LocalMachine().run, StartQuestion(name, {}, str(data), LogSource()))
+    return MemberData(LocalMachine().run, MemberLocation(name, {}, str(data), LogSource()))

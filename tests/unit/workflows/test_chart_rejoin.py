@@ -16,7 +16,7 @@ import pytest
 from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.model.errors import HostFailed, StalePlanError
 from etcdpilot.model.etcd.answers import MemberEntry
-from etcdpilot.model.reports.starts import LogSource, StartQuestion
+from etcdpilot.model.reports.starts import LogSource, MemberLocation
 from etcdpilot.model.state.membership import Membership, MemberState
 from etcdpilot.planning.converge.rejoin import rejoin_steps
 from etcdpilot.planning.repair.volumes import VolumeJoiner
@@ -91,7 +91,7 @@ class Release:
 
     async def rejoin(self):
         options = {"initial-advertise-peer-urls": URLS[0]}
-        place = StartQuestion("m", options, str(self.data), LogSource(), "m")
+        place = MemberLocation("m", options, str(self.data), LogSource(), "m")
         member, client = (
             MemberData(self.run, place, str(self.volume)),
             SimpleNamespace(cluster=self),

@@ -15,7 +15,7 @@ from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.hosts.processes import is_suspended
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.errors import HostFailed
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.steps.restore_steps import KeepDeletedFiles
 from etcdpilot.observing.clock import SystemClock
@@ -94,7 +94,7 @@ async def test_the_report_of_a_repair_leads_to_the_copy(holder, tmp_path, inside
 async def test_a_rebuild_in_place_copies_them_before_the_stop(holder, tmp_path, monkeypatch):
     seen = Mock(open_database=f"/proc/{holder.pid}/fd/3")
     monkeypatch.setattr("etcdpilot.workflows.repair.rebuild.examine", AsyncMock(return_value=seen))
-    place = StartQuestion("a", {}, f"{tmp_path}/data", LogSource(container=("docker", "a")))
+    place = MemberLocation("a", {}, f"{tmp_path}/data", LogSource(container=("docker", "a")))
     engine = Mock(stop=AsyncMock(side_effect=lambda _: holder.kill()))
     rebuild = Rebuild({"a": MemberData(LocalMachine().run, place)}, engine)
     stop, *_ = await rebuild.steps(

@@ -7,14 +7,14 @@ import pytest
 from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.errors import Refused
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.workflows.repair.lost_hosts import require_left_out_lost
 from etcdpilot.workflows.repair.rebuild import Rebuild
 
 
 def rebuild_without(url):
-    place = StartQuestion("a", {"initial-cluster": f"b={url}"}, "/data", LogSource())
+    place = MemberLocation("a", {"initial-cluster": f"b={url}"}, "/data", LogSource())
     return Rebuild({"a": MemberData(LocalMachine().run, place)}, supervisor=None)
 
 

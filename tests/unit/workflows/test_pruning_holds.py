@@ -13,7 +13,7 @@ from etcdpilot.model.reports.pruned_copies import (
     has_unique_data,
     is_covered,
 )
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.observing.starts.kept_layout import BY_HAND, OLD_NAME
 from etcdpilot.workflows.backup.prune_copies import CopyPruner
@@ -51,7 +51,7 @@ def test_an_answer_covers_only_the_loss_that_was_shown():
     ],
 )
 def test_what_may_be_anything_needs_its_name(copy, needs_name):
-    site = CopySite.at(None, StartQuestion("a", {}, "/etcd", LogSource()))
+    site = CopySite.at(None, MemberLocation("a", {}, "/etcd", LogSource()))
     assert CopyPruner(KeptCopies(), [site], None).needs_name(copy) is needs_name
 
 

@@ -14,7 +14,7 @@ from etcdpilot.libs.snapshot.table_values import StoredMember
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.errors import Busy, ClusterFailed
 from etcdpilot.model.next_step import Repair
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.steps import RestartMember
@@ -30,7 +30,7 @@ from tests.unit.doctor_evidence import CLUSTER_ID, cluster_evidence, dead
 
 
 def test_unknown_options_do_not_match_the_member_with_the_default_peer_url(tmp_path):
-    data = MemberData(AsyncMock(), StartQuestion("b", {}, "/data", LogSource()))
+    data = MemberData(AsyncMock(), MemberLocation("b", {}, "/data", LogSource()))
     other = StoredMember(1, "a", ("http://localhost:2380",), (), False)
     own = StoredMember(2, "b", ("http://localhost:3380",), (), False)
     assert (
@@ -39,7 +39,7 @@ def test_unknown_options_do_not_match_the_member_with_the_default_peer_url(tmp_p
 
 
 def test_pods_of_the_same_name_share_a_lock_only_in_one_namespace(tmp_path):
-    data = MemberData(AsyncMock(), StartQuestion("a", {}, "/data", LogSource(), host="etcd-0"))
+    data = MemberData(AsyncMock(), MemberLocation("a", {}, "/data", LogSource(), host="etcd-0"))
     lock = partial(volumes_locked, Rebuild({"a": data}, AsyncMock()), tmp_path)
     with lock("one"), lock("two"), pytest.raises(Busy), lock("one"):
         pass
@@ -80,7 +80,7 @@ async def test_both_copies_outlast_a_script_that_empties_the_data_directory(tmp_
     (data / "member/snap/db").write_text("old")
     if has_id:
         (data / "member_id").write_text("1")
-    place = StartQuestion("a", {}, str(data), LogSource(container=("docker", "a")))
+    place = MemberLocation("a", {}, str(data), LogSource(container=("docker", "a")))
     member = MemberData(LocalMachine().run, place, str(safe))
     files = {"db": "new", "a.snap": "s", "a.wal": "w", "id": "2", "written": "c1 7", "stamp": "s"}
     for name, text in files.items():
@@ -100,7 +100,7 @@ async def test_both_copies_outlast_a_script_that_empties_the_data_directory(tmp_
 async def test_a_cluster_that_regains_its_quorum_meanwhile_is_not_rebuilt(
     tmp_path, monkeypatch, looks
 ):
-    data = MemberData(LocalMachine().run, StartQuestion("a", {}, str(tmp_path), LogSource()))
+    data = MemberData(LocalMachine().run, MemberLocation("a", {}, str(tmp_path), LogSource()))
     rebuild, dialog = Rebuild({"a": data}, AsyncMock()), Mock(ask=AsyncMock())
     run = RepairRun(Mock(dialog=lambda: dialog), [("--rebuild",)], None)
     change = RebuildChange(

@@ -16,7 +16,7 @@ from etcdpilot.hosts.member_data import BLOCKER, LOOK, MemberData
 from etcdpilot.libs.identifiers import as_hex, cluster_id
 from etcdpilot.libs.salvage.new_member import raft_files
 from etcdpilot.model.errors import HostFailed, Refused
-from etcdpilot.model.reports.starts import LogSource, StartQuestion
+from etcdpilot.model.reports.starts import LogSource, MemberLocation
 from etcdpilot.model.state.written_cluster import WrittenCluster
 from etcdpilot.model.steps.volume_steps import VolumeAction
 from etcdpilot.workflows.repair.rebuild import NewCluster, Rebuild
@@ -107,7 +107,7 @@ class Site:
         return NewCluster(snapshot, self.root / "db", 7, URLS)
 
     def rebuild(self, **options):
-        places = (StartQuestion(x, options, str(self.root / x), LogSource()) for x in "abc")
+        places = (MemberLocation(x, options, str(self.root / x), LogSource()) for x in "abc")
         return Rebuild({each.name: MemberData(self.run, each) for each in places}, self)
 
     async def repair(self, while_asking=lambda: None):

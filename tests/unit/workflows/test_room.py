@@ -19,7 +19,7 @@ from etcdpilot.model.reports.disk_room import (
     shortages,
 )
 from etcdpilot.model.reports.pruned_copies import PresentData, may_be_last_data
-from etcdpilot.model.reports.starts import LogSource, StartQuestion
+from etcdpilot.model.reports.starts import LogSource, MemberLocation
 from etcdpilot.workflows.change.room import RoomRequest, room_refusals
 
 MB = 10**6
@@ -61,12 +61,12 @@ def test_members_on_one_disk_add_up():
     "answer", [HostFailed("a", "No df."), b"", b"disk\0001 ramfs 0 0 0 0% /d\0" * 3]
 )
 async def test_a_disk_that_cannot_be_measured_refuses_nothing(answer):
-    place = StartQuestion("a", {}, "/d", LogSource())
+    place = MemberLocation("a", {}, "/d", LogSource())
     assert await room_refusals([RoomRequest(AsyncMock(side_effect=[answer]), place, JOIN)]) == ()
 
 
 async def test_a_missing_directory_is_measured_and_not_created(tmp_path):
-    place = StartQuestion("a", {}, str(tmp_path / "new/data"), LogSource())
+    place = MemberLocation("a", {}, str(tmp_path / "new/data"), LogSource())
     use = await disk_use(LocalMachine().run, place)
     assert use.value.wal.device == str(tmp_path.stat().st_dev) and not (tmp_path / "new").exists()
 
@@ -76,7 +76,7 @@ async def test_a_refusal_names_what_fills_the_disk_except_the_source(tmp_path):
     for name in ("member/snap/tmp12", "member.bak/snap/db", "member.old/snap/db"):
         (data / name).parent.mkdir(parents=True)
         (data / name).touch()
-    place = StartQuestion("a", {}, str(data), LogSource())
+    place = MemberLocation("a", {}, str(data), LogSource())
     request = RoomRequest(LocalMachine().run, place, replace(JOIN, size=1 << 60))
     (refusal,) = await room_refusals([request], f"a:{data}/member.old")
     assert [each.words for each in refusal.remedy.commands] == [

@@ -14,10 +14,10 @@ from etcdpilot.hosts.member_data import MemberData
 from etcdpilot.hosts.this_machine import LocalMachine
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.errors import Refused, SpecError
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.installed import InstalledMember, LogSource, manager_of
 from etcdpilot.observing.installed.own_machine import find_own_containers, find_own_etcds
-from etcdpilot.workflows.change.failed_starts import question_about
+from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.repair.foreign_members import OWN_FILE, is_ours
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild_change import AGAIN
@@ -67,14 +67,14 @@ def installations_using(folder: Path) -> tuple[InstalledMember, ...]:
 
 def data_place(
     folder: Path, installed: InstalledMember | None, wal: str | None, name: str | None
-) -> StartQuestion:
+) -> MemberLocation:
     """Say where the database and the WAL of the member are. Raise SpecError if that is in doubt."""
     if installed:
-        place = question_about(installed)
+        place = locate_member(installed)
     else:
         if not (folder / "member").exists():
             require_no_data_below(folder)
-        place = StartQuestion(name or folder.name, {}, str(folder), LogSource())
+        place = MemberLocation(name or folder.name, {}, str(folder), LogSource())
     if wal:
         return replace(place, options={**place.options, "wal-dir": wal})
     if not installed and Path(place.snap).exists() and not Path(place.wal).exists():

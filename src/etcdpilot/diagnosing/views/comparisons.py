@@ -153,7 +153,7 @@ def wrong_bootstrap(member: MemberComparison) -> Iterator[Mistake]:
 
 def unlike_the_others(member: MemberComparison) -> Iterator[Mistake]:
     """Report an option that all others have alike. A path may differ, if its file is there."""
-    bad_files = [each.path for each in member.failed.seen.bad_files] if member.failed else []
+    bad_files = [each.path for each in member.failed.examination.bad_files] if member.failed else []
     names = {name for each in (member, *member.others) for name in each.options} & BY_NAME.keys()
     for name in sorted(names - {"name", "data-dir", "wal-dir", "config-file"}):
         option, own, usual = BY_NAME[name], member.value(name), member.agreed(name)

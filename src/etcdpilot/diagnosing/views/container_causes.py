@@ -225,7 +225,7 @@ class ContainerCauses:
             return
         target, folders = target_of(self.installed), set(map(posixpath.dirname, paths))
         edits = []
-        for file in dict.fromkeys(x for x in failed.seen.used_files if inside(x.path)):
+        for file in dict.fromkeys(x for x in failed.examination.used_files if inside(x.path)):
             mode = file.mode >> 6 if str(file.uid) == user else file.mode
             if file.path in paths and not mode & stat.S_IROTH:
                 edits.append(AccessEdit(target, file.path, user, "u+r", is_guess=True))

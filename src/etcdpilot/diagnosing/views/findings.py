@@ -51,9 +51,9 @@ def with_mistakes(found: list[Finding], evidence: ClusterEvidence) -> list[Findi
         return apart
     own_mistakes = all_mistakes(members)
     for member in members:
-        if member.failed and member.failed.seen.is_detached:
+        if member.failed and member.failed.examination.is_detached:
             continue  # every edit implies a restart, and only its process has its data
-        if member.failed and member.failed.seen.resume:
+        if member.failed and member.failed.examination.resume:
             continue  # that explains why it does not work
         mistakes = own_mistakes[member]
         if of_container := container_mistake(member, mistakes):
@@ -200,7 +200,7 @@ def container_mistake(member: MemberComparison, of_options: Sequence[Mistake]) -
 
 def views_of(evidence: ClusterEvidence) -> list[MemberComparison]:
     """Leave out those whose options are not all known, or are meant for an unknown container."""
-    failed = {id(installed_as(each.asked, evidence)): each for each in failed_members(evidence)}
+    failed = {id(installed_as(each.location, evidence)): each for each in failed_members(evidence)}
     members = [
         MemberComparison(each, failed.get(id(each)), evidence)
         for each in evidence.installed

@@ -74,7 +74,7 @@ def lint_mistakes(member: MemberComparison) -> Iterator[Mistake]:
 
 def prevents_start(finding: LintFinding, member: MemberComparison) -> bool:
     """Tell whether the mistake keeps a stopped member down, although no log of etcd shows it."""
-    if member.failed is None or member.failed.seen.runs is not False:
+    if member.failed is None or member.failed.examination.runs is not False:
         return False
     if member.has_broken_unit:
         return finding.rule == MISREAD_UNIT

@@ -105,9 +105,11 @@ class MemberComparison:
     @property
     def fails(self) -> bool:
         """Tell whether it has crashed, or runs and does not work. A stopped one does not fail."""
-        runs = self.failed is None or self.failed.seen.runs is not False
+        runs = self.failed is None or self.failed.examination.runs is not False
         runs &= self.installed.engine is None or self.installed.engine.is_up
-        if self.failed and not self.failed.seen.is_examined:  # it may be stopped or suspended
+        if (
+            self.failed and not self.failed.examination.is_examined
+        ):  # it may be stopped or suspended
             runs &= self.state.runs_in_vain
         return self.crash is not None or (runs and not self.state.answers)
 

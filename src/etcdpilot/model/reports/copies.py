@@ -15,7 +15,7 @@ from etcdpilot.model.advice import Command
 from etcdpilot.model.consent import Consent, ShownCopy
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog, Relation, compare_logs
-from etcdpilot.model.reports.starts import DataReport, StartQuestion
+from etcdpilot.model.reports.starts import DataReport, MemberLocation
 from etcdpilot.model.state.member_state import majority
 
 
@@ -47,7 +47,7 @@ class DataCopy:
     leader: int = 0  # only if it has a quorum
     raft_index: int = 0  # by its own answer
     started: float | None = None  # of its process
-    place: StartQuestion | None = None
+    place: MemberLocation | None = None
     stop: Command | None = None
     kind: CopyKind = CopyKind.MEMBER
     log: RaftLog = NO_LOG

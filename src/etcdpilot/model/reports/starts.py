@@ -57,7 +57,7 @@ LATER = 2.0  # seconds; logs and files have their times in whole ones
 
 
 @dataclass(frozen=True, slots=True)
-class StartQuestion:
+class MemberLocation:
     """Says where a member's data, log and options are. The paths are absolute, and of its host."""
 
     name: str
@@ -269,7 +269,7 @@ class DataReport:
 class StartEvidence:
     """Holds what its host shows of a member that does not work, or has just started."""
 
-    asked: StartQuestion
+    location: MemberLocation
     log: Known[LogReport] | Unknown
     data: Known[DataReport] | Unknown
     runs: bool | None = None

@@ -17,7 +17,7 @@ from etcdpilot.hosts.ssh import LOOK_SECONDS, SshHost
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.etcd.versions import PATTERN as RELEASE
 from etcdpilot.model.knowledge import Known
-from etcdpilot.model.reports.starts import StartEvidence, StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation, StartEvidence
 from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.spec.embedded_etcd import Embedded
 from etcdpilot.model.spec.logins import HostArgument
@@ -146,8 +146,8 @@ async def start_evidence(host: SshHost, member: InstalledMember) -> StartEvidenc
     return await examine(runner(host), question_of(member))
 
 
-def question_of(member: InstalledMember) -> StartQuestion:
-    return StartQuestion(
+def question_of(member: InstalledMember) -> MemberLocation:
+    return MemberLocation(
         *(member.name, member.options, member.data, member.log),
         host=member.login.host,
         user="" if member.user == "root" else member.user,

@@ -47,5 +47,5 @@ async def data_of_member(
 
 async def stored_data(wanted: ClusterSpec, name: str, hosts: ClusterHosts) -> DataReport:
     driver = driver_of(wanted, name, hosts)
-    start = await examine(driver.run_script, driver.start_question())
+    start = await examine(driver.run_script, driver.member_location())
     return start.data.value if isinstance(start.data, Known) else DataReport()

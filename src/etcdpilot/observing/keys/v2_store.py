@@ -46,7 +46,7 @@ def hidden_on_hosts(wanted: ClusterSpec, hosts: ClusterHosts) -> HiddenKeys | No
         if name not in wanted.names:
             return None
         driver = driver_of(wanted, name, hosts)
-        places = driver.start_question()
+        places = driver.member_location()
         try:
             doing = "looking for hidden keys of the v2 API"
             return hidden_keys(await driver.run_script(doing, HIDDEN, places.data, places.wal))

@@ -16,7 +16,7 @@ from etcdpilot.hosts.wal_extent import has_entry, log_end
 from etcdpilot.libs.wal.entries import WalEntries, entries_in
 from etcdpilot.libs.wal.v2_keys import v2_keys_in
 from etcdpilot.model.reports.raft_logs import RaftLog
-from etcdpilot.model.reports.starts import DataReport, ListedFile, StartQuestion
+from etcdpilot.model.reports.starts import DataReport, ListedFile, MemberLocation
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.old_logs import LogEnd
 from etcdpilot.observing.starts.data_damage import data_report, raft_snapshot
@@ -62,7 +62,7 @@ async def end_of_log(driver: Driver | MemberData, folder: Path) -> LogEnd:
 
 
 def report_of_copy(data: Path) -> DataReport:
-    place, files = StartQuestion("", {}, str(data), LogSource()), files_in(data, "*/*")
+    place, files = MemberLocation("", {}, str(data), LogSource()), files_in(data, "*/*")
     try:
         return data_report(
             place, files, read_piece, is_changing=False, has_crashed=False, needs_snap_files=False

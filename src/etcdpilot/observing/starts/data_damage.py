@@ -31,7 +31,13 @@ from etcdpilot.libs.wal.segment import SegmentPieces
 from etcdpilot.libs.wal.summary import EntryMark, WalSummary, summary_of
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.reports.raft_logs import RaftLog
-from etcdpilot.model.reports.starts import Damage, DataReport, ListedFile, StartFault, StartQuestion
+from etcdpilot.model.reports.starts import (
+    Damage,
+    DataReport,
+    ListedFile,
+    MemberLocation,
+    StartFault,
+)
 from etcdpilot.model.units import size
 from etcdpilot.observing.starts.log_requests import ends_with_keys, is_write, writes_in
 from etcdpilot.observing.starts.read_once import ReadPiece as ReadPiece
@@ -160,7 +166,7 @@ class RaftSnapshot:
 
 
 def data_report(
-    asked: StartQuestion,
+    location: MemberLocation,
     files: Sequence[ListedFile],
     read: ReadPiece,
     *,
@@ -171,31 +177,31 @@ def data_report(
     """`is_changing`: etcd runs, so pages and records may be read while they are written.
     `needs_snap_files`: it is older than 3.7, which goes by the snapshot records in the WAL."""
     regular = {each.path: each for each in files if stat.S_ISREG(each.mode)}
-    logs, snaps = named(regular, asked.wal, ".wal"), named(regular, asked.snap, ".snap")
-    databases = [each for each in regular.values() if each.path == asked.database]
+    logs, snaps = named(regular, location.wal, ".wal"), named(regular, location.snap, ".snap")
+    databases = [each for each in regular.values() if each.path == location.database]
     limit = WHOLE_DATABASE if has_crashed else SMALL_DATABASE
-    database = read_once(asked, databases, read, read_database, limit=limit)
+    database = read_once(location, databases, read, read_database, limit=limit)
     version = database.progress.storage_version or database.progress.cluster_version
-    start = read_once(asked, snaps, read, raft_snapshot)
+    start = read_once(location, snaps, read, raft_snapshot)
     is_behind = bool(database.damage) or database.applied < start.index
     may_rebuild = is_behind and bool(logs) and (not database.damage or index_of(logs[0]) == 0)
     unapplied = range(database.applied + 1, database.applied + 1 + UNAPPLIED_ENTRIES)
     most = MOST_WAL_FILES if may_rebuild else 1
     is_empty = database.revision == 1
     wal = read_once(
-        asked, logs, read, read_wal, most=most, wanted=unapplied, seeks_v2_keys=is_empty
+        location, logs, read, read_wal, most=most, wanted=unapplied, seeks_v2_keys=is_empty
     )
-    damage = [*wal_damage(asked, logs, wal, database)]
+    damage = [*wal_damage(location, logs, wal, database)]
     if logs and not damage and needs_snap_files:
         damage += snapshot_damage(logs, wal, start)
     is_wal_sound = bool(logs) and not damage
     if damage and not has_crashed:  # its database may have to be restored
         limit = WHOLE_DATABASE
-        database = read_once(asked, databases, read, read_database, limit=limit)
+        database = read_once(location, databases, read, read_database, limit=limit)
     # etcd replaces its database with one that the leader has sent.
-    is_received = f"{asked.snap}/{start.index:016x}.snap.db" in regular
+    is_received = f"{location.snap}/{start.index:016x}.snap.db" in regular
     if logs and not is_received:
-        damage[:0] = database_damage(asked, database, wal, start)
+        damage[:0] = database_damage(location, database, wal, start)
     if is_changing:
         damage = [] if wal.damage or database.damage or is_behind else damage
     progress = AppliedProgress() if database.damage else database.progress
@@ -225,7 +231,7 @@ def data_report(
         unapplied=len(writes) if wal.last < unapplied.stop else None,
         has_v2_keys=has_v2_keys,
         version=".".join(version.split(".")[:2]),
-        in_the_way=in_the_way(asked, logs, snaps, wal, database, needs_snap_files)
+        in_the_way=in_the_way(location, logs, snaps, wal, database, needs_snap_files)
         if is_wal_sound
         else (),
         unchecked=f"the pages of its database, which is larger than {size(limit)}"
@@ -388,14 +394,14 @@ def voters_in(wal: WalReading, start: RaftSnapshot, logs: list[ListedFile]) -> i
 
 
 def wal_damage(
-    asked: StartQuestion, logs: list[ListedFile], wal: WalReading, database: DatabaseReading
+    location: MemberLocation, logs: list[ListedFile], wal: WalReading, database: DatabaseReading
 ) -> Iterator[Damage]:
     """With a WAL that ends too early, etcd starts. It then takes new entries for old ones, and
     skips them."""
     sequence = [int(name_of(each)[:16], 16) for each in logs]
     gap = next((one + 1 for one, other in pairwise(sequence) if other != one + 1), None)
     if not logs and database.applied:
-        yield Damage(StartFault.WAL, f"its WAL is missing: {asked.wal} has no .wal file")
+        yield Damage(StartFault.WAL, f"its WAL is missing: {location.wal} has no .wal file")
     elif wal.damage:
         yield Damage(StartFault.WAL, f"its WAL {wal.damage}")
     elif gap is not None:
@@ -435,27 +441,27 @@ def max_snapshot(wal: WalReading) -> int:
 
 
 def database_damage(
-    asked: StartQuestion, database: DatabaseReading, wal: WalReading, start: RaftSnapshot
+    location: MemberLocation, database: DatabaseReading, wal: WalReading, start: RaftSnapshot
 ) -> Iterator[Damage]:
     """Before its first snapshot, etcd builds a missing database again by itself. In 3.4, which
     stores no term, the index of the database may lag."""
     if database.damage and (not database.is_absent or start.index or max_snapshot(wal)):
-        yield Damage(StartFault.DATABASE, f"its database {asked.database} {database.damage}")
+        yield Damage(StartFault.DATABASE, f"its database {location.database} {database.damage}")
     elif start.index and not database.applied:  # a failed start has made a new one
         yield Damage(
             StartFault.DATABASE,
-            f"its database is missing: {asked.database} has no entries, although it has a raft snapshot",
+            f"its database is missing: {location.database} has no entries, although it has a raft snapshot",
         )
     elif database.applied < start.index and database.progress.term:
         yield Damage(
             StartFault.DATABASE,
-            f"its database {asked.database} is damaged: it is at index {database.applied}, and so is older than its "
+            f"its database {location.database} is damaged: it is at index {database.applied}, and so is older than its "
             f"last raft snapshot ({start.index})",
         )
 
 
 def in_the_way(
-    asked: StartQuestion,
+    location: MemberLocation,
     logs: list[ListedFile],
     snaps: list[ListedFile],
     wal: WalReading,
@@ -468,7 +474,7 @@ def in_the_way(
         return ()
     is_restored = any(term == 1 for term, _ in wal.snapshots)
     if index_of(logs[0]) == 0 and wal.unbroken_from == 1 and not is_restored:
-        return (asked.snap,)
+        return (location.snap,)
     applied = 0 if database.damage else database.applied
     base = max((index_of(each) for each in snaps if index_of(each) <= applied), default=0)
     if not applied or max(index_of(logs[0]), wal.unbroken_from - 1) > base:

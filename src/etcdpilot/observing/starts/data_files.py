@@ -23,7 +23,7 @@ from etcdpilot.libs.wal.summary import summary_of
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog
-from etcdpilot.model.reports.starts import DataReport, ListedFile, StartQuestion
+from etcdpilot.model.reports.starts import DataReport, ListedFile, MemberLocation
 from etcdpilot.model.sentences import clean
 from etcdpilot.observing.starts.data_damage import (
     BoltPieces,
@@ -41,7 +41,7 @@ BYTES_WITHOUT_TURN = 8 << 20
 
 
 async def data_at(
-    run: RunScript, place: StartQuestion, *, runs: bool, turn: asyncio.Lock | None = None
+    run: RunScript, place: MemberLocation, *, runs: bool, turn: asyncio.Lock | None = None
 ) -> Known[DataReport] | Unknown:
     """Raise HostFailed if its files cannot even be listed."""
     files = await files_at(run, place)
@@ -52,7 +52,7 @@ async def data_at(
 
 
 async def entries_at(
-    run: RunScript, place: StartQuestion, owner_id: str, indexes: Collection[int] | None
+    run: RunScript, place: MemberLocation, owner_id: str, indexes: Collection[int] | None
 ) -> RaftLog:
     """Return the marks of these entries, as far as a WAL of this member or cluster has them.
 
@@ -105,7 +105,7 @@ async def head_at(run: RunScript, file: ListedFile) -> SnapshotHead | None:
     return None
 
 
-async def files_at(run: RunScript, place: StartQuestion) -> tuple[ListedFile, ...]:
+async def files_at(run: RunScript, place: MemberLocation) -> tuple[ListedFile, ...]:
     output = await run(DOING, LIST, place.data, place.wal)
     try:
         return listed_files(output)

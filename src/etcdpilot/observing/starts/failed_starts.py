@@ -21,9 +21,9 @@ from etcdpilot.model.reports.starts import (
     LATER,
     DataReport,
     LogReport,
+    MemberLocation,
     StartEvidence,
     StartFault,
-    StartQuestion,
 )
 from etcdpilot.observing.probes.sockets import busiest_listener, open_connections
 from etcdpilot.observing.starts.container_endings import container_crash
@@ -39,7 +39,7 @@ IN_USE = Unknown("the member works")
 
 async def examine(
     run: RunScript,
-    asked: StartQuestion,
+    location: MemberLocation,
     *,
     with_data: bool = True,
     earlier: StartEvidence | None = None,
@@ -49,56 +49,60 @@ async def examine(
     Damage counts only if a second look finds the files unchanged, or the same faults in them. A
     member that starts meanwhile writes to what is being read.
     """
-    first = await examine_once(run, asked, earlier, with_data=with_data)
+    first = await examine_once(run, location, earlier, with_data=with_data)
     if not faults_in(first) or (earlier and first.data is earlier.data):
         return first
     if await has_same_stamps(run, first):
         return first
-    second = await examine_once(run, asked, first, with_data=True)
+    second = await examine_once(run, location, first, with_data=True)
     if faults_in(second) and faults_in(first).isdisjoint(faults_in(second)):
         return replace(second, data=Unknown("its files changed while they were read"))
     return second if second.is_examined else replace(first, data=second.data)
 
 
-async def has_same_stamps(run: RunScript, seen: StartEvidence) -> bool:
+async def has_same_stamps(run: RunScript, examination: StartEvidence) -> bool:
     """List its files again, which is much quicker than a whole look."""
     from etcdpilot.observing.starts.data_files import files_at
 
-    if not any(each.stamp for each in seen.files):
+    if not any(each.stamp for each in examination.files):
         return False
     try:
         async with asyncio.timeout(scaled(LOG_SECONDS)):
-            return are_same(seen.files, await files_at(run, seen.asked))
+            return are_same(examination.files, await files_at(run, examination.location))
     except (HostFailed, TimeoutError):
         return False
 
 
-def faults_in(seen: StartEvidence) -> set[StartFault]:
-    return {x.fault for x in seen.data.value.damage} if isinstance(seen.data, Known) else set()
+def faults_in(examination: StartEvidence) -> set[StartFault]:
+    return (
+        {x.fault for x in examination.data.value.damage}
+        if isinstance(examination.data, Known)
+        else set()
+    )
 
 
 async def examine_once(
-    run: RunScript, asked: StartQuestion, earlier: StartEvidence | None, *, with_data: bool
+    run: RunScript, location: MemberLocation, earlier: StartEvidence | None, *, with_data: bool
 ) -> StartEvidence:
     try:
         async with asyncio.timeout(scaled(LOG_SECONDS)):
-            printed = await run(DOING, EXAMINE, *failed_start_scripts.arguments(asked))
+            printed = await run(DOING, EXAMINE, *failed_start_scripts.arguments(location))
         said = complete_answers(printed)
-        found = evidence_in(said, asked)
+        found = evidence_in(said, location)
     except (HostFailed, TimeoutError, ValueError) as error:
         from etcdpilot.observing.starts.data_files import why_not
 
-        return StartEvidence(asked, why_not(error), why_not(error))
+        return StartEvidence(location, why_not(error), why_not(error))
     if not with_data:
         return found
     if said["hidden"]:
         return replace(found, data=Unknown(f"this user may not read {said['hidden'][0]}"))
     if not said["free"]:
         return replace(found, data=Unknown("`stat` fails on its host, or is not that of GNU"))
-    if asked.is_data_guessed and not any(x.path == asked.snap for x in found.files):
-        why = f"{asked.where} does not show where it is, and it is not in {asked.data}"
-        if asked.data.startswith("/proc/0/"):
-            why = f"its host can read it only while {asked.where} runs"
+    if location.is_data_guessed and not any(x.path == location.snap for x in found.files):
+        why = f"{location.where} does not show where it is, and it is not in {location.data}"
+        if location.data.startswith("/proc/0/"):
+            why = f"its host can read it only while {location.where} runs"
         return replace(found, data=Unknown(why), files=(), free_bytes=None, free_inodes=None)
     if unlisted := set(said["present"]) - {each.path for each in found.files}:
         return replace(found, data=Unknown(f"{min(unlisted)} could not be listed"))
@@ -107,8 +111,8 @@ async def examine_once(
     return replace(found, data=await read_data(run, found))
 
 
-async def damage_of(run: RunScript, asked: StartQuestion) -> tuple[str, ...]:
-    return start_damage(await examine(run, asked))
+async def damage_of(run: RunScript, location: MemberLocation) -> tuple[str, ...]:
+    return start_damage(await examine(run, location))
 
 
 def start_damage(found: StartEvidence) -> tuple[str, ...]:
@@ -122,25 +126,27 @@ def start_damage(found: StartEvidence) -> tuple[str, ...]:
     return (crash.sentence,) if crash and crash.fault in DAMAGES and not is_newer else ()
 
 
-def evidence_in(said: dict[str, list[str]], asked: StartQuestion) -> StartEvidence:
+def evidence_in(said: dict[str, list[str]], location: MemberLocation) -> StartEvidence:
     """ValueError if this is not the output of the script."""
     listeners = (
-        failed_start_scripts.listeners(said["sockets"][0], asked) if said["sockets"] else None
+        failed_start_scripts.listeners(said["sockets"][0], location) if said["sockets"] else None
     )
     may_run = any("etcd" in program or not program for _, program in listeners or ())
     # Without its manager and its ports, only the lock of a database at a known place can tell.
-    is_place_hidden = asked.is_data_guessed or bool(said["hidden"])
+    is_place_hidden = location.is_data_guessed or bool(said["hidden"])
     may_run |= bool(said["unanswered"]) and listeners is None and is_place_hidden
     now = datetime.now(UTC).timestamp()
-    clients = busiest_listener("".join(said["clients"]), failed_start_scripts.client_places(asked))
+    clients = busiest_listener(
+        "".join(said["clients"]), failed_start_scripts.client_places(location)
+    )
     blocks, block, inodes, all_inodes = map(int, (said["free"] or ["0 0 0 0"])[0].split())
     unit = unit_report(said)
     has_process = unit.properties.get("MainPID", "0") != "0"
     bad = (said[word] for word in ("role", "bad", "state", "barrier"))
-    displaced = "" if asked.is_data_guessed else min(said["displaced"], default="")
+    displaced = "" if location.is_data_guessed else min(said["displaced"], default="")
     return StartEvidence(
-        asked,
-        log_in(said, asked),
+        location,
+        log_in(said, location),
         IN_USE,
         runs=True
         if has_process or said["locked"] or said["detached"]
@@ -167,7 +173,7 @@ def evidence_in(said: dict[str, list[str]], asked: StartQuestion) -> StartEviden
     )
 
 
-def log_in(said: dict[str, list[str]], asked: StartQuestion) -> Known[LogReport] | Unknown:
+def log_in(said: dict[str, list[str]], location: MemberLocation) -> Known[LogReport] | Unknown:
     """With a log file, the journal still has what systemd says, and perhaps the panics."""
     reports = [journal_report(text) for text in said["journal"] if text]
     if any(said["log"]) or said["exit"]:
@@ -176,7 +182,7 @@ def log_in(said: dict[str, list[str]], asked: StartQuestion) -> Known[LogReport]
             report = replace(report, crash=container_crash(state, said["log"][0], report.crash))
         reports.insert(0, replace(report, written=float(said["written"][-1] or 0)))
     if not reports:
-        return Unknown(f"nothing could be read from {asked.log.place}")
+        return Unknown(f"nothing could be read from {location.log.place}")
     first, last = reports[0], reports[-1]
     is_wait = first.awaits_quorum and last.crash is not None and last.crash.failure == "timeout"
     is_newer = last.failed_at > first.written + LATER
@@ -196,7 +202,7 @@ async def read_data(run: RunScript, found: StartEvidence) -> Known[DataReport] |
     log = found.log.value if isinstance(found.log, Known) else LogReport()
     report = partial(
         data_report,
-        found.asked,
+        found.location,
         found.files,
         is_changing=found.runs is not False and log.crash is None,
         has_crashed=log.crash is not None,

@@ -20,7 +20,7 @@ from etcdpilot.libs.wal.head import HEAD, owner
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.kept_copies import KeptCopy
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.observing.starts.data_damage import BoltPieces, ReadPiece
 from etcdpilot.observing.starts.data_files import in_pieces
 from etcdpilot.observing.starts.kept_layout import (
@@ -53,7 +53,7 @@ class DataOwner:
 
 
 async def kept_beside(
-    run: RunScript, place: StartQuestion, others: Iterable[str] = ()
+    run: RunScript, place: MemberLocation, others: Iterable[str] = ()
 ) -> list[KeptCopy]:
     """List the copies in and beside this data directory. Raise HostFailed if it cannot be searched.
 
@@ -63,12 +63,14 @@ async def kept_beside(
     return [await described(run, place, *each) for each in copies]
 
 
-async def layout_at(run: RunScript, place: StartQuestion, others: Iterable[str] = ()) -> KeptLayout:
+async def layout_at(
+    run: RunScript, place: MemberLocation, others: Iterable[str] = ()
+) -> KeptLayout:
     printed = await run("looking for kept copies", SEARCH_KEPT, place.data, place.wal, *others)
     return KeptLayout(parse_survey(printed), place)
 
 
-async def places_set_aside(run: RunScript, place: StartQuestion) -> list[StartQuestion]:
+async def places_set_aside(run: RunScript, place: MemberLocation) -> list[MemberLocation]:
     """Return the WALs that etcdpilot has set aside there, and not those that people have."""
     copies = (await layout_at(run, place)).copies()
     own = (each for each in copies if ".aside-" in Path(each.path).name)
@@ -76,7 +78,7 @@ async def places_set_aside(run: RunScript, place: StartQuestion) -> list[StartQu
 
 
 async def kept_files(
-    run: RunScript, place: StartQuestion, others: Iterable[str] = ()
+    run: RunScript, place: MemberLocation, others: Iterable[str] = ()
 ) -> list[tuple[KeptFiles, DataOwner]]:
     """Return the copies of this member, each with its WAL."""
     layout = await layout_at(run, place, others)
@@ -171,7 +173,7 @@ def read_owner(files: KeptFiles, read: ReadPiece) -> DataOwner:
 
 
 async def described(
-    run: RunScript, place: StartQuestion, files: KeptFiles, whose: DataOwner
+    run: RunScript, place: MemberLocation, files: KeptFiles, whose: DataOwner
 ) -> KeptCopy:
     wal = files.wal.path if files.wal and not files.borrows_wal else files.path
     copy = KeptCopy(

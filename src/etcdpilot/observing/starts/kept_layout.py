@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 
 from etcdpilot.hosts.kept_folders import DiskEntry, DiskFolder, DiskSurvey
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation
 
 STAMP = re.compile(r"(\d{8}T\d{6})(\.\d{1,6})?Z")
 OLD_WORDS = "old|bak|back(up)?|orig(inal)?|saved?|copy|broken|corrupt(ed)?"
@@ -73,7 +73,7 @@ def is_below(path: str, folder: str) -> bool:
 
 
 class KeptLayout:
-    def __init__(self, survey: DiskSurvey, place: StartQuestion) -> None:
+    def __init__(self, survey: DiskSurvey, place: MemberLocation) -> None:
         self.place, self.folders = place, survey.folders
         snap, wal = self.folders.get(place.snap), self.folders.get(place.wal)
         self.live = KeptFiles(place.data, (), 0, snap.files.get("db") if snap else None, snap, wal)

@@ -11,7 +11,7 @@ from etcdpilot.libs.snapshot.samples import has_other_change
 from etcdpilot.libs.wal.origin import FIRST_FILE, LogOrigin, first_request_time, read_origin
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.past_data import DataStart, NearbyCopy
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.observing.starts.data_damage import BoltPieces, ReadPiece
 from etcdpilot.observing.starts.data_files import in_pieces
 from etcdpilot.observing.starts.kept_copies import (
@@ -28,7 +28,7 @@ from etcdpilot.observing.starts.kept_layout import KeptFiles, time_in_name
 async def with_nearby_copies(
     start: DataStart,
     run: RunScript,
-    place: StartQuestion,
+    place: MemberLocation,
     others: Sequence[str],
     unused: Sequence[str],
     project: str,
@@ -72,7 +72,7 @@ async def with_nearby_copies(
 
 
 async def with_copies_since_restore(
-    start: DataStart, run: RunScript, place: StartQuestion, others: Sequence[str], live: KeptFiles
+    start: DataStart, run: RunScript, place: MemberLocation, others: Sequence[str], live: KeptFiles
 ) -> DataStart:
     """Add the copies of the restored data. The restore has given up only what was before it."""
     first_run = first_request_time(*await head_of(run, live))
@@ -93,7 +93,7 @@ def is_set_aside(files: KeptFiles) -> bool:
 
 
 async def nearby_copy(
-    run: RunScript, place: StartQuestion, files: KeptFiles, whose: DataOwner
+    run: RunScript, place: MemberLocation, files: KeptFiles, whose: DataOwner
 ) -> NearbyCopy:
     written = max(each.written for each in (files.database, *files.logs) if each)
     members = tuple((each.id, each.name) for each in whose.members)
@@ -102,7 +102,7 @@ async def nearby_copy(
 
 
 async def compared_with(
-    live: KeptFiles, nearby: NearbyCopy, files: KeptFiles, run: RunScript, place: StartQuestion
+    live: KeptFiles, nearby: NearbyCopy, files: KeptFiles, run: RunScript, place: MemberLocation
 ) -> NearbyCopy:
     """Add whether a copy of the same origin has writes that the files in use lack.
 
@@ -129,7 +129,7 @@ def have_forked(live: KeptFiles, copy: KeptFiles, read: ReadPiece) -> bool:
 
 
 async def with_same_ids(
-    run: RunScript, place: StartQuestion, folders: Sequence[str], origin: LogOrigin | None
+    run: RunScript, place: MemberLocation, folders: Sequence[str], origin: LogOrigin | None
 ) -> list[tuple[KeptFiles, DataOwner]]:
     """Keep the data that has the IDs of this member and its cluster."""
     if origin is None:

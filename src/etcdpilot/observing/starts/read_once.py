@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Hashable, Sequence
 from typing import Any, Protocol, TypeVar
 
-from etcdpilot.model.reports.starts import ListedFile, StartQuestion
+from etcdpilot.model.reports.starts import ListedFile, MemberLocation
 
 # Takes a path, an offset and a length, both multiples of BLOCK. Raises OSError.
 ReadPiece = Callable[[str, int, int], bytes]
@@ -29,7 +29,7 @@ READINGS_LOCK = threading.Lock()
 
 
 def read_once(
-    place: StartQuestion,
+    place: MemberLocation,
     files: Sequence[ListedFile],
     read: ReadPiece,
     reader: Callable[..., R],

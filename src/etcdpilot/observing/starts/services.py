@@ -67,7 +67,7 @@ async def why_not_running(
         return FailureCause(f"{sentence}: {crash.line}", "To check its data: " + Command("doctor"))
     cause = explained(lines)
     if cause.fault is StartFault.PERMISSION:
-        asked = driver_of(hosts.wanted, member.name, hosts).start_question()
+        asked = driver_of(hosts.wanted, member.name, hosts).member_location()
         return FailureCause(cause.sentence, asked.way_to_permit or cause.todo, fault=cause.fault)
     # DNS learns of a new pod late.
     if answer.pod is not None and cause.outlook is Outlook.DEPENDS_ON_DNS:

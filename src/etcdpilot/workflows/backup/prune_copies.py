@@ -32,7 +32,7 @@ from etcdpilot.model.reports.pruned_copies import (
     has_unique_data,
     is_covered,
 )
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.state.restore_record import Restore
 from etcdpilot.observing.keys.key_counts import count_differences
 from etcdpilot.observing.starts.data_copies import v2_keys_of_copy
@@ -269,7 +269,7 @@ class CopyPruner:
             return replace(copy, path=posixpath.dirname(site.place.data) + inner)
         return copy
 
-    def members_beside(self, copy: KeptCopy) -> list[StartQuestion]:
+    def members_beside(self, copy: KeptCopy) -> list[MemberLocation]:
         """List every etcd of its machine, also those of other clusters."""
         site = self.site_of(copy)
         if site is not None and not site.access.sees_machine:

@@ -113,7 +113,7 @@ async def is_beyond_repair(context: ClusterContext, restore: Restore) -> bool:
     for name in sorted(observed.reachable.keys() & restore.members):
         driver = driver_of(context.wanted, name, context.hosts)
         if observed.reachable[name].data.cluster_id == restore.cluster_id:
-            spoiled += bool(await damage_of(driver.run_script, driver.start_question()))
+            spoiled += bool(await damage_of(driver.run_script, driver.member_location()))
         elif restore.started:  # before that, it may only wait for its data
             spoiled += 1
     return len(restore.members) - spoiled < majority(len(restore.members))

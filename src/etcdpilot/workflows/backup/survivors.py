@@ -503,7 +503,7 @@ class SurvivorCollector:
     async def damage_in_place(self, name: str) -> tuple[str, ...]:
         """Check a member on its own host, and return the damage that keeps it from starting."""
         driver = self.driver(name)
-        return await damage_of(driver.run_script, driver.start_question())
+        return await damage_of(driver.run_script, driver.member_location())
 
     def note_damage(self, name: str, of_copy: tuple[str, ...]) -> None:
         """Note the damage found in the copy of a member's data, unless the member runs.

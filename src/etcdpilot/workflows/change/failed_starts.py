@@ -23,7 +23,7 @@ from etcdpilot.diagnosing.thresholds import JUST_STARTED, MANY_RESTARTS
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.reports.starts import StartEvidence, StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation, StartEvidence
 from etcdpilot.model.spec.embedded_etcd import Embedded, K3s
 from etcdpilot.model.state.installed import FileRole, InstalledMember, LogSource
 from etcdpilot.model.state.observation import HostObservation
@@ -75,7 +75,7 @@ async def with_installed_starts(
     """Examine the logs and data of external members, and add the result to the evidence."""
     member_probes, server_probes = [], []
     for etcd in members_with_shell(evidence):
-        asked = question_about(etcd)
+        asked = locate_member(etcd)
         is_alone = len(entries_of(evidence)) == 1 and "," in etcd.options.get("initial-cluster", "")
         is_due = not works(asked, evidence) or is_alone or has_just_started(asked, evidence)
         probe = look if is_due else glance
@@ -125,7 +125,7 @@ def lets_clients_queue(examination: StartEvidence) -> bool:
     )
 
 
-def question_about(etcd: InstalledMember) -> StartQuestion:
+def locate_member(etcd: InstalledMember) -> MemberLocation:
     """Describe where an external member's data, log and files are on its host."""
     options = {name: value for name, value in etcd.options.items() if value}
     if isinstance(etcd.manager, K3s):
@@ -142,7 +142,7 @@ def question_about(etcd: InstalledMember) -> StartQuestion:
         if output.startswith("/") and not output.startswith("/dev/")
     )
     is_supervised = etcd.manager.is_outside_systemd and etcd.manager.can_start
-    return StartQuestion(
+    return MemberLocation(
         etcd.name,
         options,
         etcd.data.rstrip("/"),
@@ -189,18 +189,18 @@ async def with_managed_starts(
                 continue
             if not (desired and desired.exists) and not is_failing_first_start(observed):
                 continue
-            named = StartQuestion(host.name, {}, "", LogSource())
+            named = MemberLocation(host.name, {}, "", LogSource())
             restarts = observed.service.restarts >= MANY_RESTARTS and has_just_started(
                 named, evidence
             )
             driver = driver_of(context.wanted, host.name, context.hosts)
             if restarts or not works(named, evidence):
                 if context.wanted.abilities.has_shell:
-                    yield look(driver.run_script, driver.start_question(), evidence, earlier)
+                    yield look(driver.run_script, driver.member_location(), evidence, earlier)
                 else:
                     yield look_at_log(driver)
             elif context.wanted.abilities.uses_ssh or observed.runs_on_deleted_data:
-                yield glance(driver.run_script, driver.start_question(), evidence, earlier)
+                yield glance(driver.run_script, driver.member_location(), evidence, earlier)
 
     desired, former = evidence.desired, {each.cluster_id for each in evidence.returned}
     if desired is None or desired.is_changing or desired.restoring:
@@ -227,7 +227,7 @@ async def look_at_log(driver: Driver) -> StartEvidence:
     """
     from etcdpilot.observing.starts.log_endings import log_report, plain_lines
 
-    asked, data = driver.start_question(), Unknown("only a recovery reads the volume of a pod")
+    asked, data = driver.member_location(), Unknown("only a recovery reads the volume of a pod")
     try:
         host = await driver.inspect(log=True)
     except HostFailed as error:
@@ -236,29 +236,29 @@ async def look_at_log(driver: Driver) -> StartEvidence:
     return StartEvidence(asked, Known(log), data, runs=host.runs)
 
 
-def works(asked: StartQuestion, evidence: ClusterEvidence) -> bool:
+def works(location: MemberLocation, evidence: ClusterEvidence) -> bool:
     """Tell whether the member at this location is known to the cluster, and works."""
-    member = member_for(asked, evidence)
+    member = member_for(location, evidence)
     return member is not None and bool(standing(member, evidence).works)
 
 
-def has_just_started(asked: StartQuestion, evidence: ClusterEvidence) -> bool:
+def has_just_started(location: MemberLocation, evidence: ClusterEvidence) -> bool:
     """Tell whether the process of the member at this location has started only a moment ago."""
-    return has_run_less(JUST_STARTED, member_for(asked, evidence), evidence)
+    return has_run_less(JUST_STARTED, member_for(location, evidence), evidence)
 
 
-async def shows_signs(run: RunScript, asked: StartQuestion) -> bool:
+async def shows_signs(run: RunScript, location: MemberLocation) -> bool:
     """Tell whether the host of a member gives a reason to examine it, although it works."""
-    return await look_for_signs(run, asked) == Known(True)
+    return await look_for_signs(run, location) == Known(True)
 
 
-async def look_for_signs(run: RunScript, asked: StartQuestion) -> Known[bool] | Unknown:
+async def look_for_signs(run: RunScript, location: MemberLocation) -> Known[bool] | Unknown:
     """Run a quick script on a member's host, and return whether it shows signs of a fault."""
     from etcdpilot.hosts.failed_start_scripts import GLANCE, arguments
 
     try:
         async with asyncio.timeout(scaled(GLANCE_SECONDS)):
-            return Known(bool(await run("looking at its etcd", GLANCE, *arguments(asked))))
+            return Known(bool(await run("looking at its etcd", GLANCE, *arguments(location))))
     except HostFailed as error:
         return Unknown(error.what.removesuffix("."))
     except TimeoutError:
@@ -269,25 +269,25 @@ async def runs_on_deleted_data(etcd: InstalledMember) -> bool:
     """Probe whether an external member runs on a database file that has been deleted."""
     from etcdpilot.observing.starts.failed_starts import examine
 
-    run, asked = etcd.machine.run, question_about(etcd)
+    run, asked = etcd.machine.run, locate_member(etcd)
     if not await shows_signs(run, asked):
         return False
     return bool((await examine(run, asked, with_data=False)).open_database)
 
 
 async def glance(
-    run: RunScript, asked: StartQuestion, evidence: ClusterEvidence, earlier: Diagnosis | None
+    run: RunScript, location: MemberLocation, evidence: ClusterEvidence, earlier: Diagnosis | None
 ) -> StartEvidence | None:
     """Probe a working member quickly, and examine it fully only if it shows signs of a fault.
 
     Returns None without such signs. Old crashes in its log are ignored, because they are over.
     """
-    signs = await look_for_signs(run, asked)
+    signs = await look_for_signs(run, location)
     if isinstance(signs, Unknown):
-        return StartEvidence(asked, signs, signs)
+        return StartEvidence(location, signs, signs)
     if not signs.value:
         return None
-    examination = await look(run, asked, evidence, earlier)
+    examination = await look(run, location, evidence, earlier)
     if isinstance(examination.log, Known):
         return replace(
             examination, log=Known(replace(examination.log.value, repeated=None, waiting=None))
@@ -296,7 +296,7 @@ async def glance(
 
 
 async def look(
-    run: RunScript, asked: StartQuestion, evidence: ClusterEvidence, earlier: Diagnosis | None
+    run: RunScript, location: MemberLocation, evidence: ClusterEvidence, earlier: Diagnosis | None
 ) -> StartEvidence:
     """Examine a member's log and process on its host, and also its data if it does not work.
 
@@ -304,6 +304,8 @@ async def look(
     """
     from etcdpilot.observing.starts.failed_starts import examine
 
-    before = (each for each in earlier.evidence.starts if each.asked == asked) if earlier else ()
-    with_data = not works(asked, evidence)
-    return await examine(run, asked, with_data=with_data, earlier=next(iter(before), None))
+    before = (
+        (each for each in earlier.evidence.starts if each.location == location) if earlier else ()
+    )
+    with_data = not works(location, evidence)
+    return await examine(run, location, with_data=with_data, earlier=next(iter(before), None))

@@ -38,14 +38,14 @@ from etcdpilot.planning.checks import copies as checks
 from etcdpilot.planning.checks import stops
 from etcdpilot.planning.checks.copies import AffectedMembers
 from etcdpilot.planning.checks.general_checks import preceded_by
-from etcdpilot.workflows.change.failed_starts import question_about, runs_on_deleted_data
+from etcdpilot.workflows.change.failed_starts import locate_member, runs_on_deleted_data
 from etcdpilot.workflows.change.inventory import Inventory, unread
 from etcdpilot.workflows.change.returned_members import answering_on_left_hosts
 
 if TYPE_CHECKING:
     from etcdpilot.model.consent import Consent
     from etcdpilot.model.reports.evidence import ClusterEvidence
-    from etcdpilot.model.reports.starts import StartEvidence, StartQuestion
+    from etcdpilot.model.reports.starts import MemberLocation, StartEvidence
     from etcdpilot.model.state.installed import InstalledMember
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
@@ -349,7 +349,7 @@ async def evidence_for_plan(
     return replace(evidence, copies=(*others, *context.volume_copies))
 
 
-def before_moves(places: Sequence[StartQuestion], steps: Sequence[object]) -> list[StartQuestion]:
+def before_moves(places: Sequence[MemberLocation], steps: Sequence[object]) -> list[MemberLocation]:
     """Point each place to where the data is now, if one of the steps is going to move it."""
     moved_from = {step.member: step.before for step in steps if isinstance(step, MoveData)}
     return [replace(place, data=moved_from.get(place.name, place.data)) for place in places]
@@ -376,7 +376,7 @@ def members_to_read(
     return sorted(names)
 
 
-def silent(places: Sequence[StartQuestion], evidence: ClusterEvidence) -> list[StartQuestion]:
+def silent(places: Sequence[MemberLocation], evidence: ClusterEvidence) -> list[MemberLocation]:
     """Return the data locations of those members that do not respond.
 
     A successor does not speak for its predecessor's host.
@@ -392,7 +392,7 @@ def silent(places: Sequence[StartQuestion], evidence: ClusterEvidence) -> list[S
     return silent_places
 
 
-async def managed_process(place: StartQuestion, context: ClusterContext) -> StartEvidence:
+async def managed_process(place: MemberLocation, context: ClusterContext) -> StartEvidence:
     """Ask the host of a cluster file's member whether its etcd runs. No data is read."""
     try:
         host = await driver_of(context.wanted, place.name, context.hosts).inspect()
@@ -401,15 +401,15 @@ async def managed_process(place: StartQuestion, context: ClusterContext) -> Star
     return replace(unread(place), runs=host.runs)
 
 
-async def installed_process(member: InstalledMember, place: StartQuestion) -> StartEvidence:
+async def installed_process(member: InstalledMember, place: MemberLocation) -> StartEvidence:
     """Ask the host of an external member whether its etcd runs. No data is read."""
     examination = await examine(member.machine.run, place, with_data=False)
     return replace(unread(place), runs=examination.runs)
 
 
-def place_after_edits(member: InstalledMember, steps: Sequence[object]) -> StartQuestion:
+def place_after_edits(member: InstalledMember, steps: Sequence[object]) -> MemberLocation:
     """Return the name and data directory of an external member once the plan has corrected it."""
-    place = question_about(member)
+    place = locate_member(member)
     for step in steps:
         if not isinstance(step, RecordCorrections):
             continue

@@ -18,9 +18,9 @@ from etcdpilot.model.knowledge import Unknown
 from etcdpilot.model.reports.copies import CopyKind, DataCopy, judged
 from etcdpilot.model.reports.histories import contested, histories_of
 from etcdpilot.model.reports.raft_logs import NO_LOG, RaftLog, Relation, compare_logs
-from etcdpilot.model.reports.starts import DataReport, StartEvidence, StartQuestion
+from etcdpilot.model.reports.starts import DataReport, MemberLocation, StartEvidence
 from etcdpilot.model.state.installed import machine_at
-from etcdpilot.workflows.change.failed_starts import question_about
+from etcdpilot.workflows.change.failed_starts import locate_member
 
 if TYPE_CHECKING:
     from etcdpilot.drivers.interface import Driver
@@ -62,7 +62,7 @@ async def with_copies(
 def leaving_voters(evidence: ClusterEvidence) -> list[str]:
     """Name the silent voters that the cluster file no longer has. No rule reads their data."""
     leaving = evidence.wanted.former_names if evidence.wanted else ()
-    examined = {each.asked.name for each in evidence.starts}
+    examined = {each.location.name for each in evidence.starts}
     silent = (
         member
         for member in evidence.members
@@ -71,7 +71,7 @@ def leaving_voters(evidence: ClusterEvidence) -> list[str]:
     return [each.name for each in silent if each.name in leaving and each.name not in examined]
 
 
-def unread(place: StartQuestion) -> StartEvidence:
+def unread(place: MemberLocation) -> StartEvidence:
     """Return empty evidence for a member, which says that its log and data were not read."""
     return StartEvidence(place, NOT_READ, NOT_READ)
 
@@ -135,7 +135,7 @@ class Inventory:
 
     def may_run(self, examination: StartEvidence) -> bool:
         """Tell whether a silent member's process may be running, so that its files may change."""
-        member = member_for(examination.asked, self.evidence)
+        member = member_for(examination.location, self.evidence)
         is_heard = member is not None and standing(member, self.evidence).runs_in_vain
         return examination.runs is not False or is_heard
 
@@ -149,16 +149,18 @@ class Inventory:
         )
         try:
             if isinstance(data, Unknown) and not examination.files:
-                async with self.shell(examination.asked) as run:
-                    data = await data_at(run, examination.asked, runs=runs, turn=self.one_reader)
+                async with self.shell(examination.location) as run:
+                    data = await data_at(run, examination.location, runs=runs, turn=self.one_reader)
         except HostFailed:
             return without_place
         if isinstance(data, Unknown):
-            return ReadCopy(await self.at_place(without_place.copy, examination.asked))
-        if examination.asked.is_data_guessed and not data.value.has_wal:
+            return ReadCopy(await self.at_place(without_place.copy, examination.location))
+        if examination.location.is_data_guessed and not data.value.has_wal:
             return without_place
         member = failed_member(replace(examination, data=data), self.evidence)
-        copy = await self.at_place(replace(without_place.copy, name=member.name), examination.asked)
+        copy = await self.at_place(
+            replace(without_place.copy, name=member.name), examination.location
+        )
         copy = await self.marked_if_returned(copy.with_files(data.value))
         is_own = any(
             other.cluster_id == copy.cluster_id for other in answering_copies(self.evidence)
@@ -257,7 +259,7 @@ class Inventory:
     # Where the files are.
 
     @asynccontextmanager
-    async def shell(self, place: StartQuestion) -> AsyncIterator[RunScript]:
+    async def shell(self, place: MemberLocation) -> AsyncIterator[RunScript]:
         """Yield a function that runs scripts where this data is, or raise HostFailed."""
         wanted = self.spec_with(place.name)
         if wanted is None:
@@ -297,9 +299,9 @@ class Inventory:
         assert self.context is not None
         return driver_of(wanted, name, self.context.hosts)
 
-    def places_of(self, names: Iterable[str]) -> list[StartQuestion]:
+    def places_of(self, names: Iterable[str]) -> list[MemberLocation]:
         """Return where the data of these members of the cluster file is."""
-        return [self.driver(name).start_question() for name in names if self.spec_with(name)]
+        return [self.driver(name).member_location() for name in names if self.spec_with(name)]
 
     async def located(self, copy: DataCopy) -> DataCopy:
         """Add the host and data directory of a running member to its copy, if they are known."""
@@ -313,10 +315,10 @@ class Inventory:
             for member in installed:
                 is_match = copy.name in (member.name, distinct_url(member, installed))
                 if is_match and not member.is_data_guessed:
-                    places.append(question_about(member))
+                    places.append(locate_member(member))
         return await self.at_place(copy, places[0]) if places else copy
 
-    async def at_place(self, copy: DataCopy, place: StartQuestion) -> DataCopy:
+    async def at_place(self, copy: DataCopy, place: MemberLocation) -> DataCopy:
         """Add to a copy the place of its data, and the command that stops its member."""
         if self.spec_with(place.name) is None:
             return replace(copy, place=place, stop=self.evidence.manager_of(place.name).stop)
@@ -325,7 +327,7 @@ class Inventory:
         return replace(copy, place=place)
 
 
-async def is_in_old_data(copy: DataCopy, run: RunScript, place: StartQuestion) -> bool:
+async def is_in_old_data(copy: DataCopy, run: RunScript, place: MemberLocation) -> bool:
     """Tell whether data that was set aside at this place has the last write of the copy."""
     from etcdpilot.observing.starts.data_files import entries_at
     from etcdpilot.observing.starts.kept_copies import places_set_aside

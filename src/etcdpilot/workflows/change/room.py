@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from etcdpilot.hosts.member_data import MemberData
     from etcdpilot.model.etcd.answers import MemberStatus
     from etcdpilot.model.reports.kept_copies import KeptCopy
-    from etcdpilot.model.reports.starts import StartQuestion
+    from etcdpilot.model.reports.starts import MemberLocation
     from etcdpilot.model.state.restore_record import RestoreSource
     from etcdpilot.model.steps.steps import Step
     from etcdpilot.workflows.context.cluster_context import ClusterContext
@@ -55,7 +55,7 @@ class RoomRequest(NamedTuple):
     """The space that one member needs, with its data directory and a shell to measure it."""
 
     run: RunScript
-    place: StartQuestion
+    place: MemberLocation
     demand: RoomDemand
 
 
@@ -63,7 +63,7 @@ class MeasuredMember(NamedTuple):
     """A member's data directory with its measured disks, and a shell on its host."""
 
     run: RunScript
-    place: StartQuestion
+    place: MemberLocation
     use: DiskUse
 
 
@@ -210,11 +210,11 @@ def foreign_data(steps: Sequence[Step], context: ClusterContext) -> dict[str, Me
     """Return the data directory of each external member, as it is after the plan's corrections."""
     from etcdpilot.hosts.foreign_member import ForeignMember
     from etcdpilot.hosts.member_data import MemberData
-    from etcdpilot.workflows.change.failed_starts import question_about
+    from etcdpilot.workflows.change.failed_starts import locate_member
 
     places = {}
     for member in context.installed:
-        places[member.name] = MemberData(member.machine.run, question_about(member))
+        places[member.name] = MemberData(member.machine.run, locate_member(member))
     places.update(context.volumes)
     for step in steps:
         if not isinstance(step, EmptyMembers):
@@ -249,7 +249,7 @@ async def managed_room_refusals(
         driver = driver_of(context.wanted, demand.member, context.hosts)
         needed = (demand.size or 0) + NEW_WAL + MARGIN
         if not context.wanted.abilities.provisions_volumes:
-            requests.append(RoomRequest(driver.run_script, driver.start_question(), demand))
+            requests.append(RoomRequest(driver.run_script, driver.member_location(), demand))
         elif volume := await driver.too_small_volume(needed, joins=demand.filling is Filling.JOIN):
             refusal = Refusal(
                 f"{source or 'The database'} does not fit on a new volume of {demand.member}.",

@@ -15,7 +15,7 @@ from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.hosts.failed_start_scripts import RunScript
 from etcdpilot.model.member_refs import MemberRef, MemberRole, plain_name, retired
 from etcdpilot.model.reports.kept_copies import CLAIM_PREFIX
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.spec.cluster import ClusterSpec, MemberSpec
 from etcdpilot.model.spec.pods import CLUSTER_LABEL, MEMBER_LABEL, ClaimState
 from etcdpilot.model.state.installed import InstalledMember
@@ -47,7 +47,7 @@ ON_VOLUME = SiteAccess(45.0, "No pod could read its volume", is_free=False, sees
 class CopySite:
     """A data directory and its surroundings. The name of its `place` begins those of its copies."""
 
-    place: StartQuestion
+    place: MemberLocation
     shell: OpenShell
     others: tuple[str, ...] = ()  # the data directories of other etcds there
     access: SiteAccess = ON_HOST
@@ -57,7 +57,7 @@ class CopySite:
     capacity: int | None = None  # of that claim
 
     @classmethod
-    def at(cls, run: RunScript, place: StartQuestion, others: Iterable[str] = ()) -> CopySite:
+    def at(cls, run: RunScript, place: MemberLocation, others: Iterable[str] = ()) -> CopySite:
         return cls(place, lambda **_: nullcontext(run), tuple(others))
 
     def path_of(self, path: str) -> str:
@@ -96,7 +96,7 @@ async def sites_of(context: ClusterContext, *, former: bool = True) -> list[Copy
         if hosts.setdefault(name, machine.host) != machine.host:
             name = f"{name}@{machine.host}"
         others = tuple(each.paths.data for each in wanted.members if each.host == machine.host)
-        site = CopySite(replace(driver.start_question(), name=name), shell, others)
+        site = CopySite(replace(driver.member_location(), name=name), shell, others)
         sites.setdefault((machine.host, machine.paths.data), site)
     return list(sites.values())
 
@@ -141,7 +141,7 @@ async def claim_sites(context: ClusterContext) -> list[CopySite]:
             continue
         member = wanted.member(name) if name in wanted.names else wanted.members[0]
         driver = KubernetesDriver(wanted, replace(member, name=name), name, context.hosts)
-        place = replace(driver.start_question(), host="")
+        place = replace(driver.member_location(), host="")
         site = CopySite(place, partial(driver.at_data, claim=claim), access=ON_VOLUME)
         if claim.state is ClaimState.ASIDE:
             stamp, capacity = claim.noted(ASIDE_ANNOTATION), amount(claim.capacity or claim.size)
@@ -159,8 +159,8 @@ def installed_sites(installed: Iterable[InstalledMember]) -> list[CopySite]:
     ]
 
 
-def place_of(member: InstalledMember) -> StartQuestion:
+def place_of(member: InstalledMember) -> MemberLocation:
     options = {name: value for name, value in member.options.items() if value}
     if "wal-dir" in options:
         options["wal-dir"] = member.path("wal-dir").rstrip("/")
-    return StartQuestion(member.name, options, member.data.rstrip("/"), member.log, member.host)
+    return MemberLocation(member.name, options, member.data.rstrip("/"), member.log, member.host)

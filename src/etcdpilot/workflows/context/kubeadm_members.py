@@ -120,7 +120,7 @@ async def view_in_data(name: str, cluster_id: str, hosts: ClusterHosts) -> Known
         host = await driver.inspect()
         if host.data.cluster_id not in ("", cluster_id):
             return None
-        data = (await examine(driver.run_script, driver.start_question())).data
+        data = (await examine(driver.run_script, driver.member_location())).data
     except (HostFailed, ValueError):
         return None
     report = data.value if isinstance(data, Known) else DataReport()

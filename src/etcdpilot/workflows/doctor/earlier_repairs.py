@@ -16,7 +16,7 @@ from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.model.state.rebuild_record import RebuildRecord, has_joined_as, rebuild_record_of
 from etcdpilot.model.state.returned import ReturnedMember
 from etcdpilot.observing.members.member_status import former_cluster_at
-from etcdpilot.workflows.change.failed_starts import question_about
+from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.change.inventory import is_in_old_data
 from etcdpilot.workflows.context.external import open_endpoints
 
@@ -100,7 +100,7 @@ async def as_returned(copy: DataCopy, installed: Sequence[InstalledMember]) -> D
     for member in installed:
         if rebuild_record_of(member) and not copy.runs:
             with suppress(HostFailed):
-                if await is_in_old_data(copy, member.machine.run, question_about(member)):
+                if await is_in_old_data(copy, member.machine.run, locate_member(member)):
                     return replace(copy, is_settled=True)
     return copy
 

@@ -142,7 +142,9 @@ async def diagnose_external_cluster(
 
         evidence = replace(evidence, moved_nodes=await moved_nodes(installed))
     evidence = with_key_pairs_of_crashed(evidence, installed)
-    failing_hosts = {member.asked.host for member in failed_members(evidence) if not member.works}
+    failing_hosts = {
+        member.location.host for member in failed_members(evidence) if not member.works
+    }
     evidence = with_cas_of_failing(evidence, installed, failing_hosts)
     is_remote = any(member.machine.is_remote for member in config.installed)
     if await peers_in_doubt or (is_remote and (failing_hosts or deep or probes_ports)):
@@ -204,7 +206,7 @@ def with_key_pairs_of_crashed(
     from etcdpilot.observing.installed.host_views import with_key_pairs
 
     failed = failed_members(evidence)
-    crashed_hosts = {each.asked.host for each in failed if each.log.crash and not each.works}
+    crashed_hosts = {each.location.host for each in failed if each.log.crash and not each.works}
     if not crashed_hosts:
         return evidence
     members = []

@@ -11,13 +11,13 @@ from etcdpilot.diagnosing.hosts import short_of_space
 from etcdpilot.hosts.disk_room import disk_use
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known
-from etcdpilot.workflows.change.failed_starts import question_about
+from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.change.room import MeasuredMember, fillers_of
 
 if TYPE_CHECKING:
     from etcdpilot.model.reports.disk_fillers import DiskFillers
     from etcdpilot.model.reports.evidence import ClusterEvidence
-    from etcdpilot.model.reports.starts import StartQuestion
+    from etcdpilot.model.reports.starts import MemberLocation
     from etcdpilot.workflows.change.inventory import Inventory
 
 SEARCH_SECONDS = 20.0
@@ -33,13 +33,13 @@ async def with_fillers(inventory: Inventory, recent: ClusterEvidence | None) -> 
     if recent is not None and names == dict(recent.fillers).keys():
         return replace(evidence, fillers=recent.fillers)
     places = inventory.places_of(sorted(names))
-    places += [question_about(member) for member in evidence.installed if member.name in names]
+    places += [locate_member(member) for member in evidence.installed if member.name in names]
     results = await asyncio.gather(*(search_disk(inventory, each) for each in places))
     pairs = zip(places, results, strict=True)
     return replace(evidence, fillers=tuple((place.name, each) for place, each in pairs if each))
 
 
-async def search_disk(inventory: Inventory, place: StartQuestion) -> DiskFillers | None:
+async def search_disk(inventory: Inventory, place: MemberLocation) -> DiskFillers | None:
     """List what fills the fuller one of a member's data and WAL disks. None if that fails."""
     with suppress(HostFailed, TimeoutError):
         async with asyncio.timeout(SEARCH_SECONDS), inventory.shell(place) as run:

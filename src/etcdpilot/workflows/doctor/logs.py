@@ -14,7 +14,7 @@ from etcdpilot.model.errors import SpecError
 from etcdpilot.model.reports.logs import LogLine, MemberLog
 from etcdpilot.model.sentences import listed
 from etcdpilot.observing.starts.log_lines import lines_in
-from etcdpilot.workflows.change.failed_starts import question_about
+from etcdpilot.workflows.change.failed_starts import locate_member
 
 if TYPE_CHECKING:
     from etcdpilot.model.state.installed import InstalledMember
@@ -83,7 +83,7 @@ def installed_reader(installed: Sequence[InstalledMember], member: str) -> LogRe
 def log_of_installed(member: InstalledMember) -> LogReader:
     from etcdpilot.observing.pods.pod_settings import PodSettings
 
-    machine, asked = member.machine, question_about(member)
+    machine, asked = member.machine, locate_member(member)
     if isinstance(machine, PodSettings):
         values = machine.values
         return ContainerLog(values.api, values.namespace, machine.name, machine.container["name"])

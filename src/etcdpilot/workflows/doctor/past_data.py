@@ -27,7 +27,7 @@ from etcdpilot.state.directory import StateFolder, root_without_file
 from etcdpilot.state.journal import entries
 from etcdpilot.state.last_backup import accept_marks, marks_of, note_marks
 from etcdpilot.state.records import DETACHED, MANUAL_MOUNTS, OLDER_DATA
-from etcdpilot.workflows.change.failed_starts import members_with_shell, question_about, works
+from etcdpilot.workflows.change.failed_starts import locate_member, members_with_shell, works
 from etcdpilot.workflows.context.dry_run import IS_DRY_RUN
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from etcdpilot.hosts.failed_start_scripts import RunScript
     from etcdpilot.model.reports.backups import Backups
     from etcdpilot.model.reports.evidence import ClusterEvidence
-    from etcdpilot.model.reports.starts import StartQuestion
+    from etcdpilot.model.reports.starts import MemberLocation
     from etcdpilot.model.state.installed import InstalledMember
     from etcdpilot.workflows.context.cluster_context import ClusterContext
 
@@ -46,7 +46,7 @@ class DataShell(NamedTuple):
     """Runs scripts on the host of a working member, and knows which directories to search there."""
 
     run: RunScript
-    place: StartQuestion
+    place: MemberLocation
     others: tuple[str, ...]  # the data directories of other etcds on its host
     unused: tuple[str, ...] = ()  # those of no etcd, on other volumes or at the usual path
     project: str = ""  # the directory of its Compose file
@@ -195,7 +195,7 @@ def own_shells(evidence: ClusterEvidence, context: ClusterContext) -> list[DataS
         host, driver = evidence.host(member.name), driver_of(wanted, member.name, context.hosts)
         if host and isinstance(host.observed, Known):
             others = tuple(each.paths.data for each in wanted.members if each.host == member.host)
-            shells.append(DataShell(driver.run_script, driver.start_question(), others))
+            shells.append(DataShell(driver.run_script, driver.member_location(), others))
     return [shell for shell in shells if works(shell.place, evidence)]
 
 
@@ -208,7 +208,7 @@ def installed_shells(evidence: ClusterEvidence) -> list[DataShell]:
         unused = sorted({*member.seen.unused_data, *member.seen.distant_data})
         shell = DataShell(
             member.machine.run,
-            question_about(member),
+            locate_member(member),
             tuple(member.data_on_host),
             tuple(unused),
             compose_directory(member),
@@ -291,7 +291,9 @@ def note_detached(evidence: ClusterEvidence, state: StateFolder) -> None:
     """Record which members do not use their data directory, for `status`, which reads no host."""
     if IS_DRY_RUN.get() or (evidence.desired and evidence.desired.is_changing):
         return
-    names = {start.asked.name for start in evidence.starts if start.is_detached or start.unmounted}
+    names = {
+        start.location.name for start in evidence.starts if start.is_detached or start.unmounted
+    }
     with suppress(EtcdpilotError, OSError):
         before = set(state.read(DETACHED))
         names |= before & {x.name for x in evidence.hosts if not isinstance(x.observed, Known)}

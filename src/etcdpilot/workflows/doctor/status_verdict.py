@@ -143,7 +143,7 @@ async def may_lack_data(status: Status, context: ClusterContext) -> bool:
     from etcdpilot.workflows.change.failed_starts import shows_signs
 
     drivers = (driver_of(context.wanted, name, context.hosts) for name in names)
-    checks = (shows_signs(each.run_script, each.start_question()) for each in drivers)
+    checks = (shows_signs(each.run_script, each.member_location()) for each in drivers)
     return any(await asyncio.gather(*checks))
 
 
@@ -220,9 +220,9 @@ async def hosts_show_signs(config: ClientConfig) -> bool:
     """Tell whether a quick check of the members' hosts shows a reason for a full diagnosis."""
     if not config.installed:
         return False
-    from etcdpilot.workflows.change.failed_starts import question_about, shows_signs
+    from etcdpilot.workflows.change.failed_starts import locate_member, shows_signs
 
-    checks = [shows_signs(each.machine.run, question_about(each)) for each in config.installed]
+    checks = [shows_signs(each.machine.run, locate_member(each)) for each in config.installed]
     return any(await asyncio.gather(*checks, keeps_clients_away(config)))
 
 

@@ -30,7 +30,7 @@ from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.planning.commands.corrections import correction_plan
 from etcdpilot.planning.commands.external_members import with_newcomer
-from etcdpilot.workflows.change.failed_starts import question_about
+from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.change.planning_input import look
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 
@@ -68,7 +68,7 @@ async def describe(
     begun = begun_correction(member, context)
     own_edits = begun.edits if begun else merged_edits(x for x in edits if x.target.is_for(member))
     edited = after_edits(member, own_edits)
-    place = question_about(edited)
+    place = locate_member(edited)
     name = listed_name(member, edited, inputs, context, begun.peer_urls if begun else ())
     entry = inputs.entries.get(name)
     is_working = inputs.observed.membership.state_of(name) is MemberState.VOTING
@@ -95,7 +95,7 @@ async def describe(
     if correction.rejoins and not (entry and entry.name):
         correction = replace(correction, name=edited.name)  # the list has only its ID
 
-    start = await examine(member.machine.run, question_about(member), with_data=False)
+    start = await examine(member.machine.run, locate_member(member), with_data=False)
     has_served = isinstance(start.log, Known) and start.log.value.has_served
     takes_no_part = standings.get(name) in (Standing.NO_LEADER, Standing.DOWN) or start.resume
     has_process = (await ForeignMember(member).process()).isdigit()
@@ -108,7 +108,7 @@ async def describe(
         free_bytes=start.free_bytes,
         may_vote=is_working or (has_process and not takes_no_part),
         unmounted="" if is_working else start.unmounted,
-        switches_data=place.data != question_about(member).data,
+        switches_data=place.data != locate_member(member).data,
         is_static_pod=member.is_static_pod,
         obstacles=await start_obstacles(edited, correction, inputs) if is_working else (),
     )
@@ -159,7 +159,7 @@ def begun_correction(member: InstalledMember, context: ClusterContext) -> Member
 
 
 def has_wal(member: InstalledMember) -> bool:
-    names = member.machine.names(question_about(member).wal)
+    names = member.machine.names(locate_member(member).wal)
     return any(name.endswith(".wal") for name in names)
 
 
@@ -177,7 +177,7 @@ def listed_name(
     recorded_urls: tuple[str, ...],
 ) -> str:
     """Find its name in the member list. Its files may have the name and URLs of a neighbour."""
-    peer_urls = set(recorded_urls or question_about(edited).peer_urls)
+    peer_urls = set(recorded_urls or locate_member(edited).peer_urls)
     endpoint = Endpoint.parse(distinct_url(edited, context.installed))
     matches = [name for name, x in inputs.entries.items() if peer_urls & set(x.peer_urls)]
     matches += [name for name, x in inputs.entries.items() if x.name == edited.name]

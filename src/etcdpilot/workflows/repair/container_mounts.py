@@ -9,7 +9,7 @@ from etcdpilot.model.state.installed import InstalledMember, LogSource
 from etcdpilot.observing.installed.finder import next_containers
 from etcdpilot.observing.installed.stray_data import search_disks
 from etcdpilot.observing.starts.failed_starts import examine
-from etcdpilot.workflows.change.failed_starts import question_about
+from etcdpilot.workflows.change.failed_starts import locate_member
 
 
 async def require_same_mount(member: InstalledMember) -> None:
@@ -51,6 +51,6 @@ async def newest_data(member: InstalledMember) -> str:
 
 async def data_in(path: str, member: InstalledMember) -> DataReport:
     """Read the etcd data in this directory of the member's host, or return an empty report."""
-    place = replace(question_about(member), data=path, log=LogSource())
+    place = replace(locate_member(member), data=path, log=LogSource())
     data = (await examine(member.machine.run, place)).data
     return data.value if isinstance(data, Known) else DataReport()

@@ -15,7 +15,7 @@ from etcdpilot.model.repair_picture import Cure, Data, MemberPicture, Picture, S
 from etcdpilot.model.state.installed import InstalledMember
 from etcdpilot.planning.repair.symptoms import PlatformTraits
 from etcdpilot.state.directory import LockedState
-from etcdpilot.workflows.change.failed_starts import question_about
+from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.repair.host_rebuild import HostRebuild
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild import Rebuild
@@ -70,7 +70,7 @@ def rebuild_of(installed: Sequence[InstalledMember]) -> Rebuild | None:
     if not members or len({member.name for member in installed if member.engine}) < len(installed):
         return None
     data = {
-        name: MemberData(member.machine.run, question_about(member), member.safe_place)
+        name: MemberData(member.machine.run, locate_member(member), member.safe_place)
         for name, member in members.items()
     }
     return Rebuild(data, EngineSupervisor(members))
@@ -113,7 +113,7 @@ class ContainerMembers(VolumeMembers):
         starting.
         """
         member = self.by_name[name].installed if name in self.by_name else None
-        return member is not None and BLOCKER in member.machine.names(question_about(member).wal)
+        return member is not None and BLOCKER in member.machine.names(locate_member(member).wal)
 
     def ways_to_rejoin(self, repair: Repair, member: MemberPicture) -> Iterator[NextStep]:
         """Yield the repair that lets a container rejoin, or a question if it was removed before.

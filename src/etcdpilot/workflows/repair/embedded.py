@@ -29,7 +29,7 @@ from etcdpilot.model.spec.embedded_etcd import Embedded, K3s
 from etcdpilot.planning.checks.copies import AffectedMembers, clearance_refusal
 from etcdpilot.state.restores import keep_fetched
 from etcdpilot.workflows.backup.given_up import given_up_by
-from etcdpilot.workflows.change.failed_starts import question_about
+from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.change.room import RoomRequest, room_refusals
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
 from etcdpilot.workflows.repair.foreign_survivors import ForeignSurvivors
@@ -120,7 +120,7 @@ class EmbeddedMembers(ForeignMembers):
         for name in self.hosts:
             await self.stop(name)
         data = {
-            name: MemberData(each.machine.run, question_about(each))
+            name: MemberData(each.machine.run, locate_member(each))
             for name, each in self.hosts.items()
         }
         change = RebuildChange(run, repair, Rebuild(data, self), self.is_still_stopped)
@@ -174,9 +174,9 @@ class EmbeddedMembers(ForeignMembers):
             is_too_large = file.stat().st_size > quota_in(member.options)
         # A restore renames the data directory first, so the file lies beside it.
         folder, name = posixpath.dirname(member.data), f"etcdpilot-{run.id}.db"
-        beside = MemberData(member.machine.run, replace(question_about(member), data=folder))
+        beside = MemberData(member.machine.run, replace(locate_member(member), data=folder))
         demand = RoomDemand(member.name, Filling.UPLOAD, file.stat().st_size)
-        request = RoomRequest(member.machine.run, question_about(member), demand)
+        request = RoomRequest(member.machine.run, locate_member(member), demand)
         if refusals := await room_refusals([request], run.backup or ""):
             raise refusals[0].error
         self.keep_given_up(change)

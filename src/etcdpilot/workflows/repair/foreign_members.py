@@ -353,7 +353,7 @@ class ForeignMembers:
         unusable = Remedy(f"These certificates cannot be used: {files}.", WITH_CA_KEY)
         signing = unusable if self.leaves and not self.cluster.ca_key else None
         unread = (
-            f"The log of {start.asked.name} was not checked: {start.log.why}."
+            f"The log of {start.location.name} was not checked: {start.log.why}."
             for start in diagnosis.evidence.starts
             if isinstance(start.log, Unknown)
         )

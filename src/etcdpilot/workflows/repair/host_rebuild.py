@@ -86,7 +86,8 @@ class HostRebuild(RebuildChange):
         if not self.has_stopped:
             failed = failed_members(self.evidence)
             served = {
-                member.asked.name: member.log.served_with.get("data-dir", "") for member in failed
+                member.location.name: member.log.served_with.get("data-dir", "")
+                for member in failed
             }
             await self.supervisor.require_data_in_use(served)
         return await super().choose()

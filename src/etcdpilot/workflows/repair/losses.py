@@ -86,7 +86,7 @@ async def report_of_kept_copies(platform: RepairPlatform, run: RepairRun) -> Los
     if not isinstance(platform, SurveyedPlatform):
         return None
     failed = failed_members(platform.diagnosis.evidence)
-    if any(member.seen.unmounted for member in failed):
+    if any(member.examination.unmounted for member in failed):
         return None  # that disk has the data
     if picture.can_have_quorum and not any(member.is_empty for member in failed):
         return None
@@ -147,7 +147,7 @@ async def add_diagnosed(
     evidence = platform.diagnosis.evidence
     for name in platform.picture.names(lambda member: member.host is not HostState.UP):
         survey.add_cause(name, DataTrouble.UNREACHABLE)
-    survey.aliases = {member.name: member.asked.name for member in failed_members(evidence)}
+    survey.aliases = {member.name: member.location.name for member in failed_members(evidence)}
     for cause in data_faults(evidence):
         survey.causes.setdefault(cause.member, cause)
     survey.returned = dict.fromkeys(survey.returned, False)

@@ -26,7 +26,7 @@ from etcdpilot.model.steps.volume_steps import ChangeVolumes, VolumeAction
 from etcdpilot.observing.installed.routes import distinct_url
 from etcdpilot.state.directory import LockedState
 from etcdpilot.state.given_up import note_place
-from etcdpilot.workflows.change.failed_starts import question_about
+from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.context.cluster_context import ClusterContext, with_lock
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild import Rebuild
@@ -98,7 +98,7 @@ class OldMembers:
     async def keep_deleted_files(self) -> None:
         """Save the data of each old member that runs on deleted files, before its stop frees it."""
         members = self.supervisor.members.items()
-        data = {name: MemberData(x.machine.run, question_about(x)) for name, x in members}
+        data = {name: MemberData(x.machine.run, locate_member(x)) for name, x in members}
         await Rebuild(data, self.supervisor, rescued=self.run.report.kept).keep_deleted_files()
 
     async def set_aside(self, name: str) -> None:
@@ -108,7 +108,7 @@ class OldMembers:
         """
         installed, report = self.supervisor.members[name], self.run.report
         member = ForeignMember(installed)
-        place, target = question_about(installed), target_of(installed)
+        place, target = locate_member(installed), target_of(installed)
         url = distinct_url(installed, tuple(self.supervisor.members.values()))
         edits = (Rejoin(target),)
         correction = MemberCorrection(target, edits, self.stamp, place.data, place.wal, name, url)

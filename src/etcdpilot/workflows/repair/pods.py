@@ -29,7 +29,7 @@ from etcdpilot.observing.pods.pod_volumes import claim_of, helper_spec, mount_po
 from etcdpilot.observing.pods.rollouts import awaiting_update, is_rolling
 from etcdpilot.observing.starts.data_files import entries_at
 from etcdpilot.observing.starts.failed_starts import examine
-from etcdpilot.workflows.change.failed_starts import question_about
+from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.context.over_pods import FoundPods
 from etcdpilot.workflows.repair.interface import RepairRun
 from etcdpilot.workflows.repair.rebuild import Rebuild
@@ -55,7 +55,7 @@ class ChartRepair:
                 run = partial(self.chart.run_in, pod.name, pod.container["name"], pod.name)
             security = part(pod.pod, "spec", "securityContext")
             security = security | part(pod.container, "securityContext")
-            place = replace(question_about(member), user=str(security.get("runAsUser", "")))
+            place = replace(locate_member(member), user=str(security.get("runAsUser", "")))
             volume = mount_point(pod) if pod.is_bitnami else ""
             self.members[member.name] = MemberData(run, place, volume)
         self.rebuild = Rebuild(self.members, self.chart, trusts_options=True, is_one_unit=True)

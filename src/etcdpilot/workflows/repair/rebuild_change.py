@@ -234,7 +234,7 @@ class RebuildChange:
     def earlier_readings(self) -> dict[str, EarlierReading]:
         """Return what was read from each member before, so that unchanged data is read once."""
         for name, member in self.rebuild.members.items():
-            evidence = next((each for each in self.examined if each.asked == member.place), None)
+            evidence = next((each for each in self.examined if each.location == member.place), None)
             reading = self.readings.setdefault(name, EarlierReading(evidence))
             if self.has_stopped:
                 reading.forget_process()

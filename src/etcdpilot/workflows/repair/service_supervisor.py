@@ -15,7 +15,7 @@ from etcdpilot.model.errors import Refused
 from etcdpilot.model.spec.managers import Kubeadm
 from etcdpilot.model.spec.other_managers import Supervisord
 from etcdpilot.model.state.installed import InstalledMember
-from etcdpilot.workflows.change.failed_starts import question_about
+from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.context.cluster_context import ClusterContext
 from etcdpilot.workflows.repair.container_mounts import require_same_mount
 
@@ -87,7 +87,7 @@ class ServiceSupervisor:
             used, root, script = posixpath.join(member.directory, last_served), "", IS_NEWER
         else:
             return
-        files = f"{root}{used}/member/snap/db", question_about(member).database
+        files = f"{root}{used}/member/snap/db", locate_member(member).database
         if await member.machine.run("comparing its databases", script, *files):
             raise Refused(
                 f"{name} has last used the data in {used}, but its files name {member.data}.",
@@ -99,7 +99,7 @@ class ServiceSupervisor:
     async def is_in_use(self, name: str) -> bool:
         """Tell whether any process holds the lock on this member's database."""
         member = self.members[name]
-        database = question_about(member).database
+        database = locate_member(member).database
         return bool(
             await member.machine.run(f"checking the lock of {database}", IS_LOCKED, database)
         )

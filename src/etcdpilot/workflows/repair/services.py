@@ -33,7 +33,7 @@ from etcdpilot.planning.repair.symptoms import (
     PlatformTraits,
     ReturnedCluster,
 )
-from etcdpilot.workflows.change.failed_starts import question_about
+from etcdpilot.workflows.change.failed_starts import locate_member
 from etcdpilot.workflows.repair.adoption import adopt, by_adoption
 from etcdpilot.workflows.repair.foreign_edits import edits_before_start
 from etcdpilot.workflows.repair.foreign_members import ForeignMembers
@@ -64,7 +64,7 @@ class ServiceMembers(ForeignMembers):
         by_name = {member.name: member for member in self.founders}
         self.supervisor = ServiceSupervisor(by_name, kills=self.may_be_killed)
         data = {
-            member.name: MemberData(member.machine.run, question_about(member))
+            member.name: MemberData(member.machine.run, locate_member(member))
             for member in self.founders
         }
         self.rebuild = Rebuild(data, self.supervisor)
@@ -91,7 +91,9 @@ class ServiceMembers(ForeignMembers):
         """
         target = target_of(member)
         own = (
-            each.failed for each in self.members if each.failed and target.is_for(each.failed.asked)
+            each.failed
+            for each in self.members
+            if each.failed and target.is_for(each.failed.location)
         )
         faults = chain.from_iterable(failed.faults for failed in own)
         was_removed = any(each.fault is StartFault.REMOVED for each in faults)

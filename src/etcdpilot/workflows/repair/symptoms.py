@@ -113,7 +113,7 @@ def member_symptoms(
         member.seat,
         member.standing,
         works=bool(member.standing.works) and member.seat is not Seat.OUT,
-        is_unmounted=bool(failed and failed.seen.unmounted),
+        is_unmounted=bool(failed and failed.examination.unmounted),
         blocks_rejoin=bool(failed and blocks_rejoin(failed)),
         is_spoiled=bool(failed and failed.is_spoiled),
         is_empty=bool(failed and failed.is_empty),
@@ -127,7 +127,7 @@ def member_symptoms(
 
 def blocks_rejoin(member: FailedMember) -> bool:
     """Tell whether an empty member could not start on this host either, as on a full disk."""
-    faults, evidence = {each.fault for each in member.faults}, member.seen
+    faults, evidence = {each.fault for each in member.faults}, member.examination
     lacks_room = StartFault.DISK_FULL in faults and is_full(evidence)
     return bool(
         lacks_room or evidence.is_read_only or faults & {StartFault.PORT, StartFault.LOCKED}
@@ -140,7 +140,8 @@ def unmounted_under_member(diagnosis: Diagnosis) -> Finding | None:
     No repair may trust what such a member serves.
     """
     if not any(
-        member.works and member.seen.unmounted for member in failed_members(diagnosis.evidence)
+        member.works and member.examination.unmounted
+        for member in failed_members(diagnosis.evidence)
     ):
         return None
     return next((finding for finding in diagnosis.findings if finding.rule == DISK_FAULT), None)

@@ -9,7 +9,7 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.model.next_step import Repair
 from etcdpilot.model.plans.plans import Plan, PlanningInput
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.spec.cluster import ClientAccess, RosterEntry
 from etcdpilot.model.spec.external import external_cluster
 from etcdpilot.model.state.membership import Membership
@@ -62,7 +62,7 @@ def volumes_locked(
 
 
 def places_locked(
-    places: Iterable[StartQuestion], doing: str, home: Path | None, namespace: str
+    places: Iterable[MemberLocation], doing: str, home: Path | None, namespace: str
 ) -> AbstractContextManager[LockedState]:
     """Lock the state directory on this machine that stands for these data directories.
 

@@ -15,7 +15,7 @@ from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.plans.plans import Plan, Refusal
 from etcdpilot.model.reports.copies import CopyKind, DataCopy
 from etcdpilot.model.reports.raft_logs import RaftLog
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.spec.cluster import HostKind
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.model.state.returned import ReturnedMember
@@ -207,7 +207,7 @@ async def test_members_that_are_older_than_the_store_start_only_with_consent(
 async def test_data_that_a_leader_could_overwrite_is_copied_first(
     through_gate, states, managed, is_kept
 ):
-    members = [copy(place=StartQuestion(A, {}, "/data", LogSource()))]
+    members = [copy(place=MemberLocation(A, {}, "/data", LogSource()))]
     plan = await through_gate(
         plan_with(StartMembers((A,)), states=states), members, managed=managed
     )
@@ -233,7 +233,7 @@ def test_the_gate_reads_the_data_with_which_a_corrected_member_will_start(
     monkeypatch, is_own, directory, expected
 ):
     monkeypatch.setattr(
-        gate, "question_about", lambda _: StartQuestion("old", {}, "/m", LogSource())
+        gate, "locate_member", lambda _: MemberLocation("old", {}, "/m", LogSource())
     )
     correction = SimpleNamespace(
         target=SimpleNamespace(is_for=lambda _: is_own),
@@ -285,7 +285,7 @@ def test_giving_up_one_of_two_histories_is_a_choice():
 def test_only_in_a_managed_cluster_a_name_shows_who_has_answered(monkeypatch, managed, read):
     monkeypatch.setattr(gate, "failed_member", lambda *_: SimpleNamespace(works=False))
     evidence = SimpleNamespace(managed=managed, members=[SimpleNamespace(name=A, read=Known(1))])
-    places = [StartQuestion(name, {}, "/data", LogSource()) for name in (A, B)]
+    places = [MemberLocation(name, {}, "/data", LogSource()) for name in (A, B)]
     assert [each.name for each in gate.silent(places, evidence)] == read
 
 

@@ -54,7 +54,7 @@ class Host:
 
 
 def installed(number, manager=PLAIN, options=(), **host):
-    start = seen(number).asked
+    start = seen(number).location
     options = {**start.options, "name": start.name, "data-dir": start.data, **dict(options)}
     machine = Host(start.host, **host)
     return InstalledMember(start.where, options, manager, LogSource("etcd"), machine)
@@ -72,7 +72,7 @@ def removed(start):
 
 
 def copy_of(number, fate, cluster_id="c1", **changes):
-    return DataCopy(f"m{number}", cluster_id, place=seen(number).asked, fate=fate, **changes)
+    return DataCopy(f"m{number}", cluster_id, place=seen(number).location, fate=fate, **changes)
 
 
 def fault(rule="CLU-004", *advice, where="m2", **changes):

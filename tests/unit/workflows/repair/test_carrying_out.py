@@ -55,7 +55,7 @@ async def test_a_volume_is_emptied_only_after_its_member_has_left(
 ):
     observed = inputs(states=states, answers=[None, status(1), status(2)])
     monkeypatch.setattr(rejoin, "look", AsyncMock(return_value=observed))
-    data = MemberData(AsyncMock(return_value=b""), replace(seen(1).asked, name=A))
+    data = MemberData(AsyncMock(return_value=b""), replace(seen(1).location, name=A))
     joining = VolumeRejoin(data, None, None, **state)
     plan = await joining.plan(cure, Mock(wanted=observed.wanted))
     assert joining.working == 2

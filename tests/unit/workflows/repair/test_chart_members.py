@@ -63,7 +63,7 @@ def second_pod(chart):
 
 def chart_with(evidence, *findings, unusable=(), has_claims=True):
     chart = ChartMembers(cluster_of(evidence), diagnosed(evidence, *findings), Attempts())
-    chart.rebuild = Mock(members={"m2": Mock(place=seen(2).asked)})
+    chart.rebuild = Mock(members={"m2": Mock(place=seen(2).location)})
     chart.unusable, chart.volumes = unusable, Mock(has_claims=has_claims)
     return chart
 
@@ -162,7 +162,7 @@ async def test_sound_volumes_stay_unless_the_user_names_them(
 ):
     reports = {"m1": SOUND, "m2": BROKEN, "m3": SOUND}
     volumes = Mock(helping=nullcontext, read=AsyncMock(return_value=reports))
-    volumes.rebuild.members = {f"m{n}": Mock(place=seen(n).asked) for n in (1, 2, 3)}
+    volumes.rebuild.members = {f"m{n}": Mock(place=seen(n).location) for n in (1, 2, 3)}
     monkeypatch.setattr(chart_pods, "ChartRepair", lambda *_: volumes)
     chart = chart_with(outage(WAITING))
     chart.lock = nullcontext

@@ -44,7 +44,7 @@ OLD_HOST = stopped(data=replace(DATA, cluster_id="c4"))
 
 def examined(*lines, **changes):
     start = seen(1, *lines, **changes)
-    return {"starts": (replace(start, asked=replace(start.asked, name=A)),)}
+    return {"starts": (replace(start, location=replace(start.location, name=A)),)}
 
 
 def compared(fate):

@@ -97,7 +97,7 @@ def change_for(monkeypatch, tmp_path, probe):
         )
         run.backup = BACKUP.name if disks.has_backup else None
         run.user.open_backup = lambda name: nullcontext(BackupInput(Path(name), name))
-        places = [seen(number + 1).asked for number in range(disks.members)]
+        places = [seen(number + 1).location for number in range(disks.members)]
         rebuild = Rebuild(
             {each.name: MemberData(AsyncMock(return_value=b""), each) for each in places}, None
         )
@@ -328,7 +328,7 @@ async def test_a_rebuild_can_become_needless_only_before_its_stop(
 
 @cases("is_alone, name", {"rebuilt alone": (True, "other"), "beside others": (False, None)})
 def test_a_wal_that_may_be_a_copy_identifies_only_a_single_member(tmp_path, is_alone, name):
-    data = MemberData(None, seen(1).asked)
+    data = MemberData(None, seen(1).location)
     survivors = ForeignSurvivors({"m1": data}, tmp_path)
     survivors.results["m1"] = Mock(member_id=8)
     stored = (StoredMember(7, "one", (), (), False), StoredMember(8, "other", (), (), False))

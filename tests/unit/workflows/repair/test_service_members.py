@@ -126,11 +126,11 @@ def test_an_unnamed_host_is_used_only_if_its_member_is_of_this_cluster(peers, to
         "another cluster": ("billing", {}, True),
         "a member that has begun alone": ("m2", {}, False),
         "the same cluster ID": ("billing", {"cluster_id": "c1"}, False),
-        "the user has named its host": ("billing", {"place": seen(2).asked}, False),
+        "the user has named its host": ("billing", {"place": seen(2).location}, False),
     },
 )
 def test_only_an_unrelated_cluster_at_a_lost_address_is_ignored(name, other, is_stranger):
-    own = DataCopy("m1", "c1", members=(entry(1), entry(2)), place=seen(1).asked)
+    own = DataCopy("m1", "c1", members=(entry(1), entry(2)), place=seen(1).location)
     there = replace(DataCopy(name, "c2", members=(replace(entry(2), name=name),)), **other)
     assert strangers_among([own, there]) == [there] * is_stranger
 
@@ -153,8 +153,8 @@ async def after_rebuild(monkeypatch, old, *, is_settled=False, recorded="new", f
     monkeypatch.setattr(earlier_repairs, "rebuild_record_of", lambda _: record)
     monkeypatch.setattr(earlier_repairs, "is_in_old_data", AsyncMock(return_value=is_settled))
     copies = (
-        DataCopy("m1", "new", revision=10**9, url="u", leader=1, place=seen(1).asked, runs=True),
-        DataCopy("m2", "old", revision=9, place=seen(2).asked, **old),
+        DataCopy("m1", "new", revision=10**9, url="u", leader=1, place=seen(1).location, runs=True),
+        DataCopy("m2", "old", revision=9, place=seen(2).location, **old),
     )
     evidence = cluster_evidence(installed=three(), copies=copies)
     return await earlier_repairs.with_earlier_repairs(evidence, None)

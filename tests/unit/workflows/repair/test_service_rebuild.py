@@ -199,7 +199,7 @@ async def test_an_earlier_copy_is_not_taken_for_the_data_of_a_running_member(
 async def test_the_log_leads_to_the_newer_data_of_a_stopped_member(change, data, tmp_path):
     real = shutil.copytree(data.place.data, tmp_path / "real")
     log = Known(LogReport(served_with={"data-dir": str(real)}))
-    change.evidence = all_down(seen(1, asked=data.place, log=log))
+    change.evidence = all_down(seen(1, location=data.place, log=log))
     assert await change.steps()
     os.utime(data.place.database, (1, 1))
     with pytest.raises(Refused, match="has last used the data in"):

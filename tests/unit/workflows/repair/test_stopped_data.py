@@ -9,7 +9,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from etcdpilot.model.errors import Refused
-from etcdpilot.model.reports.starts import StartQuestion
+from etcdpilot.model.reports.starts import MemberLocation
 from etcdpilot.model.spec.containers import Engine
 from etcdpilot.model.state.installed import LogSource
 from etcdpilot.workflows.repair import stopped_data
@@ -28,7 +28,7 @@ def data(tmp_path):
     (tmp_path / "member/snap").mkdir(parents=True)
     (tmp_path / "member/snap/db").touch()
     os.utime(tmp_path, (0, 0))
-    place = StartQuestion("m1", {}, str(tmp_path), LogSource())
+    place = MemberLocation("m1", {}, str(tmp_path), LogSource())
     return Mock(place=place, look=AsyncMock(return_value=Mock(files=("db",))))
 
 
