@@ -2,11 +2,10 @@
 
 from collections.abc import Iterator
 
+from etcdpilot.model.codes.names import CHANGE_FAILED_BEFORE
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.state.rollout import CORRECT_OR_RETRY, TAKE_BACK
 from etcdpilot.model.steps.steps import Step, changes_running_member
-
-FAILED_BEFORE = "I29"
 
 
 def suspect_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[Refusal]:
@@ -19,7 +18,7 @@ def suspect_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator
         return
     if rollout.is_suspect(inputs.wanted) and any(map(changes_running_member, steps)):
         what = "This change has failed before, so it is not applied to a working member."
-        yield Refusal(what, rollout.failure, CORRECT_OR_RETRY, FAILED_BEFORE)
+        yield Refusal(what, rollout.failure, CORRECT_OR_RETRY, CHANGE_FAILED_BEFORE)
 
 
 def suspect_restore_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
@@ -27,4 +26,4 @@ def suspect_restore_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     rollout = inputs.recorded.rollout
     if rollout and rollout.is_suspect(inputs.wanted):
         what = "All restored members would get a change that has failed before."
-        yield Refusal(what, rollout.failure, f"{TAKE_BACK} Then repeat this.", FAILED_BEFORE)
+        yield Refusal(what, rollout.failure, f"{TAKE_BACK} Then repeat this.", CHANGE_FAILED_BEFORE)

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.hosts.disk_room import disk_use, disks_of
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.codes.names import TOO_LITTLE_DISK_SPACE
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import retired
@@ -47,8 +48,6 @@ if TYPE_CHECKING:
     from etcdpilot.model.state.restore_record import RestoreSource
     from etcdpilot.model.steps.steps import Step
     from etcdpilot.workflows.context.cluster_context import ClusterContext
-
-CODE = "REF-015"
 
 
 class RoomRequest(NamedTuple):
@@ -98,7 +97,7 @@ async def room_refusals(
         f"There is not enough space for the new data of {listed(names)}.",
         "\n".join((*map(describe_shortage, short), reason)),
         Remedy(*map(advice_to_enlarge, short), *ways_to_free, "Then run this command again."),
-        CODE,
+        TOO_LITTLE_DISK_SPACE,
         members=names,
         facts={"disks": list(map(shortage_document, short))},
     )
@@ -255,7 +254,7 @@ async def managed_room_refusals(
                 f"{source or 'The database'} does not fit on a new volume of {demand.member}.",
                 f"With its WAL it needs {size(needed)}, and a volume has {volume}.",
                 "Raise hosts.kubernetes.storage.size, then run the same command again.",
-                CODE,
+                TOO_LITTLE_DISK_SPACE,
                 members=(demand.member,),
             )
             return (refusal,)

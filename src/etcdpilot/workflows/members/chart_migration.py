@@ -19,6 +19,7 @@ from etcdpilot.kube.interface import KubeObject
 from etcdpilot.kube.objects import name_of, part
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.codes.names import REMOVAL_WHILE_MEMBER_DOWN
 from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
 from etcdpilot.model.etcd.releases import is_suitable, recommended
 from etcdpilot.model.etcd.versions import Version
@@ -211,7 +212,7 @@ def taking_over(given: PodsAsked, *, encrypted: bool) -> Change:
         await require_rights(context.wanted, RIGHTS | FOR_ALIASES if chart.headless else RIGHTS)
         for _ in range(LOOKS):
             found = move_in_plan(await look_at_whole_cluster(context), chart)
-            if not any(each.invariant == "I8" for each in found.refusals):
+            if not any(each.invariant == REMOVAL_WHILE_MEMBER_DOWN for each in found.refusals):
                 break
         return found
 
