@@ -6,7 +6,7 @@ from urllib.parse import urlsplit
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, quorum_of, standing
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.codes.names import DATA_DELETED_WITH_POD
+from etcdpilot.model.codes.names import EPHEMERAL_DATA
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.pod_claims import KEEP_DISK, check_of_volumes
@@ -17,7 +17,7 @@ from etcdpilot.model.spec.managers import BACKUP_FIRST
 from etcdpilot.model.spec.pod_manager import InPods, MemberVolume
 from etcdpilot.platforms.registry import platform_of
 
-FIRST_KEEP = f"First follow the finding {DATA_DELETED_WITH_POD}."
+FIRST_KEEP = f"First follow the finding {EPHEMERAL_DATA}."
 
 
 def with_claims(found: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
@@ -31,7 +31,7 @@ def with_claims(found: list[Finding], evidence: ClusterEvidence) -> list[Finding
         )
         why = "As soon as such a pod is deleted or evicted, it loses its volume."
         remedy = Remedy("Delete no pod.", *steps_to_keep(doomed, manager))
-        cause = Finding(DATA_DELETED_WITH_POD, Severity.CRITICAL, CLUSTER, what, why, remedy)
+        cause = Finding(EPHEMERAL_DATA, Severity.CRITICAL, CLUSTER, what, why, remedy)
         return [cause, *(each.instead(FIRST_KEEP) for each in found)]
     return [*scaled_down(manager, evidence), *found]
 
@@ -57,11 +57,11 @@ def with_own_claims(found: list[Finding], evidence: ClusterEvidence) -> list[Fin
             continue
         for refusal in platform_of(evidence.wanted).volume_refusals(host.name, host.observed.value):
             causes[host.name] = Finding.critical(
-                DATA_DELETED_WITH_POD, host.name, refusal.what, refusal.why, refusal.remedy
+                EPHEMERAL_DATA, host.name, refusal.what, refusal.why, refusal.remedy
             )
     if not causes:
         return found
-    others = (each for each in found if each.rule != DATA_DELETED_WITH_POD)
+    others = (each for each in found if each.rule != EPHEMERAL_DATA)
     waiting = (x.instead(FIRST_KEEP) if x.where in causes else x for x in others)
     return [*causes.values(), *waiting]
 

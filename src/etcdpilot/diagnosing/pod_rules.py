@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Advice
-from etcdpilot.model.codes.names import DATA_DELETED_WITH_POD, PODS_CANNOT_ALL_STOP
+from etcdpilot.model.codes.names import EPHEMERAL_DATA, FULL_STOP_UNSAFE
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.health_answers import HealthAnswer
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from etcdpilot.model.reports.judged_advice import AdvisedCluster
 
 # The findings about pods that say that a restart would lose data.
-OF_VOLUME_LOSS = (DATA_DELETED_WITH_POD, PODS_CANNOT_ALL_STOP)
+OF_VOLUME_LOSS = (EPHEMERAL_DATA, FULL_STOP_UNSAFE)
 
 
 def with_pod_findings(findings: list[Finding], evidence: ClusterEvidence) -> list[Finding]:

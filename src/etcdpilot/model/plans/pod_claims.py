@@ -1,7 +1,7 @@
 """Says why a pod whose claim was deleted must keep running, and how to save its data."""
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codes.names import DATA_DELETED_WITH_POD
+from etcdpilot.model.codes.names import EPHEMERAL_DATA
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.pod_manager import Kubectl
@@ -34,7 +34,7 @@ def claim_refusal(place: PodsSpec, member: str, claim: DeletedClaim, size: int) 
     why = "Only that pod still holds the volume, so etcdpilot does not stop or restart it."
     snapshot = Remedy("Save a snapshot:", Command("backup save")) if claim.is_served else None
     remedy = Remedy("Do not delete the pod or drain its node yet.", snapshot, way_out)
-    return Refusal(what, why, remedy, DATA_DELETED_WITH_POD, members=(member,))
+    return Refusal(what, why, remedy, EPHEMERAL_DATA, members=(member,))
 
 
 def check_of_volumes(volumes: tuple[str, ...]) -> str:

@@ -9,8 +9,8 @@ from etcdpilot.diagnosing.pod_faults import chart_advice
 from etcdpilot.diagnosing.quota import way_to_larger_quota
 from etcdpilot.model.advice import Remedy
 from etcdpilot.model.codes.names import (
-    DATA_DELETED_WITH_POD,
     DIFFERENT_DATA,
+    EPHEMERAL_DATA,
     NO_LOGIN,
     NO_PERSISTENT_VOLUME,
     SPLIT_BRAIN,
@@ -34,7 +34,7 @@ from etcdpilot.workflows.repair.services import ServiceMembers
 from etcdpilot.workflows.repair.symptoms import FULL, INTERRUPTED, unmounted_under_member
 from etcdpilot.workflows.repair.volume_members import VolumeMembers
 
-UNKEPT_DATA = (DATA_DELETED_WITH_POD, NO_PERSISTENT_VOLUME)
+UNKEPT_DATA = (EPHEMERAL_DATA, NO_PERSISTENT_VOLUME)
 VOLUME_CODES = {Topic.HISTORY: SPLIT_BRAIN, Topic.DATA_LOSS: WOULD_LOSE_WRITES}
 
 
