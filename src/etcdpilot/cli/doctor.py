@@ -51,7 +51,6 @@ def doctor(
     Works with every etcd cluster. Without a cluster file, pass --host or --endpoints, except on a
     machine that has a member. Exits with 1 if a finding has the severity `error` or `critical`."""
     from etcdpilot.console import diagnosis as texts
-    from etcdpilot.console import documents
 
     if report is not None and report.suffix not in (".html", ".md"):
         raise SpecError(f"{report} must end with .html or .md.")
@@ -69,7 +68,10 @@ def doctor(
 
         write_report(diagnosis, report)
     if call.wants_json:
-        click.echo(documents.dump(texts.diagnosis_document(diagnosis)))
+        from etcdpilot.console.diagnosis_json import diagnosis_document
+        from etcdpilot.console.documents import dump
+
+        click.echo(dump(diagnosis_document(diagnosis)))
     else:
         say(texts.diagnosis_text(diagnosis))
     sys.exit(1 if diagnosis.is_bad else 0)

@@ -1,4 +1,4 @@
-"""Shows the findings of `doctor`, as text and as JSON."""
+"""Shows the findings of `doctor` as text."""
 
 import asyncio
 import re
@@ -6,36 +6,26 @@ import sys
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
-from typing import Any, NoReturn
+from typing import NoReturn
 
 import click
 
-from etcdpilot.console.advice import selection, shown
-from etcdpilot.console.documents import (
-    change_document,
-    fields_of,
-    finding_document,
-    line,
-    next_step_document,
-)
+from etcdpilot.console.advice import shown
 from etcdpilot.console.status import left_to_do, next_step_text, notes_text, quorum_text
 from etcdpilot.console.text import clean, mark, more_about, wrapped
 from etcdpilot.diagnosing.log_events import side_notes
 from etcdpilot.diagnosing.questions import health_answers
-from etcdpilot.model.advice import Command, Remedy, rendered
-from etcdpilot.model.codes.names import NO_QUORUM
+from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.code_names import NO_QUORUM
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import REPAIR, USE_REPAIR, next_action
 from etcdpilot.model.reports.diagnosis import Diagnosis
-from etcdpilot.model.reports.evidence import MemberEvidence
 from etcdpilot.model.reports.finding_groups import FindingGroup, folded, held_back, merged
 from etcdpilot.model.reports.health_answers import HealthAnswer, HealthAnswers, Overall, Reply
-from etcdpilot.model.selection import Selection
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.units import plural, time_text
 
-EVENT_FIELDS = ("member", "entry", "meaning", "first", "last", "count", "episodes", "is_over")
 MOST_EVENTS = 5
 LOOK_UP = Command("explain MESSAGE", selects=False)
 GAP_OF_MEMBER = re.compile(r"(the [a-z ]+ of )([^ :]+)(: .*)")
@@ -58,46 +48,6 @@ REPLIES = {Reply.YES: "yes", Reply.NO: "NO", Reply.NOT_CHECKED: "not checked"}
 def answers_of(diagnosis: Diagnosis) -> HealthAnswers:
     """Answer the five questions of health from the evidence and the findings."""
     return health_answers(diagnosis.evidence, diagnosis.findings)
-
-
-def diagnosis_document(diagnosis: Diagnosis, cluster: Selection | None = None) -> dict[str, Any]:
-    """Return the JSON of `doctor`. Its commands select `cluster`, or else the present one."""
-    return {
-        "health": answers_document(answers_of(diagnosis)),
-        "running_change": change_document(diagnosis.change),
-        "findings": [finding_document(finding, cluster) for finding in diagnosis.findings],
-        "next_step": next_step_document(diagnosis.next_step, cluster),
-        "unchecked": [rendered(each, cluster or selection()) for each in diagnosis.unchecked],
-        "last_hour": [fields_of(each, *EVENT_FIELDS) for each in diagnosis.evidence.events],
-        "auth_enabled": diagnosis.evidence.auth_enabled,
-        "client_paths": [paths_document(x) for x in diagnosis.evidence.members if x.answers],
-    }
-
-
-def answers_document(health: HealthAnswers) -> dict[str, Any]:
-    """Return the JSON of the verdict, and of the answers to the five questions of health."""
-    questions = {
-        question.value: {"answer": each.reply.value, "reason": each.reason, "rules": [*each.rules]}
-        for question, each in health.answers.items()
-    }
-    return {"verdict": health.overall.value, "questions": questions}
-
-
-def paths_document(member: MemberEvidence) -> dict[str, Any]:
-    """Return the JSON of the APIs that a member serves to clients. null: it could not be asked."""
-    gateway = v2 = None
-    if isinstance(member.gateway, Known):
-        answer = member.gateway.value
-        gateway = {"state": answer.state.value, "prefix": answer.prefix or None}
-    if isinstance(member.v2, Known):
-        v2 = member.v2.value.value
-    return {
-        "member": member.name,
-        "grpc_url": member.url,
-        "gateway": gateway,
-        "v2": v2,
-        "failing_urls": [url for url, _ in member.addresses.blocked],
-    }
 
 
 def diagnosis_text(diagnosis: Diagnosis) -> str:
@@ -290,6 +240,8 @@ def change_text(finding: Finding, event: str, diagnosis: Diagnosis, *, as_json: 
     """Return the line of `doctor --watch` for a finding that has appeared or is gone."""
     at = diagnosis.evidence.now
     if as_json:
+        from etcdpilot.console.documents import finding_document, line
+
         return line({"at": at, "event": event, "finding": finding_document(finding)})
     words = f"{finding.severity.value} {finding.rule} {finding.subject}: {finding.what}"
     return f"{time_text(at, local=True)}  {event:<8}  {clean(words)}"

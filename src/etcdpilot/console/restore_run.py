@@ -21,7 +21,7 @@ from etcdpilot.console.state_copies import believes, given_keys
 from etcdpilot.console.text import clean
 from etcdpilot.console.way_back import way_back_document, way_back_text
 from etcdpilot.model.advice import Command
-from etcdpilot.model.codes.names import RESTORE_SNAPSHOT_GONE
+from etcdpilot.model.code_names import RESTORE_SNAPSHOT_GONE
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.moments import LATEST, PastMoment
 from etcdpilot.model.plans.plans import Plan

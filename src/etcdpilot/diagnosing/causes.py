@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from etcdpilot.diagnosing.cluster_state import quorum_of, standings_of_voters
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     DATA_PREFIX,
     DISK_FAULT,
     MEMBER_CRASHES,

@@ -7,7 +7,7 @@ from etcdpilot.diagnosing.cluster_state import standing
 from etcdpilot.diagnosing.machines import opening
 from etcdpilot.diagnosing.option_edits import installed_as, with_places
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     BAD_CONTAINER_SETTING,
     CONTRADICTING_OPTION,
     DEAD_CLIENT_ADDRESS,

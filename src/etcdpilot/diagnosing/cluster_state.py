@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     BROKEN_CLIENT_URL,
     DIFFERENT_TIMEOUTS,
     FORCE_NEW_CLUSTER,

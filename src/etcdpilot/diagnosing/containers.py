@@ -8,7 +8,7 @@ from etcdpilot.diagnosing.option_edits import recreation
 from etcdpilot.diagnosing.unkept_data import with_unkept_data
 from etcdpilot.lint.compose_service import ServiceKey
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     BAD_CONTAINER_SETTING,
     DAMAGED_DATABASE,
     DAMAGED_WAL,

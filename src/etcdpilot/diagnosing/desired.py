@@ -16,7 +16,7 @@ from etcdpilot.diagnosing.cluster_state import (
 from etcdpilot.diagnosing.data import active_alarms
 from etcdpilot.diagnosing.membership import obstacle
 from etcdpilot.model.advice import Command, Remedy, mention
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     ALARM_COMES_FIRST,
     LEADER_MUST_HAND_OVER,
     LEARNER_NOT_CAUGHT_UP,

@@ -8,7 +8,7 @@ from etcdpilot.diagnosing.start_faults import FailedMember, entries_of, failed_m
 from etcdpilot.diagnosing.thresholds import MANY_RESTARTS
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     DATABASE_FULL,
     MEMBER_CRASHES,
     MEMBER_DOWN,

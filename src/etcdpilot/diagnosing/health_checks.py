@@ -9,7 +9,7 @@ from etcdpilot.diagnosing.cluster_state import standings_of_voters
 from etcdpilot.diagnosing.data import active_alarms
 from etcdpilot.diagnosing.option_edits import file_edits
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.codes.names import FAILING_HEALTH_CHECK
+from etcdpilot.model.code_names import FAILING_HEALTH_CHECK
 from etcdpilot.model.etcd.peer_urls import EVERY_ADDRESS, urls_in
 from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.reports.evidence import ClusterEvidence

@@ -9,7 +9,7 @@ from etcdpilot.diagnosing.data import differences_in
 from etcdpilot.diagnosing.option_edits import target_of
 from etcdpilot.libs.identifiers import as_hex, cluster_id
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     CLUSTER_ID_MISMATCH,
     DIFFERENT_DATA,
     DIFFERENT_REVISIONS,

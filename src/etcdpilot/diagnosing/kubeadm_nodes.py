@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 from etcdpilot.diagnosing.causes import with_cause
 from etcdpilot.model.advice import Act, Command, Remedy
-from etcdpilot.model.codes.names import SECOND_MANIFEST
+from etcdpilot.model.code_names import SECOND_MANIFEST
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence

@@ -10,7 +10,7 @@ from etcdpilot.diagnosing.cluster_state import CLUSTER, metrics_of, quorum_of, s
 from etcdpilot.diagnosing.start_faults import entries_of, failed_members
 from etcdpilot.libs.log_times import parse_time
 from etcdpilot.model.advice import Command
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     CLIENT_REQUESTS_FAIL,
     FAULT_IN_LOG,
     FREQUENT_ELECTIONS,

@@ -25,7 +25,7 @@ from etcdpilot.diagnosing.thresholds import LAGGING, LEARNER_MINUTES
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.advice import Act, Advice, Command, Remedy, instruct, mention
-from etcdpilot.model.codes.names import BAD_TLS_FILE, INDIRECT_ENDPOINT
+from etcdpilot.model.code_names import BAD_TLS_FILE, INDIRECT_ENDPOINT
 from etcdpilot.model.edits import ServiceEdit
 from etcdpilot.model.facts import DRIFT, READY_LEARNER
 from etcdpilot.model.findings import Finding, Severity

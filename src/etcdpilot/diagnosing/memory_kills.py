@@ -10,7 +10,7 @@ from etcdpilot.diagnosing.option_edits import file_edits
 from etcdpilot.diagnosing.thresholds import GIB, MIB
 from etcdpilot.lint.compose_service import ServiceKey
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.codes.names import MEMBER_CRASHES, UNKNOWN_CRASH
+from etcdpilot.model.code_names import MEMBER_CRASHES, UNKNOWN_CRASH
 from etcdpilot.model.edits import FileEdit
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.evidence import ClusterEvidence

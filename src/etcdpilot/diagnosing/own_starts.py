@@ -8,7 +8,7 @@ from etcdpilot.diagnosing.options import options_of
 from etcdpilot.lint.member_files import MemberFiles
 from etcdpilot.lint.start_rules import service_findings
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codes.names import NEXT_START_FAILS
+from etcdpilot.model.code_names import NEXT_START_FAILS
 from etcdpilot.model.etcd.versions import Version
 from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.reports.evidence import ClusterEvidence, EditedStart

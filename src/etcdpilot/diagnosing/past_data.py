@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from etcdpilot.diagnosing.cluster_state import CLUSTER, quorum_of, statuses_of
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     BEHIND_BACKUP,
     DIFFERENT_CLUSTERS,
     DIFFERENT_DATA,

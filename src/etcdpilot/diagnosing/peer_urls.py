@@ -7,7 +7,7 @@ from etcdpilot.diagnosing.options import options_in_effect
 from etcdpilot.diagnosing.start_faults import entries_of, failed_members
 from etcdpilot.model.addresses import MemberUrl, is_address
 from etcdpilot.model.advice import REPAIR_ON_HOSTS, Act, Advice, Command, Remedy, instruct
-from etcdpilot.model.codes.names import MEMBER_DOWN, NO_MEMBER_ANSWERS, NO_QUORUM, NOT_A_MEMBER
+from etcdpilot.model.code_names import MEMBER_DOWN, NO_MEMBER_ANSWERS, NO_QUORUM, NOT_A_MEMBER
 from etcdpilot.model.etcd.peer_urls import options_contradict, other_peer_url, urls_in
 from etcdpilot.model.facts import DRIFT, Ailment, AilmentKind
 from etcdpilot.model.findings import Finding, Severity

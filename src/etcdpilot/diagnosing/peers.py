@@ -18,7 +18,7 @@ from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import is_address
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
-from etcdpilot.model.codes.names import PEERS_BLOCKED
+from etcdpilot.model.code_names import PEERS_BLOCKED
 from etcdpilot.model.facts import DRIFT, Ailment, AilmentKind
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known

@@ -6,7 +6,7 @@ from urllib.parse import urlsplit
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, quorum_of, standing
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.codes.names import EPHEMERAL_DATA
+from etcdpilot.model.code_names import EPHEMERAL_DATA
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.pod_claims import KEEP_DISK, check_of_volumes

@@ -14,7 +14,7 @@ from etcdpilot.diagnosing.start_faults import has_run_less
 from etcdpilot.diagnosing.starts import OF_CLUSTER, OF_MEMBER, following
 from etcdpilot.diagnosing.thresholds import LAST_HOUR, MANY_RESTARTS
 from etcdpilot.model.advice import Act, Advice, Command, Placeholder, Remedy
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     NO_QUORUM,
     NOT_A_MEMBER,
     POD_CRASH_LOOP,

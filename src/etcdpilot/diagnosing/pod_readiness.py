@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from etcdpilot.diagnosing.health_checks import members_to_pass
 from etcdpilot.model.advice import Act, Remedy
-from etcdpilot.model.codes.names import AUTH_WITHOUT_PASSWORD, FAILING_HEALTH_CHECK, NO_LOGIN
+from etcdpilot.model.code_names import AUTH_WITHOUT_PASSWORD, FAILING_HEALTH_CHECK, NO_LOGIN
 from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.pods import PodReport, PodsEvidence, Unreadiness

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.model.advice import Act, Command, Remedy
-from etcdpilot.model.codes.names import NEXT_START_FAILS
+from etcdpilot.model.code_names import NEXT_START_FAILS
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Advice
-from etcdpilot.model.codes.names import EPHEMERAL_DATA, FULL_STOP_UNSAFE
+from etcdpilot.model.code_names import EPHEMERAL_DATA, FULL_STOP_UNSAFE
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.reports.evidence import ClusterEvidence
 from etcdpilot.model.reports.health_answers import HealthAnswer

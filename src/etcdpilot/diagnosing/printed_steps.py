@@ -12,7 +12,7 @@ from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.diagnosing.versions import versions_of
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     CONTRADICTING_OPTION,
     NEXT_START_FAILS,
     NEXT_START_LOSES_DATA,

@@ -13,7 +13,7 @@ from etcdpilot.diagnosing.cluster_state import (
 from etcdpilot.diagnosing.data import active_alarms, digests_in
 from etcdpilot.diagnosing.past_data import data_answer
 from etcdpilot.diagnosing.reach_answers import clients_answer, restart_answer
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     BACKUP_STORE_MISSING,
     CORRUPT_ALARM,
     DAMAGED_BACKUP,

@@ -10,7 +10,7 @@ from etcdpilot.diagnosing.cluster_state import examination_of, standing
 from etcdpilot.diagnosing.option_edits import installed_as
 from etcdpilot.diagnosing.pod_rules import OF_VOLUME_LOSS, with_pod_claim, with_pod_readiness
 from etcdpilot.model.addresses import is_own_machine
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     ADVERTISES_LOCALHOST,
     API_NOT_SERVED,
     AUTH_WITHOUT_PASSWORD,

@@ -5,7 +5,7 @@ from urllib.parse import urlsplit
 
 from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codes.names import OLD_MEMBERS_RETURNED
+from etcdpilot.model.code_names import OLD_MEMBERS_RETURNED
 from etcdpilot.model.facts import DRIFT
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.member_refs import MemberRole, role_of

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from etcdpilot.diagnosing.causes import OUTAGES
-from etcdpilot.model.codes.names import MEMBER_DOWN, NO_ROUTE, UNREACHABLE_FROM_HERE
+from etcdpilot.model.code_names import MEMBER_DOWN, NO_ROUTE, UNREACHABLE_FROM_HERE
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.evidence import ClusterEvidence

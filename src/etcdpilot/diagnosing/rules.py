@@ -32,7 +32,7 @@ from etcdpilot.diagnosing.cluster_state import CLUSTER, has_steps_to_judge, with
 from etcdpilot.diagnosing.histories import with_histories, without_choosing_starts
 from etcdpilot.diagnosing.past_data import with_lost_writes
 from etcdpilot.diagnosing.pod_rules import with_pod_findings
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     FORCE_NEW_CLUSTER,
     MEMBER_DOWN,
     MEMBER_LOST_DATA,

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Sequence
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     CHANGE_IN_PROGRESS,
     CLUSTER_MISSING,
     INTERRUPTED_CHANGE,

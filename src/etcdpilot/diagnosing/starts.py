@@ -30,7 +30,7 @@ from etcdpilot.diagnosing.start_remedies import (
 from etcdpilot.diagnosing.unit_remedies import service_edits
 from etcdpilot.libs.systemd_failures import failures
 from etcdpilot.model.advice import Act, Advice, Command, Remedy
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     CRASH_LOOP,
     DISK_NEARLY_FULL,
     MEMBER_DOWN,

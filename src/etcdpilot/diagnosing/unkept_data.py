@@ -9,7 +9,7 @@ from etcdpilot.diagnosing.option_edits import file_edits, recreation
 from etcdpilot.diagnosing.start_faults import FailedMember, denied_path, failed_members
 from etcdpilot.lint.compose_service import ServiceKey
 from etcdpilot.model.advice import Act, Command, Remedy
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     DISK_FAULT,
     EMPTY_CONTAINER,
     NO_PERSISTENT_VOLUME,

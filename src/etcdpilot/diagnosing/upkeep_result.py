@@ -8,7 +8,7 @@ from etcdpilot.diagnosing.cluster_state import CLUSTER, members_of, standing
 from etcdpilot.diagnosing.past_data import OF_HISTORIES
 from etcdpilot.diagnosing.questions import health_answers
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     BEHIND_BACKUP,
     CHANGE_IN_PROGRESS,
     CLUSTER_UNOPENED,

@@ -21,7 +21,7 @@ from etcdpilot.libs.snapshot.trailer import DIGEST, read_trailer
 from etcdpilot.libs.snapshot.values import Expected, FaultKind, KeysHash, Manifest, Verdict
 from etcdpilot.libs.snapshot.verify import verify
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codes.names import RESTORE_SNAPSHOT_GONE
+from etcdpilot.model.code_names import RESTORE_SNAPSHOT_GONE
 from etcdpilot.model.errors import Refused, SpecError
 from etcdpilot.model.etcd.answers import Access, Permission
 from etcdpilot.model.etcd.revisions import BUMP, RevisionFloor

@@ -17,8 +17,8 @@ from etcdpilot.diagnosing.gaps import gaps
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.model.advice import Command, Remedy
+from etcdpilot.model.code_names import SERVES_OTHER_CERTIFICATE
 from etcdpilot.model.codes.codes import EXPLANATIONS
-from etcdpilot.model.codes.names import SERVES_OTHER_CERTIFICATE
 from etcdpilot.model.etcd.answers import Alarm, AlarmType, Header
 from etcdpilot.model.etcd.v2_api import V2Store
 from etcdpilot.model.findings import Finding, Severity

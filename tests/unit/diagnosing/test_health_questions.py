@@ -6,7 +6,8 @@ from datetime import timedelta
 
 import pytest
 
-from etcdpilot.console.diagnosis import diagnosis_document, diagnosis_text
+from etcdpilot.console.diagnosis import diagnosis_text
+from etcdpilot.console.diagnosis_json import diagnosis_document
 from etcdpilot.diagnosing.questions import health_answers
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.libs.wal.origin import LogOrigin

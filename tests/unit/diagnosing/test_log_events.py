@@ -5,7 +5,8 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from etcdpilot.console.diagnosis import diagnosis_document, diagnosis_text
+from etcdpilot.console.diagnosis import diagnosis_text
+from etcdpilot.console.diagnosis_json import diagnosis_document
 from etcdpilot.diagnosing.log_events import course_of
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.drivers.log_readers import HostLog

@@ -3,7 +3,7 @@
 import re
 from collections import Counter
 
-from etcdpilot.model.codes import names
+from etcdpilot.model import code_names as names
 from etcdpilot.model.codes.codes import EXPLANATIONS
 
 CONSTANTS = {name: value for name, value in vars(names).items() if name.isupper()}

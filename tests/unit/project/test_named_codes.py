@@ -1,4 +1,4 @@
-"""Logic tests a code by its name in `model/codes/names.py`: "CLU-002" tells a reader nothing.
+"""Logic tests a code by its name in `model/code_names.py`: "CLU-002" tells a reader nothing.
 
 A bare code may only label a finding or a refusal.
 """

@@ -52,7 +52,7 @@ from etcdpilot.state.schedules import (
 from etcdpilot.workflows.backup.backup_schedule import collect, edit_file, set_schedule
 from etcdpilot.workflows.backup.prune import Pruned
 from etcdpilot.workflows.backup.store_checks import StoreCheck
-from etcdpilot.workflows.change.status import known_backups
+from etcdpilot.workflows.change.known_backups import known_backups
 from etcdpilot.workflows.timers import systemd_timer
 from etcdpilot.workflows.upkeep import maintenance
 from tests.support.doubles.simulated_cluster import SimulatedCluster

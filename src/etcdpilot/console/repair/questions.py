@@ -9,7 +9,7 @@ import click
 from etcdpilot.console.dialog import ask, prompting
 from etcdpilot.console.text import wrapped
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codes.names import CHANGE_DECLINED
+from etcdpilot.model.code_names import CHANGE_DECLINED
 from etcdpilot.model.errors import EtcdpilotError, LeftUnhealthy, Refused
 from etcdpilot.model.next_step import NEW_HOST, ManualTask, Option, Question, Repair
 

@@ -137,7 +137,9 @@ def report_document(report: RepairReport) -> dict[str, Any]:
         "unverified": [{"member": name, **asdict(x)} for name, x in report.unverified.items()],
         "unapplied": [asdict(each) for each in report.edits],
         "unfinished": [remedy_fields(each, selection()) for each in report.unfinished],
-        "afterwards": [remedy_fields(each, selection()) for each in dict.fromkeys(report.afterwards)],
+        "afterwards": [
+            remedy_fields(each, selection()) for each in dict.fromkeys(report.afterwards)
+        ],
         "way_back": [way_back_document(each) for each in report.ways_back],
         "backup": report.backup,
         "cluster_file": report.cluster_file,

@@ -9,7 +9,7 @@ from etcdpilot.diagnosing.options import is_on
 from etcdpilot.diagnosing.views.member import MemberComparison, Mistake
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Advice, Command
-from etcdpilot.model.codes.names import CONFIGURATION_NOT_LOADED
+from etcdpilot.model.code_names import CONFIGURATION_NOT_LOADED
 from etcdpilot.model.edits import SwapEdit
 from etcdpilot.model.etcd.etcd_option_table import OptionKind
 from etcdpilot.model.etcd.etcd_options import BY_NAME

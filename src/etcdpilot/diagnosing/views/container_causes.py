@@ -14,7 +14,7 @@ from etcdpilot.diagnosing.views.member import LISTENING, MemberComparison, Mista
 from etcdpilot.lint.compose_service import Files, ServiceKey
 from etcdpilot.lint.member_files import Changes, MemberFiles
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
-from etcdpilot.model.codes.names import BAD_CONTAINER_SETTING, EMPTY_CONTAINER
+from etcdpilot.model.code_names import BAD_CONTAINER_SETTING, EMPTY_CONTAINER
 from etcdpilot.model.edits import AccessEdit, SetAside
 from etcdpilot.model.reports.starts import StartFault
 from etcdpilot.model.sentences import listed

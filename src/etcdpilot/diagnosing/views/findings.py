@@ -17,7 +17,7 @@ from etcdpilot.diagnosing.views import comparisons, surroundings, whole_files
 from etcdpilot.diagnosing.views.member import MemberComparison, Mistake, acquainted
 from etcdpilot.diagnosing.views.next_start import fatal_changes, restart_error, risks_on_host
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     BAD_OPTION_VALUE,
     CONFIGURATION_NOT_LOADED,
     CONFLICTING_OPTIONS,

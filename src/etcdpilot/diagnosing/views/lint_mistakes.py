@@ -13,7 +13,7 @@ from etcdpilot.lint.releases import EVERY_LINE, Releases
 from etcdpilot.lint.settings import Setting, SettingSource
 from etcdpilot.lint.start_rules import service_findings
 from etcdpilot.lint.texts import Correction, LintFinding
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     BAD_OPTION_VALUE,
     CONFLICTING_OPTIONS,
     MISPLACED_OPTION,

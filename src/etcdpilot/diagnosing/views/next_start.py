@@ -10,7 +10,7 @@ from etcdpilot.diagnosing.views.member import LISTENING, MemberComparison, Mista
 from etcdpilot.diagnosing.views.whole_files import without_options
 from etcdpilot.model.addresses import is_address, is_own_machine
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
-from etcdpilot.model.codes.names import NEXT_START_FAILS, NEXT_START_LOSES_DATA
+from etcdpilot.model.code_names import NEXT_START_FAILS, NEXT_START_LOSES_DATA
 from etcdpilot.model.findings import Finding, HealthQuestion, Severity
 from etcdpilot.model.sentences import clean, listed
 from etcdpilot.model.spec.managers import Kubeadm

@@ -9,7 +9,7 @@ from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.diagnosing.lost_data import data_faults
 from etcdpilot.features.dashboard.html import Content, Html, joined, tag
 from etcdpilot.features.dashboard.pieces import with_code
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     MEMBER_DOWN,
     MEMBER_LOST_DATA,
     NO_LEADER,

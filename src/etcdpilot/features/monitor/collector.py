@@ -30,7 +30,7 @@ from etcdpilot.diagnosing.forecast import forecast_from
 from etcdpilot.diagnosing.rules import diagnose
 from etcdpilot.features.monitor.metrics import ClusterLook, KnownBackups, KnownTimer
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.codes.names import DIFFERENT_DATA
+from etcdpilot.model.code_names import DIFFERENT_DATA
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.comparison import Effort, comparable
 from etcdpilot.model.findings import Finding

@@ -11,7 +11,7 @@ from etcdpilot.features.operator.conditions import MOST_PROBLEMS
 from etcdpilot.features.operator.kubectl_advice import for_reader
 from etcdpilot.features.operator.status_writer import ResourceReport
 from etcdpilot.model.advice import Advice, Remedy
-from etcdpilot.model.codes.names import KEYS_DELETED, TWO_SITES_SERVED
+from etcdpilot.model.code_names import KEYS_DELETED, TWO_SITES_SERVED
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.reports.backups import FORK_ADVICE, Backups
 from etcdpilot.model.reports.maintenance import Trouble, UpkeepRecord

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command
-from etcdpilot.model.codes.names import REFUSAL_PREFIX
+from etcdpilot.model.code_names import REFUSAL_PREFIX
 from etcdpilot.model.errors import Refused
 from etcdpilot.model.etcd.answers import MemberEntry
 from etcdpilot.model.facts import Ailment, FindingFacts

@@ -1,7 +1,7 @@
 """Says why a pod whose claim was deleted must keep running, and how to save its data."""
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codes.names import EPHEMERAL_DATA
+from etcdpilot.model.code_names import EPHEMERAL_DATA
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.sentences import listed
 from etcdpilot.model.spec.pod_manager import Kubectl

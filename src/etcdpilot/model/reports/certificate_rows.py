@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.codes.names import CA_EXPIRY, CERTIFICATE_EXPIRY, UNDELIVERED_CERTIFICATE
+from etcdpilot.model.code_names import CA_EXPIRY, CERTIFICATE_EXPIRY, UNDELIVERED_CERTIFICATE
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.sentences import listed
 

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import field, replace
 
 from etcdpilot.libs.values import dataclass
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     AUTH_PREFIX,
     BACKUP_PREFIX,
     POOR_VOTER_COUNT,

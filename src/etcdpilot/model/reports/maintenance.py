@@ -10,7 +10,7 @@ from enum import Enum
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.codes.names import WRONG_HOST_CLOCK
+from etcdpilot.model.code_names import WRONG_HOST_CLOCK
 from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.findings import Finding, Severity
 

@@ -6,7 +6,6 @@ from enum import Enum
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Act, Command, Placeholder, Remedy, Word, instruct
-from etcdpilot.model.codes.names import NO_PERSISTENT_VOLUME
 from etcdpilot.model.spec.managers import Manager
 
 # Begins scripts. Variables and contexts could lead to the engine of another machine.
@@ -181,9 +180,7 @@ class Engine(Manager):
     def with_changes(self) -> Remedy:
         """No other advice may replace a container."""
         if self.unkept:
-            return Remedy(
-                f"Do not recreate {self.unit} yet: first follow the finding {NO_PERSISTENT_VOLUME}."
-            )
+            return Remedy(f"Do not recreate {self.unit} yet: first follow the finding DATA-022.")
         if self.unit_file:
             restart = Command.shell(
                 "systemctl daemon-reload && systemctl restart {}", self.systemd_unit
@@ -225,7 +222,7 @@ class Engine(Manager):
     @property
     def restart(self) -> Remedy:
         if self.stop_deletes_data:
-            return Remedy(f"Do not restart it: first follow the finding {NO_PERSISTENT_VOLUME}.")
+            return Remedy("Do not restart it: first follow the finding DATA-022.")
         return Remedy(self.telling("restart").doing(Act.RESTART))
 
     @property

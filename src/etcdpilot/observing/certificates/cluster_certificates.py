@@ -13,7 +13,7 @@ from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.dialer import opening_seconds
 from etcdpilot.hosts.cluster_hosts import ClusterHosts
 from etcdpilot.model.advice import Advice, Remedy
-from etcdpilot.model.codes.names import CERTIFICATE_EXPIRY
+from etcdpilot.model.code_names import CERTIFICATE_EXPIRY
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.facts import (
     AGING_CA,

@@ -10,7 +10,7 @@ from functools import partial
 
 from etcdpilot.etcd.auto_tls import IN_DATA_DIRECTORY, is_for_every_address
 from etcdpilot.model.advice import Act, Advice, Remedy, instruct
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     BAD_TLS_FILE,
     CERTIFICATE_EXPIRY,
     CLIENT_KEY_USAGE_MISSING,

@@ -15,7 +15,7 @@ from etcdpilot.files.permissions import require_trusted
 from etcdpilot.files.user_files import UnreadableFile, read_bytes
 from etcdpilot.libs import pem
 from etcdpilot.model.addresses import host_part, is_address
-from etcdpilot.model.codes.names import UNUSABLE_GIVEN_CERTIFICATE
+from etcdpilot.model.code_names import UNUSABLE_GIVEN_CERTIFICATE
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.inputs import PEM_FILE

@@ -7,7 +7,7 @@ from datetime import datetime
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.addresses import host_part
 from etcdpilot.model.advice import Advice
-from etcdpilot.model.codes.names import CERTIFICATE_EXPIRY, SAME_SUBJECT_AS_CA
+from etcdpilot.model.code_names import CERTIFICATE_EXPIRY, SAME_SUBJECT_AS_CA
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.facts import DRIFT, LOCKED_OUT, ORIGINAL_FILES
 from etcdpilot.model.findings import Finding, Severity

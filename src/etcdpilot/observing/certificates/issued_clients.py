@@ -7,7 +7,7 @@ from dataclasses import replace
 from datetime import datetime, timedelta
 
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.codes.names import CERTIFICATE_EXPIRY, UNDELIVERED_CERTIFICATE
+from etcdpilot.model.code_names import CERTIFICATE_EXPIRY, UNDELIVERED_CERTIFICATE
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.certificate_rows import ISSUED, SOON, notice_period
 from etcdpilot.model.state.recorded_state import AuthorityKept, ClientCopy, IssuedClient

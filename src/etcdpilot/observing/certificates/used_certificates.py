@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
 from etcdpilot.model.advice import Advice
-from etcdpilot.model.codes.names import CERTIFICATE_EXPIRY
+from etcdpilot.model.code_names import CERTIFICATE_EXPIRY
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.spec.certificates import CertificateFacts, Purpose

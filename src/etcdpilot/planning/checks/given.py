@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 from etcdpilot.libs.pem import mentions_key
 from etcdpilot.model.advice import Advice, Command, Remedy, mention
-from etcdpilot.model.codes.names import CERTIFICATE_EXPIRY
+from etcdpilot.model.code_names import CERTIFICATE_EXPIRY
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.plans.plans import PlanningInput, Refusal

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from etcdpilot.model.codes.names import CHANGE_FAILED_BEFORE
+from etcdpilot.model.code_names import CHANGE_FAILED_BEFORE
 from etcdpilot.model.plans.plans import PlanningInput, Refusal
 from etcdpilot.model.state.rollout import CORRECT_OR_RETRY, TAKE_BACK
 from etcdpilot.model.steps.steps import Step, changes_running_member

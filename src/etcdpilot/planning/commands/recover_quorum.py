@@ -4,7 +4,7 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, replace
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     NEEDED_HOST_UNREACHABLE,
     NO_MEMBER_HAS_DATA,
     WOULD_LOSE_QUORUM,

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     NEEDED_HOST_UNREACHABLE,
     START_WITHOUT_OWN_DATA,
     WOULD_LOSE_QUORUM,

@@ -15,7 +15,7 @@ from etcdpilot.backups.v2_keys import export_v2
 from etcdpilot.diagnosing.histories import sides_of
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.model.advice import Command
-from etcdpilot.model.codes.names import NO_MEMBER_HAS_DATA
+from etcdpilot.model.code_names import NO_MEMBER_HAS_DATA
 from etcdpilot.model.consent import NO_CONSENT, Consent
 from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.etcd.comparison import Effort

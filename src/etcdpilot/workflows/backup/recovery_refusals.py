@@ -4,7 +4,7 @@ from collections.abc import Collection
 from dataclasses import replace
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codes.names import SPLIT_BRAIN, WOULD_LOSE_WRITES
+from etcdpilot.model.code_names import SPLIT_BRAIN, WOULD_LOSE_WRITES
 from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
 from etcdpilot.model.plans.plans import Refusal
 from etcdpilot.model.reports.copies import as_shown

@@ -10,7 +10,7 @@ from etcdpilot.backups.interface import StorePair
 from etcdpilot.backups.verification import snapshot_named
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codes.names import WOULD_LOSE_WRITES
+from etcdpilot.model.code_names import WOULD_LOSE_WRITES
 from etcdpilot.model.errors import Busy, EtcdpilotError, Refused
 from etcdpilot.model.losses import LossReport
 from etcdpilot.model.moments import PastMoment

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Iterator
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codes.names import OUTDATED_KUBEADM_CONFIG, UNLISTED_API_SERVER
+from etcdpilot.model.code_names import OUTDATED_KUBEADM_CONFIG, UNLISTED_API_SERVER
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import known_values
 from etcdpilot.model.sentences import listed

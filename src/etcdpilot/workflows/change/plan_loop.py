@@ -9,7 +9,7 @@ from datetime import timedelta
 
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codes.names import WOULD_LOSE_WRITES
+from etcdpilot.model.code_names import WOULD_LOSE_WRITES
 from etcdpilot.model.errors import StalePlanError
 from etcdpilot.model.next_step import RESTORES
 from etcdpilot.model.plans.events import Done, Event, Planned

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from etcdpilot.drivers.registry import driver_of
 from etcdpilot.hosts.disk_room import disk_use, disks_of
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codes.names import TOO_LITTLE_DISK_SPACE
+from etcdpilot.model.code_names import TOO_LITTLE_DISK_SPACE
 from etcdpilot.model.errors import HostFailed
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.member_refs import retired

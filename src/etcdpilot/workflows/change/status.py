@@ -15,10 +15,8 @@ from etcdpilot.libs.values import dataclass
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.etcd.space import DEFAULT_QUOTA
 from etcdpilot.model.knowledge import Known, Unknown
-from etcdpilot.model.reports.backups import Backups
 from etcdpilot.model.reports.status import Status
 from etcdpilot.model.sentences import listed
-from etcdpilot.model.spec.backups import LastCopy, interval_of
 from etcdpilot.model.state.operations import OpenOperation, OperationKind
 from etcdpilot.model.state.recorded_state import RecordedState
 from etcdpilot.observing.members.membership import membership
@@ -26,17 +24,8 @@ from etcdpilot.observing.members.signs import with_processes
 from etcdpilot.observing.members.status import look_at_status
 from etcdpilot.observing.recorded_state import remember_identity
 from etcdpilot.state.directory import StateFolder
-from etcdpilot.state.last_backup import predates_restore
-from etcdpilot.state.records import (
-    BACKUP_SIGNING,
-    DAMAGED_COPIES,
-    LAST_BACKUP,
-    LAST_COPY,
-    RECORDING,
-    REHEARSAL,
-)
-from etcdpilot.state.schedules import expects_backups, missing_schedules, only_members_back_up
 from etcdpilot.state.stopped_members import recorded_stops
+from etcdpilot.workflows.change.known_backups import known_backups
 from etcdpilot.workflows.change.returned_members import HOST_SECONDS, answering_on_left_hosts
 
 if TYPE_CHECKING:
@@ -120,46 +109,6 @@ async def with_host_checks(names: list[str], status: Status, context: ClusterCon
         status,
         members=tuple(replace(row, state=now.word_for(row.name)) for row in status.members),
         inquiry=inquiry,
-    )
-
-
-NEVER_COPIED = "No backup was copied to it from this machine yet."
-
-
-def known_backups(context: ClusterContext) -> Backups:
-    """Summarize the backups for `status`: the newest one, the schedule, and known problems.
-
-    This reads only the state directory, because asking the store would take too long.
-    """
-    newest, backup = context.state.read(LAST_BACKUP), context.wanted.backup
-    age = context.clock.now() - newest.taken_at if newest else None
-    missing = tuple(missing_schedules(context.wanted, context.state))
-    damage = tuple(context.state.read(DAMAGED_COPIES).items())
-    if backup is None or not expects_backups(context.wanted, context.state):
-        return Backups(newest, age, None, missing, damage=damage)
-    on_members = only_members_back_up(context.wanted, context.state)
-    every = interval_of(backup.on_members.schedule if on_members else backup.schedule)
-    copy = None
-    if backup.copy is not None:
-        copy = context.state.read(LAST_COPY)
-        if copy is None or copy.store != backup.copy.store:
-            copy = LastCopy(backup.copy.store, newest.taken_at if newest else None, NEVER_COPIED)
-    remote = tuple(each.store for each in backup.stores if each.is_remote)
-    unencrypted = () if backup.keys.encrypt_to else remote
-    own, signers = context.state.read(BACKUP_SIGNING), backup.keys.signed_by
-    is_unknown = own is not None and own.public not in signers
-    signers = (*signers, own.public) if own is not None and is_unknown else ()
-    recording = context.state.read(RECORDING) if backup.stream else None
-    by_operator = context.wanted.is_from_resource
-    known = Backups(
-        newest, age, every, missing, on_members, copy, unencrypted, signers, recording, by_operator
-    )
-    may_be_fork = any(each.may_run for each in context.state.former())
-    return replace(
-        known,
-        damage=damage,
-        predates_restore=predates_restore(context.state),
-        may_be_fork=may_be_fork and not context.state.read(REHEARSAL),
     )
 
 

@@ -21,7 +21,7 @@ from etcdpilot.diagnosing.speed import election_witness
 from etcdpilot.etcd.cluster_connection import ClusterConnection
 from etcdpilot.etcd.probe_deadlines import scaled
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codes.names import FORMER_HOST_RETURNED
+from etcdpilot.model.code_names import FORMER_HOST_RETURNED
 from etcdpilot.model.etcd.answers import AlarmType, MemberStatus
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.findings import Finding
@@ -238,13 +238,13 @@ async def observe_cluster(
     from etcdpilot.planning.checks.stopped import stopped_members
     from etcdpilot.platforms.member_files import all_files
     from etcdpilot.rendering.schedule import kept_schedules
+    from etcdpilot.workflows.change.known_backups import known_backups
     from etcdpilot.workflows.change.outdated_copies import find_outdatedness
     from etcdpilot.workflows.change.planning_input import (
         with_doubtful_data,
         with_provided,
         with_users_observed,
     )
-    from etcdpilot.workflows.change.status import known_backups
     from etcdpilot.workflows.doctor.desired_state import compare_auth, desired_state
     from etcdpilot.workflows.doctor.edited_starts import edited_starts
 

@@ -10,7 +10,7 @@ from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.diagnosing.thresholds import LAST_HOUR
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.etcd.endpoints import Endpoint
-from etcdpilot.model.codes.names import NO_SHARED_CA, PEERS_BLOCKED
+from etcdpilot.model.code_names import NO_SHARED_CA, PEERS_BLOCKED
 from etcdpilot.model.etcd.comparison import Effort
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.diagnosis import Diagnosis

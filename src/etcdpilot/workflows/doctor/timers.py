@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 from etcdpilot import __version__
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     NO_RECENT_BACKUP,
     TIMER_CANNOT_NOTIFY,
     TIMER_CANNOT_START,

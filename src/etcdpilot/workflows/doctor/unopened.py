@@ -8,7 +8,7 @@ from tempfile import TemporaryDirectory
 from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.hosts.cluster_hosts import hosts_of
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.codes.names import CLUSTER_UNOPENED, OPERATION_UNFINISHED
+from etcdpilot.model.code_names import CLUSTER_UNOPENED, OPERATION_UNFINISHED
 from etcdpilot.model.errors import EtcdpilotError, Refused
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.knowledge import Known

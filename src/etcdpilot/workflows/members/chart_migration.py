@@ -19,7 +19,7 @@ from etcdpilot.kube.interface import KubeObject
 from etcdpilot.kube.objects import name_of, part
 from etcdpilot.libs.values import dataclass
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codes.names import REMOVAL_WHILE_MEMBER_DOWN
+from etcdpilot.model.code_names import REMOVAL_WHILE_MEMBER_DOWN
 from etcdpilot.model.errors import ClusterFailed, Refused, SpecError
 from etcdpilot.model.etcd.releases import is_suitable, recommended
 from etcdpilot.model.etcd.versions import Version

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from etcdpilot.model.advice import Command, Placeholder, Remedy
-from etcdpilot.model.codes.names import UNTRUSTED_CERTIFICATE
+from etcdpilot.model.code_names import UNTRUSTED_CERTIFICATE
 from etcdpilot.model.errors import SpecError
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.spec.certificates import CertificateSpec, Purpose, split_hosts

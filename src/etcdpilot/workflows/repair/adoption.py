@@ -15,7 +15,7 @@ from etcdpilot.libs.durable_files import make_directory
 from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.addresses import is_own_machine
 from etcdpilot.model.advice import REPAIR_ON_HOSTS, Remedy
-from etcdpilot.model.codes.names import RELEASE_MISMATCH
+from etcdpilot.model.code_names import RELEASE_MISMATCH
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.facts import EXPIRED_CA, LOCKED_OUT
 from etcdpilot.model.findings import Finding

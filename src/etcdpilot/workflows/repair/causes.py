@@ -3,7 +3,7 @@
 from collections.abc import Collection
 from dataclasses import replace
 
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     CORRUPT_ALARM,
     DATABASE_FULL,
     NO_QUORUM,

@@ -18,7 +18,7 @@ from etcdpilot.diagnosing.pod_faults import (
 from etcdpilot.diagnosing.pod_rollouts import going_back
 from etcdpilot.etcd.client import CoreClient
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codes.names import NO_LOGIN
+from etcdpilot.model.code_names import NO_LOGIN
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import ManualTask, Means, NextStep, Repair
 from etcdpilot.model.repair_picture import Cure, MemberPicture, Move, Picture, Seat

@@ -14,7 +14,7 @@ from etcdpilot.diagnosing.option_edits import target_of
 from etcdpilot.diagnosing.unit_remedies import service_edits
 from etcdpilot.etcd.cluster_connection import ClientConfig
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     CERTIFICATE_NOT_LOADED,
     NO_LEADER,
     NO_QUORUM,

@@ -8,7 +8,7 @@ from etcdpilot.diagnosing.histories import sides_of
 from etcdpilot.diagnosing.pod_faults import chart_advice
 from etcdpilot.diagnosing.quota import way_to_larger_quota
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     DIFFERENT_DATA,
     EPHEMERAL_DATA,
     NO_LOGIN,

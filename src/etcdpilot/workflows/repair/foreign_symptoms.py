@@ -8,7 +8,7 @@ from etcdpilot.diagnosing.cluster_state import CLUSTER
 from etcdpilot.diagnosing.data_remedies import is_dispensable
 from etcdpilot.diagnosing.matched_members import MatchedMember
 from etcdpilot.diagnosing.option_edits import target_of
-from etcdpilot.model.codes.names import OUTDATED_PEER_URL
+from etcdpilot.model.code_names import OUTDATED_PEER_URL
 from etcdpilot.model.edits import EditTarget
 from etcdpilot.model.repair_picture import Seat
 from etcdpilot.model.reports.diagnosis import Diagnosis

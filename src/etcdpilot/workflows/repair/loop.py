@@ -13,7 +13,7 @@ from pathlib import Path
 from etcdpilot.libs.countdown import waiting_up_to
 from etcdpilot.libs.memory import ABOVE_LEAVES, return_large_blocks
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     CHANGE_DECLINED,
     CONFIRMATION_MISSING,
     DATABASE_FULL,

@@ -4,7 +4,7 @@ import asyncio
 
 from etcdpilot.diagnosing.past_data import ACCEPT
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.codes.names import BEHIND_BACKUP
+from etcdpilot.model.code_names import BEHIND_BACKUP
 from etcdpilot.model.errors import LeftUnhealthy
 from etcdpilot.model.findings import Finding, HealthQuestion
 from etcdpilot.model.next_step import ACCEPT_LOSS, ManualTask, NextStep, Question, Repair, Topic

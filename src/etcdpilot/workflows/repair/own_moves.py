@@ -6,7 +6,7 @@ from itertools import chain
 
 from etcdpilot.model.addresses import MemberUrl
 from etcdpilot.model.advice import Act, Command, Remedy, instruct
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     APPLY_BLOCKED,
     CRASH_LOOP,
     DISK_FAULT,

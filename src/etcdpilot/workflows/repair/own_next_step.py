@@ -11,7 +11,7 @@ from dataclasses import replace
 from etcdpilot.clusterfile.loaded import FilePlace
 from etcdpilot.files.user_files import folder_of, read_text
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codes.names import SHARED_STATE_UNUSABLE
+from etcdpilot.model.code_names import SHARED_STATE_UNUSABLE
 from etcdpilot.model.edits import SpecEdit
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.etcd.comparison import Effort

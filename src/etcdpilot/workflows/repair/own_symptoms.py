@@ -6,7 +6,7 @@ from dataclasses import replace
 from etcdpilot.diagnosing.matched_members import MatchedMember
 from etcdpilot.diagnosing.start_faults import failed_members
 from etcdpilot.libs.identifiers import as_hex
-from etcdpilot.model.codes.names import TLS_PREFIX
+from etcdpilot.model.code_names import TLS_PREFIX
 from etcdpilot.model.member_refs import MemberRole, plain_name, retired, role_of
 from etcdpilot.model.plans.plans import PlanningInput
 from etcdpilot.model.repair_picture import Seat

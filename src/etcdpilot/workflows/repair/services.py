@@ -14,7 +14,7 @@ from etcdpilot.diagnosing.histories import answering_copies
 from etcdpilot.diagnosing.option_edits import target_of
 from etcdpilot.hosts.member_data import STAGING, MemberData
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.codes.names import DISK_FAULT, NO_LOGIN
+from etcdpilot.model.code_names import DISK_FAULT, NO_LOGIN
 from etcdpilot.model.findings import Finding
 from etcdpilot.model.next_step import ManualTask, Means, NextStep, Question, Repair
 from etcdpilot.model.repair_picture import Cure, Move, Picture, Seat

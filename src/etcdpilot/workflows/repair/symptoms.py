@@ -8,7 +8,7 @@ from etcdpilot.diagnosing.histories import sides_of
 from etcdpilot.diagnosing.matched_members import MatchedMember
 from etcdpilot.diagnosing.start_faults import FailedMember, failed_members, is_full
 from etcdpilot.model.advice import Remedy
-from etcdpilot.model.codes.names import (
+from etcdpilot.model.code_names import (
     CORRUPT_ALARM,
     CRASH_LOOP,
     DATABASE_FULL,

@@ -10,7 +10,7 @@ from etcdpilot.backups.lineage import Attribution, Lineage, timeline_of
 from etcdpilot.backups.spared import mark_spared, read_spared
 from etcdpilot.libs.snapshot.values import Manifest
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codes.names import KEYS_DELETED, TWO_SITES_SERVED
+from etcdpilot.model.code_names import KEYS_DELETED, TWO_SITES_SERVED
 from etcdpilot.model.findings import Severity
 from etcdpilot.model.reports.maintenance import Task, Trouble
 from etcdpilot.model.spec.backups import FullerBackup

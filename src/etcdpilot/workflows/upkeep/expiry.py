@@ -7,7 +7,7 @@ from datetime import datetime
 from functools import partial
 
 from etcdpilot.model.advice import Command, Remedy
-from etcdpilot.model.codes.names import CERTIFICATE_EXPIRY, UNDELIVERED_CERTIFICATE
+from etcdpilot.model.code_names import CERTIFICATE_EXPIRY, UNDELIVERED_CERTIFICATE
 from etcdpilot.model.errors import Busy, EtcdpilotError, HostFailed, NotInCharge, Outdated
 from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.reports.certificate_rows import (

@@ -15,7 +15,7 @@ from etcdpilot.diagnosing.upkeep_result import doctor_result
 from etcdpilot.files.growing_logs import trim_log
 from etcdpilot.libs.snapshot.values import Expected
 from etcdpilot.model.advice import Advice, Command, Remedy
-from etcdpilot.model.codes.names import DATABASE_FRAGMENTED
+from etcdpilot.model.code_names import DATABASE_FRAGMENTED
 from etcdpilot.model.errors import Busy, EtcdpilotError, NotInCharge
 from etcdpilot.model.moments import PastMoment
 from etcdpilot.model.reports.backups import repair_advice

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
-from etcdpilot.console.diagnosis import diagnosis_document
+from etcdpilot.console.diagnosis_json import diagnosis_document
 from etcdpilot.console.documents import status_document
 from etcdpilot.console.maintenance import problem_document
 from etcdpilot.diagnosing.running_change import other_faults
