@@ -82,9 +82,10 @@ async def carry_out(
 async def undo(
     plan: Plan, tried: int, executor: Executor, show: ShowWaiting
 ) -> AsyncIterator[events.Event]:
-    """Carry out the steps that undo an earlier one. The first `tried` steps were tried before.
+    """After a failure, carry out the remaining steps that undo an earlier one (AFTER_FAILURE).
 
-    Their errors only go to the journal, so that the user reads the first one.
+    The first `tried` steps are skipped, and if that is 0, there is nothing to undo. Errors only go
+    to the journal, so that the user reads the first one.
     """
     if not tried:
         return
@@ -102,7 +103,8 @@ async def observe_before_step(
 ) -> Membership:
     """Return the membership right before a step, and confirm the lock at the same time.
 
-    Raises LockLost if another command may have the lock.
+    For a step that needs no members, or only prepares a new cluster, nobody is asked, and the
+    expected membership is returned. Raises LockLost if another command may have the lock.
     """
     first_start = not planned.relies_on.states
     confirming = asyncio.ensure_future(executor.confirm_lock(progress, first_start=first_start))

@@ -163,7 +163,11 @@ class StepExecutor(StepContext):
             await rollout_watch.after_starting(step, self)
 
     async def work(self, step: Step) -> None:
-        """Run a step's function, after giving up any rollback that the step makes impossible."""
+        """Run a step's function, after giving up any rollback that the step makes impossible.
+
+        Moving data, changing a peer URL and updating a consumer make all changes so far final. A
+        removed member is dropped from the rollback.
+        """
         match step:
             case MoveData() | UpdateMember():
                 disable_rollback(self, moving=step.member)

@@ -47,6 +47,7 @@ async def add_learner(step: AddLearner, context: StepContext) -> None:
     """Add a learner to etcd's member list, and retry until etcd accepts it.
 
     The member is identified by its peer URL, so that a repetition finds one that was already added.
+    A completed downgrade is ended first. Raises an error if etcd has added a voter instead.
     """
     from etcdpilot.applying.cluster_versions import wait_for_cluster_version  # with TLS and HTTP
 
@@ -62,7 +63,7 @@ async def add_learner(step: AddLearner, context: StepContext) -> None:
         return bool(set(entry.peer_urls) & set(step.peer_urls))
 
     async def add(cluster: Cluster) -> None:
-        """Send the request. If etcd stays unhealthy, check once whether waiting can help."""
+        """Send the request. If etcd stays unhealthy, refuse if failed voters are the reason."""
         nonlocal has_checked_voters
         try:
             await cluster.add_learner(step.peer_urls)
@@ -88,9 +89,10 @@ async def add_learner(step: AddLearner, context: StepContext) -> None:
 
 
 async def require_voters(step: AddLearner, context: StepContext) -> None:
-    """Raise Refused if a learner cannot be added until failed voters are back or removed.
+    """Raise Refused if the cluster has a quorum, but voters are gone, so that no learner can join.
 
-    Newer releases of etcd add a member while a minority is down, so the plan does not refuse that.
+    Call it after etcd has kept rejecting the learner. Newer releases add a member while a minority
+    is down, so the plan does not refuse that.
     """
     now = await context.membership()
     down = {name: each for name, each in now.unusable.items() if each.is_gone}
@@ -212,7 +214,10 @@ def leader_of(observed: EtcdObservation, connection: ClusterConnection) -> Clust
 
 
 def progress(name: str, observed: EtcdObservation) -> str:
-    """Say how much of the database a learner has copied, such as ` (12.0 of 20.0 MiB)`."""
+    """Say how much of the database a learner has copied, such as ` (12.0 of 20.0 MiB)`.
+
+    Return "" if it, or every other member, gave no status.
+    """
     own = observed.status(name)
     others = [status.db_size for other, status in observed.answers.items() if other != name]
     if not isinstance(own, Known) or not others:
@@ -256,7 +261,11 @@ async def update(step: UpdateMember, context: StepContext) -> None:
 
 
 async def move_leader(step: MoveLeader, context: StepContext) -> None:
-    """Ask the leader to hand over to another member, and wait until it no longer leads."""
+    """Ask `step.leader` to hand over to `step.to`, and wait until the members follow another.
+
+    It does nothing if that member no longer leads, if either is not in the member list, or if its
+    etcd is too old for the request.
+    """
     old_leader, successor = await entry_of(step.leader, context), await entry_of(step.to, context)
     observed = await ask(context.connection)
     leading = [name for name, status in observed.statuses if leads(status, old_leader)]
@@ -269,7 +278,7 @@ async def move_leader(step: MoveLeader, context: StepContext) -> None:
         await leader_client.maintenance.move_leader(successor.id)
 
     async def handed_over() -> str:
-        """Return an empty text once the members follow another leader, or else what is awaited."""
+        """Return "" once the members follow another leader, and until then, what is awaited."""
         observed = await ask(context.connection)
         followed = {status.leader for status in observed.answers.values()} - {0}
         if followed and old_leader.id not in followed:

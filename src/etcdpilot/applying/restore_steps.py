@@ -136,7 +136,8 @@ async def prepare_on(name: str, restore: Restore, mark: str, context: StepContex
 async def keep_deleted_files(step: KeepDeletedFiles, context: StepContext) -> None:
     """Copy the deleted data files that a running member still has open, and record the copy.
 
-    If the process has exited, only note that: nothing is left to protect, and others may exit soon.
+    If the process has exited, that is only noted as a problem: nothing is left to protect, and
+    others may exit soon. So is the failure of a repeated copy.
     """
     stamp = time_suffix(context) + RESCUED
     try:
@@ -232,8 +233,8 @@ async def stop_old_members(
 ) -> None:
     """Stop these members gracefully, the leader last, or all at once if there is no quorum.
 
-    A recovery has proven that there is none. Otherwise each member must say that it has no leader.
-    The stop is always graceful if a member answers, or may delay its commits.
+    No quorum means that a recovery has proven it, or that each member says it has no leader. Even
+    then the stop is graceful if a member answers, or may delay its commits.
     """
     statuses = map(observed.status, names)
     is_leaderless = all(
@@ -401,7 +402,8 @@ async def comparable_hash(
 ) -> KeysHash | None:
     """Ask a member for the hash of its keys at the expected revision, until that is comparable.
 
-    Return None if the member has compacted that revision, or does not answer in time.
+    It waits while the member has compacted less than the snapshot. Return None if it has compacted
+    more, if the request fails, or if the time runs out.
     """
     member = context.connection.client().at(context.connection.endpoints[name])
     began, seconds = context.clock.monotonic(), patience_for(restore)

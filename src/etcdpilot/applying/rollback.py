@@ -73,9 +73,10 @@ async def keep_member_files(
 
 
 async def before_change(name: str, context: StepContext) -> ChangedMember:
-    """Return a member's rollback record before a change, with the release that it runs now.
+    """Return the rollback record of a member that is about to change, with its previous release.
 
-    If it was changed before, its watch begins again.
+    The release is asked of the member, or taken from its last run, unless it is recorded already.
+    If the member was changed and started before, the watch of the rollout begins again.
     """
     member = context.changed_member(name)
     if member.process:
@@ -100,7 +101,10 @@ async def read_previous_file(
 
 
 def without_leaked_key(file: FileToWrite) -> FileToWrite:
-    """Remove private keys from a file that others can read, so that a rollback exposes none."""
+    """Remove private keys from a file that others can read, so that a rollback exposes none.
+
+    Only its certificates are kept. A file that cannot be parsed stays as it is.
+    """
     if file.mode & 0o077 and pem.mentions_key(file.data):
         with suppress(pem.PemError):  # a damaged file must not prevent the rollback of the others
             return replace(file, data=pem.certificates(file.data))
@@ -161,8 +165,8 @@ async def is_stopped(name: str, context: StepContext) -> bool:
 async def release_is_final(name: str, member: ChangedMember, context: StepContext) -> bool:
     """Tell whether the cluster version may be too high for the member's previous release.
 
-    The leader raises it within seconds once all members run the new release. So if no other member
-    holds it back, this one stops before the last check.
+    The leader raises it within seconds once all members run the new release. So if all have been
+    changed, this one is stopped before the last check, and started again only if the answer is yes.
     """
     from etcdpilot.applying.cluster_versions import cluster_version
 
@@ -192,7 +196,11 @@ async def release_is_final(name: str, member: ChangedMember, context: StepContex
 
 
 async def restore_previous(name: str, context: StepContext) -> str:
-    """Put a member's previous files and binaries back. Return the obstacle, if there is one."""
+    """Put a member's previous files and binaries back, without a restart. Return "" on success.
+
+    Otherwise return the obstacle: its change is final, nothing was kept, or the cluster version may
+    be too high for the previous release.
+    """
     member = context.changed_member(name)
     files = list(context.previous_certificates.get(name, {}).values())
     for file in member.files:
@@ -234,16 +242,20 @@ async def roll_back_all(context: StepContext) -> None:
 
 
 async def most_urgent(context: StepContext) -> str:
-    """Choose the changed member to roll back next: one that is down, or has crashed, goes first."""
+    """Choose the changed member to roll back next: one that is down, then one that has crashed.
+
+    If there is neither, it is the first of the changed members.
+    """
     stopped = [name for name in context.changed if await is_stopped(name, context)]
     ended = [name for name in context.changed if name in context.rollout.suspects]
     return (*stopped, *ended, *context.changed)[0]
 
 
 async def roll_back_one(name: str, context: StepContext) -> str:
-    """Roll one member back, and return a sentence on the outcome.
+    """Put one member's previous files back, restart it, and return a sentence on the outcome.
 
-    A working member is not restarted if the quorum needs it.
+    A working member is not restarted if it has not run with the change yet, or if another voter is
+    down and the quorum needs this one.
     """
     if obstacle := await restore_previous(name, context):
         return f"{name} was not rolled back: {obstacle}."
@@ -266,7 +278,8 @@ async def roll_back_one(name: str, context: StepContext) -> str:
 async def roll_back(name: str, failed: ClusterFailed, context: StepContext) -> None:
     """Restore the previous configuration of a member that does not start, and restart it.
 
-    Always raises ClusterFailed, which says how the rollback went.
+    Always raises ClusterFailed, which says how the rollback went. If the member was not changed, or
+    cannot be rolled back, that is `failed` itself.
     """
     if name not in context.changed or await restore_previous(name, context):
         raise failed

@@ -233,7 +233,10 @@ def is_wait_hopeless(lasting: list[str], silent: list[str], context: StepContext
 def waiting_for(
     names: tuple[str, ...], silent: list[str], causes: dict[str, str], observed: EtcdObservation
 ) -> str:
-    """Describe the wait in one line. Members without a known cause wait for those with one."""
+    """Describe the wait in one line: how many members are ready, and why each silent one is not.
+
+    If some have a known cause, the others count as ready, because they only wait for those.
+    """
     ready = [name for name in silent if causes and not causes.get(name)]
     up = len(names) - len(silent) + len(ready)
     details = []
@@ -246,7 +249,7 @@ def waiting_for(
 
 
 def reason(observed: EtcdObservation, name: str) -> str:
-    """Say why a silent member gave no answer."""
+    """Return why a member gave no status. It must be one that gave none."""
     status = observed.status(name)
     assert isinstance(status, Unknown)
     return status.why

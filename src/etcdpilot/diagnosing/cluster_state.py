@@ -66,7 +66,11 @@ def standing(member: MemberEvidence, evidence: ClusterEvidence) -> Standing:
 
 
 def signs_with_host(member: MemberEvidence, evidence: ClusterEvidence) -> Signs:
-    """Return the member's signs, corrected by whether its host or its pod shows a process."""
+    """Return the member's signs, corrected by whether its host or its pod shows a process.
+
+    If that is unknown, a responding peer port proves a process while the cluster forms, and a
+    peer's stale connection does not count.
+    """
     runs, signs = evidence.has_process(member.name), member.signs
     if signs.answer is None:
         signs = signs_of_silence(member, evidence)
@@ -205,7 +209,7 @@ def quorum_of(evidence: ClusterEvidence) -> Quorum:
 
 
 def membership_of(evidence: ClusterEvidence) -> Membership:
-    """Describe the voters as a plan sees them."""
+    """Return the voters as the membership that plans use: VOTING if they work, and else DOWN."""
     voters = standings_of_voters(evidence)
     states = {}
     for name, voter in voters.items():
@@ -345,7 +349,10 @@ def shared_places(
 
 
 def undoing_drift(member: str, evidence: ClusterEvidence, lead: str = "") -> Remedy | None:
-    """Advise `apply` if it would restart this member with other options than it has."""
+    """Advise `apply` if its plan would pause this member, as for a restart with other options.
+
+    `lead` goes before the advice. Return None if it would not, or there is no cluster file.
+    """
     from etcdpilot.model.steps.step_facts import Trait  # `status` has to be quick
 
     if evidence.desired is None:

@@ -42,7 +42,11 @@ OF_ALARMS = (CORRUPT_ALARM, DATABASE_FULL)
 
 
 def health_answers(evidence: ClusterEvidence, findings: Sequence[Finding]) -> HealthAnswers:
-    """Answer the five questions: service, clients' access, data, a restart, and a restore."""
+    """Answer the five questions: service, clients' access, data, a restart, and a restore.
+
+    All five are in doubt if this machine is misled by outdated copies, or the cluster is being
+    destroyed or is not built.
+    """
     has_errors = any(finding.severity.is_bad for finding in findings)
     if reason := why_nothing_is_known(evidence):
         unknown = dict.fromkeys(HealthQuestion, HealthAnswer.in_doubt(reason))

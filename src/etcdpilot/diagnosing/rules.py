@@ -85,7 +85,7 @@ def on_outdated_machine(evidence: ClusterEvidence, outdated: Outdatedness) -> tu
     """Diagnose from a machine whose cluster file or state is outdated, and report that first.
 
     Every remedy is refused until then. The cluster is not compared with the outdated file and
-    records.
+    records. If these mislead, only the findings that are certain in spite of them follow.
     """
     first = Finding.error("TOOL-005", CLUSTER, outdated.what, outdated.why, outdated.remedy)
     if not outdated.misleads:
@@ -193,7 +193,10 @@ def with_explanations(findings: list[Finding], evidence: ClusterEvidence) -> lis
 
 
 def with_stops_and_access(findings: list[Finding], evidence: ClusterEvidence) -> list[Finding]:
-    """Add members stopped on purpose, faults of working members, and hosts without a route."""
+    """Add members stopped on purpose, faults of working members, and hosts without a route.
+
+    The first two are left out during a restore or `destroy`.
+    """
     state = evidence.desired
     if not (state and (state.restoring or state.being_destroyed)):
         findings = membership.with_stops(findings, evidence)

@@ -87,7 +87,7 @@ class FailedMember:
 
     @property
     def changed_file(self) -> str:
-        """Name a file whose change may have cured its last failure."""
+        """Name a file whose change since its last failure may have cured that, or return ""."""
         crash = self.failure
         if crash is None or files_at_fault(crash, self.examination):
             return ""
@@ -156,10 +156,10 @@ def is_usable(file: ListedFile, uid: int) -> bool:
 def member_for(
     location: MemberLocation, evidence: ClusterEvidence, own_id: str = ""
 ) -> MemberEvidence | None:
-    """Find the listed member that belongs to this etcd on a host, by name, peer URL or `own_id`.
+    """Find the member that belongs to this etcd on a host. With a cluster file, the name decides.
 
-    Another etcd may have taken its ports, so a member that works must have its name too. `own_id`
-    is the member ID in its data.
+    Otherwise the order is: same name and peer URL; a member that does not work, by peer URL,
+    `own_id` (the ID in its data) or host; the name alone. Another etcd may have taken its ports.
     """
     if evidence.managed:
         return next((member for member in evidence.members if member.name == location.name), None)
@@ -185,7 +185,7 @@ def member_for(
 
 
 def running_name(member: InstalledMember, evidence: ClusterEvidence) -> str:
-    """Return the name of its process, which its files may have lost since that started."""
+    """Return the name of the member's process, which its edited files may no longer have."""
     if not member.has_untried_files:
         return member.name
     if member.seen.running is not None:
@@ -256,7 +256,7 @@ def is_outsider(member: FailedMember, evidence: ClusterEvidence) -> bool:
 def is_unfounded(evidence: ClusterEvidence) -> bool:
     """Tell whether the cluster has never formed: no founder has data, or has ever served clients.
 
-    All members of `initial-cluster` must have been examined.
+    All members of `initial-cluster` must have been examined. It is also true if none at all was.
     """
     members = failed_members(evidence)
     urls: set[str] = set()
@@ -273,8 +273,9 @@ def entries_of(evidence: ClusterEvidence) -> tuple[MemberEntry, ...]:
 
 
 def faults_of(member: FailedMember, evidence: ClusterEvidence) -> Iterator[Crash]:
-    """Yield what is wrong with a member: at most one fault of its surroundings, then one of its
-    data.
+    """Yield a member's faults: at most one of its surroundings, then at most one of its data.
+
+    A member that works, or whose disk is not mounted, has at most one in all.
     """
     if place := member.examination.unmounted:  # whatever lies there now is not its data
         yield Crash("", StartFault.DISK_FAILS, f"the disk of its data is not mounted at {place}")
@@ -490,7 +491,7 @@ def is_full(examination: StartEvidence) -> bool:
 
 
 def ways_to_free_disk(name: str, evidence: ClusterEvidence) -> Remedy:
-    """Advise which files of etcd can be deleted from the disk of this member."""
+    """Advise which files can be deleted from this member's disk, or `backup list` if unsearched."""
     fillers = dict(evidence.fillers).get(name)
     if fillers is None:
         return Remedy("Kept copies of old data may fill it. To list them:", Command("backup list"))
@@ -507,7 +508,10 @@ def wrong_owner(member: FailedMember) -> str:
 
 
 def port_holder(crash: Crash, examination: StartEvidence) -> tuple[str, str] | None:
-    """Return the address and the program that listen on the port which etcd could not bind."""
+    """Return the address and the program that listen on the port which etcd could not bind.
+
+    If the crash names no port, it is the first listener. None means that no listener matches.
+    """
     port = re.search(r"(:\d+): bind", crash.line)
     for address, program in examination.listeners or ():
         if not port or address.endswith(port[1]):

@@ -53,7 +53,7 @@ class EmptyMembers(OfMembers, KeepsMembership):
 
 @dataclass(frozen=True, slots=True)
 class CorrectMembers(OfMembers):
-    """Make the edits, and have systemd or the kubelet start the members again."""
+    """Edit the members' own files as corrected, and have systemd or the kubelet restart them."""
 
     members: tuple[str, ...]
     corrections: tuple[MemberCorrection, ...] = field(default=(), compare=False)

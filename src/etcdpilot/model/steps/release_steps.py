@@ -14,8 +14,7 @@ from etcdpilot.model.steps.step_facts import (
 
 @dataclass(frozen=True, slots=True)
 class CancelDowngrade(KeepsMembership):
-    """End a downgrade that is no longer wanted. Otherwise the cluster would keep the older
-    version."""
+    """End a downgrade that is no longer wanted, so that the cluster version can rise again."""
 
     traits = Trait.HARMLESS
     hosts = ()
@@ -41,8 +40,10 @@ class CheckOldRelease(KeepsMembership):
 
 @dataclass(frozen=True, slots=True)
 class DropV2Store(KeepsMembership):
-    """Delete everything in the v2 store. `digest`: of the content that was verified, which is the
-    only one that may be deleted. `content`: such as `2 keys and 1 user`."""
+    """Delete everything in the v2 store, but only if it still has the verified `digest`.
+
+    `content` describes it for the user, such as `2 keys and 1 user`.
+    """
 
     content: str
     digest: str
@@ -95,8 +96,10 @@ class EnableDowngrade(KeepsMembership):
 
 @dataclass(frozen=True, slots=True)
 class CheckStoredMembership(KeepsMembership):
-    """Read the member list in a snapshot of each member, and look for data of the v2 API. etcd 3.6
-    uses the list on the disk, where 3.5 used the one in memory, and does not start with such data.
+    """Check in a snapshot of each member that its member list is right, and it has no v2 data.
+
+    etcd 3.6 uses the list on the disk, where 3.5 used the one in memory, and does not start with
+    data of the v2 API.
     """
 
     members: tuple[str, ...]

@@ -19,7 +19,7 @@ RESCUED = "-rescued"  # ends the name of a copy of deleted files
 
 @dataclass(frozen=True, slots=True)
 class PrepareData(OfMembers, KeepsMembership):
-    """Restore the data next to the old data, while the members still run."""
+    """Unpack the snapshot `source` beside each member's old data, while the members still run."""
 
     members: tuple[str, ...]
     source: str

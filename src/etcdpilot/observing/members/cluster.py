@@ -31,7 +31,8 @@ async def observe(
 ) -> Observation:
     """Ask etcd and the hosts at the same time, and conclude each member's state from both.
 
-    `files` lists, for each member, the files whose digests are needed.
+    `files` lists, for each member, the files whose digests are needed. etcd is asked once more if a
+    member gave no answer although its pod is ready.
     """
     etcd, host_observations = await asyncio.gather(
         ask(connection, patience_with(recorded)), observe_hosts(wanted, files, hosts)

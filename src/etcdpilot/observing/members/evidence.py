@@ -75,8 +75,7 @@ async def look_at_members(
     *,
     effort: Effort = Effort.BRIEF,
 ) -> ClusterEvidence:
-    """Ask every endpoint, and every other member that the cluster lists, for all that `doctor`
-    needs.
+    """Collect the evidence for `doctor` from every endpoint, and every other listed member.
 
     It asks again after a change of scheme, during an election, and with more time if all were slow.
     Without a roster, members are called as they call themselves. `effort` is for comparing data.
@@ -188,11 +187,10 @@ class MemberProber:
     async def follow_up(
         self, observed: EtcdObservation, given: Sequence[MemberEvidence]
     ) -> ClusterEvidence:
-        """Match the first answers with the member list, ask what is still open, and return the
-        evidence.
+        """Complete the first answers to the evidence of the cluster.
 
-        That includes unasked members, probes of the silent ones, hashes, and each member's own
-        list.
+        It matches them with the member list, asks the members that were no endpoints, probes the
+        silent ones, and fetches the hashes and each member's own list.
         """
         connection, roster, within = self.connection, self.roster, self.within
         entries = observed.members
@@ -294,9 +292,7 @@ class MemberProber:
         endpoints: EndpointsByUrl = {}
 
         async def ask_if_new(member: MemberEvidence) -> MemberEvidence:
-            """Ask this member at its advertised client URL, unless it was asked or has none of its
-            own.
-            """
+            """Ask this member at its client URL, unless it was asked or has none of its own."""
             was_asked = member.status is not NOT_ASKED
             if member.entry is None or was_asked or member.url in ("", *shared):
                 return member
@@ -320,9 +316,7 @@ class MemberProber:
         slow = slow_members(members)
 
         async def ask_if_slow(member: MemberEvidence) -> MemberEvidence:
-            """Ask this member again with the time that is left for it, if it is among the slow
-            ones.
-            """
+            """Ask this member again if it is among the slow ones, and enough time is left."""
             if member.name not in slow or member.url not in endpoints:
                 return member
             is_mute = member.handshake and member.handshake.outcome is HandshakeOutcome.TIMEOUT
@@ -404,7 +398,8 @@ def slow_members(members: Sequence[MemberEvidence]) -> frozenset[str]:
     """Return the names of the members that are asked again with more time.
 
     These are members that hang: one that is called dead by mistake may be replaced. If a majority
-    answers, they are also voters that answer no read, because an election may be under endpoint.
+    answers, they are also voters that answer no read, because an election may be under way. Members
+    that are reached only indirectly are left out.
     """
     slow = {member.name for member in members if hangs(member) and not member.denied}
     voters = [member for member in members if member.is_voter]
@@ -441,7 +436,10 @@ def matched_with_entries(
 def entry_of(
     member: MemberEvidence, entries: tuple[MemberEntry, ...], roster: Roster | None
 ) -> MemberEntry | None:
-    """Find the member list entry for an asked endpoint: by ID, or else by URL, name or metrics."""
+    """Find the member list entry for an asked endpoint: by member ID, then by URL or roster name.
+
+    Without a roster, a silent one is also found by the ID in its metrics, or by its address.
+    """
     if isinstance(member.status, Known):
         for entry in entries:
             if member.status.value.member_id == entry.id:
@@ -470,7 +468,11 @@ async def hashes_of(
     effort: Effort,
     alarms: Known[tuple[Alarm, ...]] | Unknown,
 ) -> list[Known[Digest] | Unknown]:
-    """Return the hash of each member's keys, in order, at a revision that all of them have."""
+    """Return the hash of each member's keys, in order, at a revision that all of them have.
+
+    It is Unknown for a member that does not answer, and if fewer than two answer directly. Members
+    that are reached only indirectly keep the hash that they have.
+    """
     sources = {
         member.name: AnsweringMember(client.at(endpoints[member.url]), member.status.value)
         for member in members

@@ -23,15 +23,19 @@ SIGNER = "tls.signer"
 
 
 def keep_applied(state: StateFolder, applied: AppliedFile, text: str) -> None:
-    """Save the applied cluster file in the state, without the sections that may have secrets."""
+    """Save the applied cluster file in the state, without the sections that may have secrets.
+
+    A copy that is saved already stays as it is.
+    """
     if kept_file(state, applied) is None:
         keep_file(state, applied, with_sections(text, "{}", NOT_KEPT))
 
 
 def as_applied(wanted: ClusterSpec, state: StateFolder) -> ClusterSpec:
-    """Return the cluster as its file was last applied, if that is recorded.
+    """Return the cluster as its file was last applied, without the edits that are still pending.
 
-    Raises Refused if that file cannot be used any more.
+    It is `wanted` itself if no applied file is recorded, nothing is pending, or the cluster was
+    adopted again. Raises Refused if the former settings cannot be used any more.
     """
     generation, file = state.read(GENERATION), wanted.file
     applied = generation.file if generation else None

@@ -101,7 +101,11 @@ def platform_lock(
 def lock_on_hosts(
     context: ClusterContext, command: str, owner: str, without: frozenset[str], *, expires: bool
 ) -> AbstractAsyncContextManager[HeldLock]:
-    """Return a context manager that holds a lock on the hosts of a majority of the voters."""
+    """Return a context manager that holds a lock on the hosts of a majority of the voters.
+
+    The hosts of the members in `without` do not count. A lock that `expires` ends unless it is
+    renewed.
+    """
     identity = context.state.identity()
     voters: frozenset[str] = frozenset()
     if identity and identity.formed:
@@ -123,7 +127,8 @@ def lock_on_hosts(
 def command_without_hosts(context: ClusterContext, command: str) -> Command:
     """Return the command to suggest when too few hosts are reachable to take the lock.
 
-    It works without them, and no open operation refuses it.
+    It is the `destroy`, restore or recovery that is under way, and otherwise `recover quorum`. It
+    works without those hosts, and no open operation refuses it.
     """
     if command == "destroy" or context.state.is_being_destroyed:
         return DESTROY

@@ -37,7 +37,10 @@ async def settle_discovery(
 async def settle_v2(
     wanted: ClusterSpec, settings: Discovery, resolved: ResolvedBootstrap, keep: Keep
 ) -> tuple[ResolvedBootstrap, tuple[str, ...]]:
-    """Create a v2 discovery URL if there is none yet, and check that it fits these members."""
+    """Create a v2 discovery URL if there is none yet, and check that it fits these members.
+
+    If the service cannot be reached for that check, a warning is returned instead.
+    """
     url, cacert = settings.url, settings.cacert or None
     if not resolved.url:
         token_url = url if is_token(url) else await new_token(url, len(wanted.members), cacert)

@@ -109,7 +109,11 @@ async def reopen(
 
 
 async def change_after(stage: Stage, outcome: ChangeOutcome) -> Change | None:
-    """Return the change of the next stage, if there is one. This stage must be complete first."""
+    """Return the change of the next stage, or None if this one was the last.
+
+    It comes from `Change.then`, or without that, from a CA change that needs another round. Before
+    `then`, a stage that is to match the cluster file must be complete, or an error is raised.
+    """
     if stage.change.then is None:
         return await next_stage_of_ca_change(stage, outcome)
     if stage.change.goal is Goal.MATCH_FILE:

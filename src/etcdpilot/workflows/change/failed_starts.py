@@ -72,7 +72,11 @@ def has_met_restart(evidence: ClusterEvidence) -> bool:
 async def with_installed_starts(
     evidence: ClusterEvidence, earlier: Diagnosis | None
 ) -> ClusterEvidence:
-    """Examine the logs and data of external members, and add the result to the evidence."""
+    """Examine the logs and data of external members, and add the result to the evidence.
+
+    A member is examined fully if it does not work, has just started, or is alone although its
+    options name peers. The others get a quick probe.
+    """
     member_probes, server_probes = [], []
     for etcd in members_with_shell(evidence):
         asked = locate_member(etcd)
@@ -93,7 +97,8 @@ async def with_installed_starts(
 def with_starts(evidence: ClusterEvidence, starts: tuple[StartEvidence, ...]) -> ClusterEvidence:
     """Add the examinations of logs and data to the evidence.
 
-    A member that does not answer also gets the count of connections that its host has seen.
+    A member that does not answer also gets the count of connections that its host has seen, unless
+    it is suspended or waits for a quorum.
     """
     evidence, members = replace(evidence, starts=starts), []
     for member in evidence.members:
@@ -109,7 +114,7 @@ def with_starts(evidence: ClusterEvidence, starts: tuple[StartEvidence, ...]) ->
 
 
 def members_with_shell(evidence: ClusterEvidence) -> list[InstalledMember]:
-    """Return the external members on whose hosts scripts can run. Pods are not among them."""
+    """Return the external members on whose hosts scripts can run: not pods, nor hidden ones."""
     if evidence.pods is not None:  # no script runs there, and Kubernetes has the logs
         return []
     return [each for each in evidence.installed if not each.is_hidden]
@@ -158,7 +163,11 @@ def locate_member(etcd: InstalledMember) -> MemberLocation:
 
 
 def is_started_indirectly(etcd: InstalledMember) -> bool:
-    """Tell whether a script or supervisord runs a binary whose path is that of the host."""
+    """Tell whether a wrapper script of a unit, or a manager such as supervisord, starts this etcd.
+
+    It is false in a container, and if the data directory is guessed: the path of the binary may
+    then not be that of the host.
+    """
     has_own_root = etcd.engine or etcd.is_data_guessed
     return (
         bool((etcd.wrapper and etcd.log.unit) or etcd.manager.is_outside_systemd)
@@ -171,12 +180,16 @@ async def with_managed_starts(
 ) -> ClusterEvidence:
     """Examine the logs and data of a cluster file's members, and add that to the evidence.
 
-    Members without data are judged by their records instead. Nothing is examined during a change,
-    when a member may be down for a moment.
+    Left out are members whose host is silent, has no service, or has data from before a restore. Of
+    a cluster that has not formed, only crashes count. Nothing is examined during a change or a
+    restore, when a member may be down for a moment.
     """
 
     def looks() -> Iterator[Awaitable[StartEvidence | None]]:
-        """Yield a probe for each member: a full one if it fails, and a quick one if it works."""
+        """Yield a full probe for each member that fails or keeps restarting; of pods, only the log.
+
+        A working member gets a quick one if it is reached by SSH, or runs on deleted data.
+        """
         from etcdpilot.drivers.registry import driver_of
 
         for host in evidence.hosts:
@@ -253,7 +266,10 @@ async def shows_signs(run: RunScript, location: MemberLocation) -> bool:
 
 
 async def look_for_signs(run: RunScript, location: MemberLocation) -> Known[bool] | Unknown:
-    """Run a quick script on a member's host, and return whether it shows signs of a fault."""
+    """Run a quick script on a member's host, and return whether it shows signs of a fault.
+
+    Return Unknown with the reason if the host fails, or takes too long.
+    """
     from etcdpilot.hosts.failed_start_scripts import GLANCE, arguments
 
     try:
@@ -280,7 +296,8 @@ async def glance(
 ) -> StartEvidence | None:
     """Probe a working member quickly, and examine it fully only if it shows signs of a fault.
 
-    Returns None without such signs. Old crashes in its log are ignored, because they are over.
+    Returns None without such signs, and evidence with an unknown log and data if the probe fails.
+    Old crashes in its log are ignored, because they are over.
     """
     signs = await look_for_signs(run, location)
     if isinstance(signs, Unknown):

@@ -53,8 +53,8 @@ async def judge_health(stage: Stage, last: Plan, *, needs_more: bool) -> Status:
 def require_complete(outcome: ChangeOutcome) -> None:
     """Raise an error unless the cluster matches its file.
 
-    It is HostFailed if members are still down because their hosts cannot be reached, Refused if
-    they are down for another reason, and StalePlanError if more steps have become necessary.
+    If members do not vote, and were not stopped on purpose, it is the Refused of the remaining
+    plan, or without one, HostFailed. It is StalePlanError if more steps have become necessary.
     """
     stopped = outcome.status.stopped if outcome.status else ()
     not_voting = unfinished(outcome.wanted, outcome.last)

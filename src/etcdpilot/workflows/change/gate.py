@@ -165,7 +165,7 @@ async def with_clearance_checked(
     """Refuse a plan that gives up data as a whole, unless the user's consent covers the loss.
 
     Such plans are restores, rebuilds, `destroy` and compactions. Only the data of members that the
-    consent does not cover is read.
+    consent does not cover is read. Data that the consent names as unread adds a warning.
     """
     clearance = context.clearance
     copies: Sequence[DataCopy] = ()
@@ -243,7 +243,10 @@ def choice_refusal(
 async def with_backups_compared(
     plan: Plan, context: ClusterContext, copies: Sequence[DataCopy]
 ) -> Plan:
-    """Refuse to start a cluster whose disks are older than its own backup."""
+    """Refuse to start a cluster whose disks are older than its own backup or recording.
+
+    Each store that could not be examined adds a warning instead.
+    """
     from etcdpilot.workflows.context.stored_copies import stored_copies
 
     stored = await stored_copies(context, (), STORE_SECONDS)
@@ -364,7 +367,8 @@ def members_to_read(
 ) -> list[str]:
     """Name the members whose data files must be read: those that the plan starts or sets aside.
 
-    Without a quorum to compare them with, all others are needed too.
+    Pods that are set aside count only with `reads_volumes`. If any is named and no member answers
+    reads, all present and former members are needed, to compare it with.
     """
     wanted = context.wanted
     names = affected.starting

@@ -69,7 +69,8 @@ class StageGenerations:
     def applied_files(self) -> tuple[FileText, ...]:
         """Return the versions of the cluster file that count as applied by this stage.
 
-        There are none if changes are left for a later `apply`, as by `up`.
+        There are none if changes are left for a later `apply`, as by `up`, or if the stage
+        `needs_steps` and has begun none.
         """
         if self.needs_steps and not self.has_begun:
             return ()
@@ -92,9 +93,11 @@ class StageGenerations:
         await self._copy_state(CAS)
 
     async def finish(self, file: FileText | None) -> None:
-        """Record the finished generation, and renew the state's copy in the backups if needed.
+        """Record the finished generation, and renew the state's copy in the backups.
 
-        This is also called if there was no step. `file` is the cluster file as it is now.
+        The copy is renewed if the recovery key is new, or steps have changed the CAs, the cluster
+        ID or the logins. This is also called if there was no step. `file` is the cluster file as it
+        is now.
         """
         last = (file,) if self.applied_files and file is not None else ()
         first = () if self.has_begun else self.applied_files
@@ -107,10 +110,10 @@ class StageGenerations:
             await self._copy_state(CAS, CLUSTER_ID, LOGINS)
 
     async def _copy_state(self, *parts: str) -> None:
-        """Store a new encrypted copy of the state beside the backups, if one of these parts
-        changed.
+        """Store a new encrypted copy of the state beside the backups if one of `parts` changed.
 
-        A machine that takes over cannot learn these parts from the hosts.
+        A machine that takes over cannot learn these parts from the hosts. Nothing is stored without
+        a recovery key, by `destroy`, or while a restore has not settled the cluster's identity.
         """
         wanted, state = self.context.wanted, self.context.state
         if wanted.backup is None or not wanted.backup.recovery_key or state.command == "destroy":

@@ -36,7 +36,11 @@ NOT_READ = Unknown("it was not read")
 
 
 def is_in_doubt(evidence: ClusterEvidence) -> bool:
-    """Tell whether the members' data may have diverged, so that `doctor` must read it."""
+    """Tell whether the members' data may have diverged, so that `doctor` must read it.
+
+    That is so if hashes, revisions or histories differ, if an examined or leaving member does not
+    work, or if one is back from before a restore.
+    """
     differ = any(different_data(evidence)) or any(different_revisions(evidence))
     has_files = any(not failed_member(each, evidence).works for each in evidence.starts)
     is_split = len(histories_of(answering_copies(evidence))) > 1
@@ -60,7 +64,10 @@ async def with_copies(
 
 
 def leaving_voters(evidence: ClusterEvidence) -> list[str]:
-    """Name the silent voters that the cluster file no longer has. No rule reads their data."""
+    """Name the voters that do not work, have left the cluster file, and were not examined yet.
+
+    No rule reads their data, so the inventory must.
+    """
     leaving = evidence.wanted.former_names if evidence.wanted else ()
     examined = {each.location.name for each in evidence.starts}
     silent = (
@@ -168,11 +175,11 @@ class Inventory:
         return ReadCopy(copy, data.value, self.evidence.managed or member.is_supported or is_own)
 
     async def marked_if_returned(self, copy: DataCopy) -> DataCopy:
-        """Mark a copy that dates from before a restore, and note whether its writes are accounted
-        for.
+        """Mark a copy from before a restore as returned, and as settled if it has no newer write.
 
         A restore sets the old data aside. If any of that has the last write of this copy, the
-        restore has kept it, or had the consent to give it up.
+        restore has kept it, or had the consent to give it up. Other copies are returned as they
+        are.
         """
         if self.context is None or copy.cluster_id not in self.connection.former_ids:
             return copy
@@ -227,7 +234,10 @@ class Inventory:
         return await asyncio.gather(*map(self.with_origin, copies))
 
     async def with_entries(self, copy: DataCopy, others: Iterable[DataCopy]) -> DataCopy:
-        """Add to a copy its raft log entries at the indexes where the logs of the `others` end."""
+        """Add to a copy its raft log entries at the indexes where the logs of the `others` end.
+
+        Only others that may share its history, and whose last commit is within its log, count.
+        """
         indexes: set[int] = set()
         for other in others:
             if not other.may_share_lineage(copy) or other is copy:
@@ -300,11 +310,15 @@ class Inventory:
         return driver_of(wanted, name, self.context.hosts)
 
     def places_of(self, names: Iterable[str]) -> list[MemberLocation]:
-        """Return where the data of these members of the cluster file is."""
+        """Return where the data of these members is. Names in no cluster spec are left out."""
         return [self.driver(name).member_location() for name in names if self.spec_with(name)]
 
     async def located(self, copy: DataCopy) -> DataCopy:
-        """Add the host and data directory of a running member to its copy, if they are known."""
+        """Add the host and data directory of a running member to its copy.
+
+        They come from the cluster file, or from the installed member with its name or URL. The copy
+        stays as it is if neither has it, for external pods, and if the directory is only guessed.
+        """
         from etcdpilot.observing.installed.routes import distinct_url
 
         if self.context is not None and self.evidence.managed:

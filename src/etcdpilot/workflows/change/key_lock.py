@@ -117,7 +117,8 @@ async def locked_cluster(
     """Hold the lock key in etcd while the block runs.
 
     Raises Refused if another command holds it, or if the endpoints belong to several clusters.
-    While etcd refuses writes, the local `file` is locked instead, and `tell` gets a notice of that.
+    During NOSPACE or CORRUPT, the local `file` is locked instead, and `tell` gets a notice of that.
+    If etcd is unavailable, it yields a `NoLock`, which fails at the first change.
     """
     observed = await ask(connection)
     refuse_several_clusters(observed)

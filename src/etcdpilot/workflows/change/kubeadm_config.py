@@ -36,7 +36,8 @@ def kubeadm_findings(
     """Report outdated etcd endpoints in kubeadm's configuration, and API servers that are unlisted.
 
     The keys of `configs` are the consumers that were asked. `known` has the addresses of all
-    consumers, or is None if some could not be read.
+    consumers; if it is None, the API servers are not checked. Nothing is reported while a member is
+    still a static pod.
     """
     if any(member.is_static_pod for member in wanted.members):
         return  # `migrate` is not finished

@@ -76,7 +76,8 @@ async def reached_members(context: ClusterContext) -> list[MemberSpec]:
 async def ways_forward(context: ClusterContext) -> Remedy:
     """Build the advice for a refused recovery: start stopped members, and restore the network.
 
-    A stopped member is started by hand, because the lock needs most hosts.
+    A stopped member is started by hand, because the lock needs most hosts. That is advised only for
+    enabled members with this cluster's data, and not under kubeadm or during a restore.
     """
     wanted = context.wanted
     lines: list[str | Command] = []

@@ -42,8 +42,8 @@ async def require_allowed(context: ClusterContext, command: str) -> None:
 def binding_operations(state: StateFolder, members: Membership | None) -> Iterator[OpenOperation]:
     """Yield the unfinished operations that other commands must respect.
 
-    Left out are those that have stopped no member yet, because the user may have changed their
-    mind, and those whose members all run again.
+    Left out are a restore or recovery that has stopped no member yet, a `destroy` after which all
+    `members` still vote, and a first start that is not under way. An import hides all others.
     """
     if importing := state.read(IMPORTING):
         yield importing

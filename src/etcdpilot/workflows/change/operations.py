@@ -197,10 +197,10 @@ def stale_plan_error(event: PlanBecameStale) -> StalePlanError:
 
 
 async def start(context: ClusterContext) -> Plan:
-    """Plan to build a local cluster, or to start the stopped members of one that exists.
+    """Plan `up`: build a new local cluster, or start the stopped members of one that exists.
 
-    Raises Refused for a cluster on real hosts that does not exist yet: it is built by `apply`,
-    which asks.
+    Other changes are left to `apply`, in `context.waiting`, except mere housekeeping when nothing
+    is to start. Raises Refused for a cluster on real hosts that does not exist yet.
     """
     from etcdpilot.planning.commands.up import is_housekeeping, start_plan
 

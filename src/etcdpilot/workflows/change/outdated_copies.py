@@ -101,7 +101,8 @@ def digest_of(file: FileText) -> str:
 def is_tracked(wanted: ClusterSpec) -> bool:
     """Tell whether the applied versions of this cluster's file are recorded, to detect old copies.
 
-    An `EtcdCluster` resource needs no record, because there is only one copy of it.
+    An external cluster has no file. An `EtcdCluster` resource needs no record, because there is
+    only one copy of it.
     """
     return wanted.has_hosts and not wanted.is_from_resource
 
@@ -144,7 +145,10 @@ def is_reverted(file: FileText, applied: AppliedFile) -> bool:
 async def find_outdatedness(
     context: ClusterContext, seconds: float, before_edit: FileText | None = None
 ) -> Outdatedness | None:
-    """Ask the hosts whether this machine's state or file is outdated, waiting at most `seconds`."""
+    """Ask the hosts how this machine's state or file lags behind, waiting at most `seconds`.
+
+    Return None if neither is known to be outdated, or the state has no cluster.
+    """
     if context.state.identity() is None:
         return None
     on_hosts = await read_generations(context.wanted, context.hosts, seconds)

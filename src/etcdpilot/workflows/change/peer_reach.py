@@ -113,10 +113,10 @@ async def rejoin_refusal(
 
 
 async def restart_refusal(member: PeerEnd, peers: Sequence[PeerEnd]) -> Refusal | None:
-    """Refuse to restart a member that only its established connections keep in the cluster.
+    """Refuse to restart a member if all new connections between it and its peers are blocked.
 
-    That happens behind a new firewall. One direction is enough for raft. Loopback URLs that work
-    lead through tunnels.
+    Behind a new firewall, only its established ones keep it in the cluster. One open direction is
+    enough for raft. A loopback URL refuses nothing: if it works, it leads through a tunnel.
     """
     directions = [(member, peer) for peer in peers]
     directions += [(peer, member) for peer in peers if peer.installed]
@@ -220,7 +220,8 @@ async def reach_refusal(member: PeerEnd, peers: Sequence[PeerEnd]) -> Refusal | 
 async def barrier_between(caller: PeerEnd, called: PeerEnd) -> PeerBarrier | None:
     """Probe the peer URLs of `called` from the host of `caller`, and return what blocks them.
 
-    None means that one of them may work.
+    None means that one of them may work: it connects, a stopped member's host refuses, both are on
+    one machine, or there is no way to try.
     """
     source, target = caller.installed, called.installed
     if source is None or not called.urls:

@@ -52,8 +52,9 @@ async def follow_plans(
 ) -> tuple[Plan, Plan]:
     """Plan, ask and apply until nothing is left to do. Return the first plan and the last one.
 
-    `after_agreement` is called once, before the first step. If the stage `edits` the cluster file,
-    the user is asked even about a plan without steps.
+    It plans again, a limited number of times, if a plan `continues` or becomes stale, but never for
+    a saved plan. `after_agreement` is called once, before the first step. If the stage `edits` the
+    cluster file, the user is asked even about a plan without steps.
     """
     context = stage.context
     change = stage.change
@@ -100,7 +101,10 @@ async def agreed_plan(stage: Stage, agreed: Plan | None, *, edits: bool) -> tupl
 
 
 def touches_data(plan: Plan, context: ClusterContext) -> bool:
-    """Tell whether the plan stops members, or starts, fills or gives up a copy of the data."""
+    """Tell whether the plan stops members, or starts, fills or gives up a copy of the data.
+
+    The stops of a restore do not count, because its steps compare the data again.
+    """
     from etcdpilot.planning.checks.copies import affected_members
 
     effects: set[DataEffect] = set()
@@ -187,7 +191,8 @@ async def get_agreement(stage: Stage, plan: Plan, agreed: Plan | None, *, edits:
 def is_covered(plan: Plan, agreed: Plan, agreement: Agreement) -> bool:
     """Tell whether the user's answer to the `agreed` plan also holds for this new one.
 
-    It does if the user has agreed to the goal, or to each step that is not harmless.
+    With GOAL it always does, and with GOAL_AND_SEQUEL unless there is a new warning. With STEPS,
+    each step that is not harmless must be among the agreed ones.
     """
     if agreement is Agreement.GOAL_AND_SEQUEL:  # a warning may say that no copy can be kept
         return set(map(str, plan.warnings)) <= set(map(str, agreed.warnings))

@@ -75,8 +75,8 @@ async def look(
 async def with_doubtful_data(context: ClusterContext, observed: Observation) -> Observation:
     """Add what the data directories of stopped members contain to the observation.
 
-    They are read only if the cluster was adopted or its addresses change: then the cluster file may
-    not describe that data.
+    They are read only if a voter is down, and the cluster was adopted or its addresses change: then
+    the cluster file may not describe that data. Volumes of pods are never read.
     """
     wanted = context.wanted
     if not (wanted.abilities.has_shell and (wanted.adopted or wanted.before)):
@@ -206,9 +206,9 @@ def record_member_ids(context: ClusterContext, inputs: PlanningInput) -> Plannin
 
 
 def listed_member_ids(inputs: PlanningInput) -> tuple[tuple[str, str], ...]:
-    """Return the names and IDs of our voters in etcd's member list.
+    """Return the names and IDs of our voters in etcd's member list, sorted by name.
 
-    If no member answers, the recorded ones are returned.
+    If no member answers, or the cluster has not formed, the recorded ones are returned.
     """
     wanted, recorded = inputs.wanted, inputs.recorded
     if not inputs.entries or not recorded.formed:

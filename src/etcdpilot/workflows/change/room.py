@@ -159,7 +159,8 @@ async def fillers_of(disk: DiskSpace, members: Iterable[MeasuredMember]) -> Disk
 async def with_room_to_restore(plan: Plan, context: ClusterContext, source: RestoreSource) -> Plan:
     """Refuse the plan of a restore if the restored data does not fit on a member's disk.
 
-    Once the old members have stopped, data that is unpacked already is not held up.
+    Members whose data is unpacked already are checked only while the old cluster has a quorum, so
+    that a restore which has stopped it can finish.
     """
     unpacking = Filling.UPLOAD if context.wanted.abilities.uses_ssh else Filling.UNPACK
     fillings: dict[str, Filling] = {}

@@ -151,7 +151,8 @@ async def finish_housekeeping(stage: Stage, first: Plan) -> Plan | None:
     """Plan once more after a change, and apply that plan if it is only housekeeping.
 
     Housekeeping writes what is known only afterwards, such as the IDs of new members. Returns the
-    plan if the cluster file asks for more than that, and otherwise None.
+    plan if the cluster file asks for more than that, and otherwise None. A first start is not
+    planned again. Nor is a stage without steps, except in a repair: it returns `context.waiting`.
     """
     context = stage.context
     if not (context.done or stage.change.repair_id):

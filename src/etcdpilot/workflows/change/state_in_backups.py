@@ -53,8 +53,8 @@ async def keep_state_copy(
 async def renew_state_copy(wanted: ClusterSpec, state: StateFolder, *, waits: bool = True) -> None:
     """Add a new encrypted copy of the state to this cluster's newest backup in each store.
 
-    The caller holds the lock. A store that fails does not stop the change. With `waits`, a busy
-    store is waited for.
+    The caller holds the lock. A store that is recorded for a rehearsal is skipped, and one that
+    fails only causes a notice. With `waits`, a busy store is waited for.
     """
     assert wanted.backup is not None
     public, is_complete = wanted.backup.recovery_key, True

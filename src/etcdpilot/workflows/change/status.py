@@ -76,7 +76,10 @@ def with_quotas_of_file(status: Status, context: ClusterContext) -> Status:
 
 
 def members_to_check_on_hosts(status: Status, context: ClusterContext) -> list[str]:
-    """Name the silent members whose hosts are worth asking, because they answer at once."""
+    """Name the cluster file's members that seem gone, and whose hosts would answer at once.
+
+    The sign of that is a closed client port, or a tunnel. Members that never started are left out.
+    """
     if status.inquiry is None or not context.wanted.has_hosts:
         return []
     standings, endpoints = status.inquiry.standings, context.connection.endpoints

@@ -81,7 +81,10 @@ async def find_unrecorded_places(context: LockedContext) -> None:
 
 
 def show_way_back(context: LockedContext, dialog: Dialog) -> None:
-    """Show the command that brings back each given-up history: a `restore`, or else a `repair`."""
+    """Show the command that brings back each given-up history, if there is any.
+
+    It is a `restore` for a cluster with a cluster file, and a `repair` for an external one.
+    """
     copies = best_of_each_side(context.state.read(GIVEN_UP))
     if copies and context.wanted.has_hosts:
         dialog.show_way_back([by_restore(each, still_lost(context)) for each in copies])

@@ -77,7 +77,11 @@ async def all_links(
     observed: Observation,
     context: ClusterContext,
 ) -> tuple[Link, ...]:
-    """Probe the network between all hosts, and from this machine to those that need no tunnel."""
+    """Probe the network between all hosts, and from this machine to those that need no tunnel.
+
+    Return nothing if the members have no separate machines. Meanwhile, hosts without a member
+    listen on etcd's ports, so that a rejecting firewall shows.
+    """
     if not context.wanted.abilities.has_separate_machines:
         return ()
     async with AsyncExitStack() as listeners:
@@ -142,7 +146,7 @@ async def measure(member: MemberSpec, context: ClusterContext) -> measurements.M
 async def clock_ahead(member: MemberSpec, context: ClusterContext) -> float:
     """Return by how many seconds the clock of the member's host is ahead of ours.
 
-    Of several tries, the quickest answer is the most exact one.
+    Of several tries, the quickest answer is the most exact one. It is 0 without separate machines.
     """
     if not context.wanted.abilities.has_separate_machines:
         return 0.0
@@ -163,7 +167,10 @@ async def probe_link(
     accepting: frozenset[open_ports.Place],
     context: ClusterContext,
 ) -> Link:
-    """Probe the ports of `target` from the host of `source`, and add round trip and loss."""
+    """Probe the ports of `target` from the host of `source`, and add round trip and loss.
+
+    If `ping` gave no round trip and the ports are open, it is estimated from TCP connections.
+    """
     address = host_of(target)
     pings = (ping[1:] for ping in measurement.ways if ping[0] == address)
     round_trip, loss = next(pings, (None, None))

@@ -24,6 +24,7 @@ def desired_state(context: ClusterContext, inputs: PlanningInput) -> DesiredStat
     """Compare the cluster with its cluster file and its state directory.
 
     The result has the plan that `apply` would make, unfinished operations, lost data and drift.
+    While a `destroy` or the takeover of a chart is open, the plan has only the refusal for that.
     """
     from etcdpilot.planning.checks.data import missing_or_old_data
     from etcdpilot.planning.checks.general_checks import OptOuts, plan_of
@@ -83,9 +84,10 @@ def drift_of_places(inputs: PlanningInput) -> Iterator[tuple[str, str, str, str]
 
 
 async def compare_auth(context: ClusterContext, inputs: PlanningInput) -> AuthDifferences | None:
-    """Return how etcd's authentication differs from the cluster file. None: equal, or unknown.
+    """Return how etcd's authentication differs from the cluster file, or None if it does not.
 
-    If the users could not be read, it compares only whether authentication is enabled.
+    If the users could not be read, it compares only whether authentication is enabled. If that
+    cannot be asked either, as without a quorum, the result is None too.
     """
     from etcdpilot.observing.members.users import ask_whether_enabled, with_other_passwords
     from etcdpilot.state.restores import last_restore

@@ -86,7 +86,8 @@ async def with_names_and_elections(
 ) -> ClusterEvidence:
     """Add whether the names that clients use work, and the elections that the logs show.
 
-    If there is `recent` evidence, both are copied from it instead.
+    If there is `recent` evidence, both are copied from it instead. Logs are read only if the hosts
+    are known, and a member counts leader changes that no restart explains.
     """
     if recent is not None:
         return replace(evidence, client_names=recent.client_names, elections=recent.elections)
@@ -121,7 +122,8 @@ async def with_logs(
 ) -> ClusterEvidence:
     """Await `examining`, and add to its evidence the last hour of the logs, read meanwhile.
 
-    A repair of NOSPACE skips the logs: each refused write has its line, and none changes the cure.
+    No log is read without a `context` or installed members. Nor is one for a repair if NOSPACE is
+    the only fault: each refused write has its line, and none changes the cure.
     """
     if not (context or evidence.installed) or (is_for_repair and is_only_full(evidence)):
         return await examining
@@ -146,7 +148,7 @@ async def ask_members(
     """Ask every member for its status, metrics and hash, and return the answers as evidence.
 
     They are asked twice if their revisions differ, because etcd does not read its revision and its
-    log index at one moment.
+    log index at one moment. `effort` limits the hashing of their data.
     """
     evidence = await look_at_members(connection, roster, effort=effort)
     if any(different_revisions(evidence)):
@@ -317,7 +319,10 @@ async def observe_cluster(
 
 
 async def with_stores_checked(backups: Backups, context: ClusterContext) -> Backups:
-    """Add which directories for backups are missing, and whether the newest backup is there."""
+    """Add which backup directories are missing, and whether the newest backup's file is intact.
+
+    Intact means that it exists, and has the size in its manifest. Object stores are not asked.
+    """
     if context.wanted.backup:
         from etcdpilot.workflows.context.backup_stores import missing_directories
 
@@ -384,7 +389,8 @@ async def check_kubeadm_config(
 ) -> tuple[Finding, ...]:
     """Report where kubeadm's configuration and its API servers do not match the cluster file.
 
-    With `recent` evidence it returns nothing: `certificate_findings` carries those findings over.
+    It returns nothing if no consumer is a static pod, and with `recent` evidence, from which
+    `certificate_findings` carries those findings over.
     """
     if recent is not None or not any(consumer.is_static_pod for consumer in wanted.consumers):
         return ()
@@ -432,7 +438,10 @@ def with_log(wanted: ClusterSpec, host: HostEvidence) -> HostEvidence:
 
 
 def with_cause(name: str, host: Known[HostObservation] | Unknown) -> HostEvidence:
-    """Make the evidence of a host. If its member does not run, add the reason from the log."""
+    """Make the evidence of a host. If its member does not run, add the reason from the log.
+
+    The contents of its files are dropped, because some hold passwords.
+    """
     if isinstance(host, Unknown):
         return HostEvidence(name, host)
     host = Known(replace(host.value, files=()))  # some of them hold passwords
@@ -498,7 +507,7 @@ def still_installed(
 def effort_after(earlier: Diagnosis | None) -> Effort:
     """Choose how thoroughly the members' data is compared, given the diagnosis before this one.
 
-    It is not compared again if that diagnosis is recent and has found no difference.
+    It is NONE if that diagnosis is recent and has found no difference, and otherwise BRIEF.
     """
     if earlier is None or any(different_data(earlier.evidence)):
         return Effort.BRIEF
@@ -522,8 +531,8 @@ async def certificate_findings(
 ) -> tuple[tuple[Finding, ...], tuple[tuple[str, str], ...]]:
     """Return the findings of `pki status`, and each place that it could not check, with the reason.
 
-    Both are taken from `recent` evidence, if there is any. Hosts that did not answer are left out,
-    because they are named elsewhere.
+    Both are taken from `recent` evidence, if there is any. Both are empty for a cluster that
+    etcdpilot has built without TLS. Hosts that did not answer are named elsewhere, and left out.
     """
     if recent is not None:
         # Former hosts are observed each time, so their findings are not carried over.
@@ -540,7 +549,10 @@ async def certificate_findings(
 
 
 async def look_deeper(evidence: ClusterEvidence, connection: ClusterConnection) -> ClusterEvidence:
-    """Add the evidence of `doctor --deep`: a test write, and a scan of all keys."""
+    """Add the evidence of `doctor --deep`: a test write, and a scan of all keys.
+
+    If no member answers reads, neither is tried.
+    """
     import secrets
 
     from etcdpilot.applying.health import PREFIX, write_proof

@@ -22,6 +22,11 @@ if TYPE_CHECKING:
 async def check_records(
     chosen: SelectedCluster, domain: str | None
 ) -> tuple[NamesObservation, tuple[Finding, ...]]:
+    """Look up the cluster's DNS discovery records from its hosts. Return them, and the findings.
+
+    `domain` takes the place of the one in the cluster file. The findings also name the SANs that
+    discovery needs, and that the installed certificates lack.
+    """
 
     wanted = replace(chosen.wanted, bootstrap=domain_of(chosen.wanted, domain))
     async with cluster_context.open_cluster(wanted, chosen.state, chosen.warnings) as context:
@@ -33,6 +38,11 @@ async def check_records(
 
 
 async def wait_for(chosen: SelectedCluster, spec: ClusterSpec, name: str, seconds: float) -> None:
+    """Wait until the hosts of the present members find the SRV record of the new member `name`.
+
+    `spec` is the cluster with that member. All hosts that answer must see the same records. Raises
+    Refused after `seconds`.
+    """
 
     alone = replace(spec, members=(spec.member(name),))
     async with chosen.open() as context:
@@ -59,7 +69,10 @@ async def wait_for(chosen: SelectedCluster, spec: ClusterSpec, name: str, second
 
 
 def domain_of(wanted: ClusterSpec, domain: str | None) -> Dns:
-    """The domain of the command line, else of the cluster file. Raises SpecError without either."""
+    """Return the DNS discovery settings for `domain`, or without one, those of the cluster file.
+
+    Raises SpecError if neither names a domain.
+    """
     if domain:
         return Dns(domain, "")
     if isinstance(wanted.bootstrap, Dns):

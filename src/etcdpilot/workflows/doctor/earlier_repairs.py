@@ -26,8 +26,8 @@ async def with_earlier_repairs(
 ) -> ClusterEvidence:
     """Add what earlier repairs have recorded on the hosts, and which old members are back since.
 
-    The records of rebuilds are read only if a member is alone, if cluster IDs differ, or with
-    `always`.
+    The learners that a repair has added are always noted. The records of rebuilds are read only if
+    a member is alone although its options name peers, if cluster IDs differ, or with `always`.
     """
     evidence = replace(evidence, own_learners=frozenset(own_learners(evidence)))
     copies = evidence.copies or answering_copies(evidence)
@@ -92,9 +92,10 @@ def is_old(copy: DataCopy, former_ids: Sequence[str]) -> bool:
 
 
 async def as_returned(copy: DataCopy, installed: Sequence[InstalledMember]) -> DataCopy:
-    """Mark a copy as one from before the rebuild, and as settled if that has seen all its writes.
+    """Mark a copy as one from before the rebuild, and as settled if it has no newer write.
 
-    A copy whose member runs is never settled, because it may get more writes.
+    It is settled if the data that the rebuild set aside on some host has its last write. A copy
+    whose member runs is never settled, because it may get more writes.
     """
     copy = replace(copy, kind=CopyKind.RETURNED)
     for member in installed:

@@ -27,7 +27,7 @@ async def read_elections(evidence: ClusterEvidence, context: ClusterContext | No
     """Read the end of each voter's log, and return the leader elections that they show."""
 
     async def log_of(name: str) -> str:
-        """Return the last lines of this member's log, or nothing if they cannot be read in time."""
+        """Return the last lines of this member's log, or "" if reading fails or takes too long."""
         with suppress(EtcdpilotError, TimeoutError):
             log = (
                 reader_of(context, name) if context else installed_reader(evidence.installed, name)

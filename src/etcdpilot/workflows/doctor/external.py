@@ -168,7 +168,10 @@ async def diagnose_external_cluster(
 def with_certificate_findings(
     evidence: ClusterEvidence, checked: ClusterEvidence
 ) -> ClusterEvidence:
-    """Copy the results about certificates from the evidence in which they were `checked`."""
+    """Copy the results about certificates from the evidence in which they were `checked`.
+
+    Findings about blocked peer ports and a missing shared CA are left out: they are made anew.
+    """
     return replace(
         evidence,
         findings=tuple(each for each in checked.findings if each.rule not in CHECKED_EACH_TIME),
@@ -243,7 +246,10 @@ async def with_blocked_peer_ports(
 async def probe_client_ports(
     config: ClientConfig, evidence: ClusterEvidence
 ) -> tuple[PortAccess, ...]:
-    """Try whether other machines reach the members' client URLs, if any host gives us a shell."""
+    """Try whether other machines reach the members' client URLs.
+
+    Return nothing unless a member is on this machine, or on a host with an SSH login.
+    """
     has_shell = any(x.machine.login or not x.machine.is_remote for x in config.installed)
     if not has_shell:
         return ()
@@ -253,7 +259,10 @@ async def probe_client_ports(
 
 
 async def has_doubtful_peer_ports(config: ClientConfig) -> bool:
-    """Tell whether several peer ports are closed to this machine, which may mean a firewall."""
+    """Tell whether several peer ports are closed to this machine, which may mean a firewall.
+
+    Only members on hosts with an SSH login are tried.
+    """
     remote = [member for member in config.installed if member.machine.login]
     if not remote:
         return False
@@ -265,7 +274,8 @@ async def has_doubtful_peer_ports(config: ClientConfig) -> bool:
 async def with_compared_cas(evidence: ClusterEvidence, config: ClientConfig) -> ClusterEvidence:
     """Add findings about hosts whose certificates are from another CA than those of the others.
 
-    It checks only if a member answers no read, or needs other credentials than the rest.
+    It checks only if we have TLS credentials, and a member answers no read or needs other
+    credentials than the rest. It skips clusters with containers, or whose manager allows no repair.
     """
     own = config.credentials
     all_work = all(isinstance(member.read, Known) for member in evidence.members)
@@ -349,7 +359,10 @@ def manager_shown_by_members(members: Iterable[MemberEvidence]) -> Manager | Non
 
 
 def free_space_here(members: list[MemberEvidence]) -> Iterator[tuple[str, int]]:
-    """Yield the name and the free bytes of each local member whose command line shows its data."""
+    """Yield the name of each member, and the free bytes on the disk of its data directory.
+
+    Members are left out unless their command line names a `data-dir` that exists on this machine.
+    """
     from shutil import disk_usage
 
     for member in members:

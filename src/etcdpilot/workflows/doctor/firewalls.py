@@ -35,10 +35,9 @@ LOGIN_SECONDS = 5.0
 async def try_listed_ports(
     installed: Sequence[InstalledMember], evidence: ClusterEvidence
 ) -> tuple[PortAccess, ...]:
-    """Try whether other machines reach the client URLs that the member list has for running
-    members.
+    """Try whether other machines reach the running members at their listed client URLs.
 
-    The URLs in their files may not be in force yet.
+    The URLs come from the member list, because those in their files may not be in force yet.
     """
     entries = [member.entry for member in evidence.members if member.entry]
     urls = {}
@@ -89,9 +88,10 @@ async def try_peer_ports(installed: Sequence[InstalledMember]) -> tuple[PortAcce
 
 
 async def may_have_closed_peer_ports(installed: Sequence[InstalledMember]) -> bool:
-    """Tell whether two peer ports are closed to this machine, so that the hosts should try.
+    """Tell whether at least two peer ports are closed to this machine, which hints at a firewall.
 
-    Established connections outlast a new firewall, so a quorum does not prove them open.
+    Only URLs with the address of the member's own host are tried. Established connections outlast a
+    new firewall, so a quorum does not prove the ports open.
     """
     urls = []
     for member in installed:
@@ -130,7 +130,8 @@ async def try_all(by_member: Iterable[Sequence[AdvertisedPort]]) -> tuple[PortAc
 def outer_urls(member: InstalledMember, urls: Iterable[str]) -> list[MemberUrl]:
     """Return those of a member's URLs that are meant for other machines.
 
-    0.0.0.0 is replaced by the member's address, because each of them would call itself there.
+    Loopback URLs, and those that work only in its container network, are left out. 0.0.0.0 is
+    replaced by the member's address, because each machine would call itself there.
     """
     engine, outer = member.engine, []
     for url in urls_in(*urls):

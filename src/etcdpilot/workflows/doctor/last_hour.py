@@ -27,7 +27,11 @@ SECONDS = 4.0
 async def read_recent_logs(
     evidence: ClusterEvidence, context: ClusterContext | None, *, deep: bool
 ) -> tuple[RecentLog, ...]:
-    """Read the last hour of all members' logs at the same time, and return the events in each."""
+    """Read the last hour of all members' logs at the same time, and return the events in each.
+
+    Without `context`, these are the installed members of an external cluster. With it, they are
+    those whose host has answered and has their service.
+    """
     if context is None:
         from etcdpilot.workflows.doctor.logs import log_of_installed
 

@@ -22,25 +22,35 @@ if TYPE_CHECKING:
 
 
 async def read_log(context: ClusterContext, member: str, *, lines: int = 100) -> MemberLog:
+    """Read the last `lines` lines of the log of a member of this cluster."""
     return await tail_of(reader_of(context, member), member, lines, previous=False)
 
 
 async def tail_of(reader: LogReader, member: str, lines: int, *, previous: bool) -> MemberLog:
+    """Read and parse the last `lines` lines of a member's log.
+
+    With `previous`, a pod gives the log of its previous container. Other logs ignore that.
+    """
     return MemberLog(member, reader.source, lines_in(await reader.tail(lines, previous=previous)))
 
 
 async def follow(reader: LogReader, lines: int) -> AsyncIterator[LogLine]:
+    """Yield the last `lines` lines of a log, and then each new line as it is written."""
     async for piece in reader.follow(lines):
         for line in lines_in(piece):
             yield line
 
 
 def entries_since(start: datetime | None) -> Callable[[LogLine], bool]:
-    """Return a filter for the lines of one log. A line without a time, such as one of a panic, goes
-    with the line before it. So a log whose times name no zone is shown whole."""
+    """Return a filter that passes the lines from `start` on, or all lines if that is None.
+
+    Give it the lines of one log, in order: a line without a time, such as one of a panic, goes with
+    the line before it. So a log whose times name no zone is shown whole.
+    """
     is_recent = True
 
     def judge(line: LogLine) -> bool:
+        """Tell whether this line, or the last one that had a time, is not older than `start`."""
         nonlocal is_recent
         with suppress(ValueError, TypeError):
             is_recent = start is None or datetime.fromisoformat(line.time) >= start
@@ -50,6 +60,10 @@ def entries_since(start: datetime | None) -> Callable[[LogLine], bool]:
 
 
 def reader_of(context: ClusterContext, member: str) -> LogReader:
+    """Return the reader for the log of a present or former member. Raises SpecError for others.
+
+    For an external cluster, the member must be among the installed ones that were found.
+    """
     wanted = context.wanted
     if not wanted.has_hosts:
         return installed_reader(context.installed, member)
@@ -61,7 +75,11 @@ def reader_of(context: ClusterContext, member: str) -> LogReader:
 
 
 def installed_reader(installed: Sequence[InstalledMember], member: str) -> LogReader:
-    """It needs no answer from etcd. A member can also be named by its host, pod or container."""
+    """Return the log reader of the installed member with this name, without asking etcd.
+
+    If no member has that name, it may be that of a host, pod or container. Raises SpecError if
+    nothing matches.
+    """
     named = [each for each in installed if each.name == member]
     found = named or [
         each for each in installed if member in (each.machine.name, *each.log.container[1:])
@@ -81,6 +99,7 @@ def installed_reader(installed: Sequence[InstalledMember], member: str) -> LogRe
 
 
 def log_of_installed(member: InstalledMember) -> LogReader:
+    """Return the log reader of an external member: Kubernetes' API for a pod, else its host."""
     from etcdpilot.observing.pods.pod_settings import PodSettings
 
     machine, asked = member.machine, locate_member(member)

@@ -33,14 +33,20 @@ Place = tuple[str, int]
 
 @dataclass(frozen=True, slots=True)
 class ProbedPorts:
-    """`blocked`: port and reason."""
+    """The result of probing a member's ports from one machine.
+
+    `blocked` has each blocked port with the reason. `is_checked` is false if a probe could not run.
+    """
 
     blocked: tuple[tuple[int, str], ...]
     is_checked: bool
 
 
 def places_of(member: MemberSpec) -> tuple[Place, ...]:
-    """Where other machines connect to it. The peer port is the first."""
+    """Return the host and port of the member's first advertised peer URL, then of its client URL.
+
+    Loopback addresses are left out, because other machines cannot connect to them.
+    """
     urls = map(MemberUrl.parse, (member.advertise_peer_urls[0], member.advertise_client_urls[0]))
     return tuple(dict.fromkeys((url.host, url.port) for url in urls if not url.is_loopback))
 
@@ -49,11 +55,15 @@ def places_of(member: MemberSpec) -> tuple[Place, ...]:
 async def answering(
     member: MemberSpec, seen: HostObservation, ssh: SshHost
 ) -> AsyncIterator[frozenset[Place]]:
-    """The places of the member that accept connections within the block. A host with a service is
-    left alone, because its member could start at any time."""
+    """Yield the member's ports, with their hosts, to which its own host can connect in the block.
+
+    On a host without etcd, a temporary listener holds them open. A host that has etcd or its
+    service gets none, because its member could start at any time.
+    """
     places = places_of(member)
 
     async def accepts(place: Place, tries: int) -> bool:
+        """Tell whether the host can connect to this place. A refusal is tried `tries` times."""
         for _ in range(tries):
             why = await ssh.why_it_does_not_reach(*place, CONNECT_SECONDS)
             if not why or not is_refusal(why):
@@ -62,6 +72,7 @@ async def answering(
         return False
 
     async def accepting(tries: int) -> frozenset[Place]:
+        """Return the member's places to which its own host can connect, within `tries` tries."""
         answers = await asyncio.gather(*(accepts(place, tries) for place in places))
         return frozenset(place for place, answer in zip(places, answers, strict=True) if answer)
 
@@ -74,6 +85,10 @@ async def answering(
 
 
 async def probed(probe: Probe, member: MemberSpec, accepting: frozenset[Place]) -> ProbedPorts:
+    """Connect to the member's peer and client port with `probe`, and return the blocked ones.
+
+    A refused connection counts only at a place in `accepting`. Elsewhere, nothing may be listening.
+    """
     places = places_of(member)
     answers = await asyncio.gather(*(probe(*place, CONNECT_SECONDS) for place in places))
     blocked = (
@@ -85,6 +100,7 @@ async def probed(probe: Probe, member: MemberSpec, accepting: frozenset[Place]) 
 
 
 async def from_here(host: str, port: int, seconds: float) -> str:
+    """Open a TCP connection from this machine. Return why that fails, or "" if it works."""
     try:
         async with asyncio.timeout(seconds):
             _, writer = await dialer.connect(host, port)

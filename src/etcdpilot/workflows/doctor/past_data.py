@@ -55,8 +55,8 @@ class DataShell(NamedTuple):
 async def past_of_cluster(evidence: ClusterEvidence, context: ClusterContext) -> PastData | None:
     """Collect what shows whether a cluster with a cluster file has lost writes that it once had.
 
-    It compares with the backups, and searches for older data beside each member. Return None
-    without a quorum, and during a restore or `destroy`.
+    It compares with the backups, and searches for older data beside each working member. Return
+    None if the cluster is not built or has no quorum, and during a restore or `destroy`.
     """
     desired, state = evidence.desired, context.state
     if not (desired and desired.exists and quorum_of(evidence).holds):
@@ -114,9 +114,10 @@ def noted_mounts(state: StateFolder) -> Mapping[str, tuple[str, int]]:
 def with_lost_mounts(
     starts: Sequence[DataStart], mounts: Mapping[str, str], state: StateFolder
 ) -> tuple[DataStart, ...]:
-    """Note the mounts that a reboot would end, and mark the members that have lost theirs.
+    """Record the mounts without fstab entry, and mark the members that have lost a recorded one.
 
-    After that reboot, nothing on the host points to the data: only this note does.
+    A member has lost it if the mount is gone and its data began later, unless that was a rejoin or
+    a restore, or was accepted. After a reboot, only this record points to the old data.
     """
     before = noted_mounts(state)
     noted = dict(before)
@@ -200,7 +201,10 @@ def own_shells(evidence: ClusterEvidence, context: ClusterContext) -> list[DataS
 
 
 def installed_shells(evidence: ClusterEvidence) -> list[DataShell]:
-    """Return a shell beside the data of each working member of an external cluster."""
+    """Return a shell beside the data of each working member of an external cluster.
+
+    Members in pods, and those whose data directory is not an absolute path, are left out.
+    """
     shells = []
     for member in members_with_shell(evidence):
         if not member.data.startswith("/"):
@@ -227,8 +231,8 @@ def compose_directory(member: InstalledMember) -> str:
 async def read_data_start(shell: DataShell, *, needs_age: bool = False) -> DataStart:
     """Find out on its host how a member's data began, and which older copies lie beside it.
 
-    The WAL and the copies are read only if there are any, or with `needs_age`. A failure of the
-    host is returned as the `problem` of the result.
+    The WAL and the copies are read only with `needs_age`, or if other data lies nearby. Copies do
+    not count after a rejoin or an accepted loss. A failure of the host is the result's `problem`.
     """
     run, place, others, unused, project = shell
     try:
@@ -288,7 +292,11 @@ def reconcile_with_notes(past: PastData, evidence: ClusterEvidence, state: State
 
 
 def note_detached(evidence: ClusterEvidence, state: StateFolder) -> None:
-    """Record which members do not use their data directory, for `status`, which reads no host."""
+    """Record which members do not use their data directory, for `status`, which reads no host.
+
+    Members whose hosts did not answer keep their record. Nothing is written in a dry run, or while
+    a change runs.
+    """
     if IS_DRY_RUN.get() or (evidence.desired and evidence.desired.is_changing):
         return
     names = {

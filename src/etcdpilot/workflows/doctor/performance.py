@@ -35,7 +35,10 @@ OWN_LIMIT = 0.85  # of one processor: from there on this process cannot send mor
 
 @dataclass
 class Measurement:
-    """What has been measured so far."""
+    """Collects the seconds that puts, gets and watch events have taken, and the last failure.
+
+    `prefix` begins all keys of this run. `sent` has the time at which the put of each key began.
+    """
 
     prefix: str
     puts: list[float] = field(default_factory=list)
@@ -48,7 +51,11 @@ class Measurement:
 async def measure_performance(
     client: CoreClient, rate: int, seconds: float, *, may_disturb: bool = False
 ) -> Performance:
-    """Refused for a busy cluster, and for one with an alarm. The keys are deleted in any case."""
+    """Write `rate` keys a second for `seconds`, and return the latency of puts, gets and watches.
+
+    Raises Refused if etcd has an alarm. Unless it `may_disturb`, it also refuses a busy cluster,
+    and stops when writes become slow. Its keys are deleted in any case.
+    """
     others = await load_of_others(client)
     if others is not None and others > BUSY and not may_disturb:
         raise Refused(
@@ -71,8 +78,10 @@ async def measure_performance(
 
 
 async def load_of_others(client: CoreClient) -> float | None:
-    """Writes a second of all clients, counted in the log of one member. None if this user may not
-    ask. Refused if etcd has raised an alarm."""
+    """Return the writes per second of all clients, by how far one member's raft index advances.
+
+    Return None if this user may not ask for the status. Raises Refused if etcd has raised an alarm.
+    """
     with suppress(Denied):  # only root may list alarms; with NOSPACE, the first write fails anyway
         if alarms := await client.maintenance.alarms():
             raise Refused(
@@ -100,6 +109,11 @@ async def run(
     others: float | None,
     may_disturb: bool,
 ) -> Performance:
+    """Time a few writes without load, then send the load, and return its latencies and rate.
+
+    The first writes only show when the cluster has become slow. `others` is the write rate of other
+    clients, for the report.
+    """
     for number in range(FIRST_WRITES):
         await write_and_read(client, lease, found, f"first-{number}")
     usual = percentile(found.puts, 0.5)
@@ -135,7 +149,11 @@ async def send(
     usual: float,
     may_disturb: bool,
 ) -> str:
-    """Start writes on schedule; why it ended early, or nothing."""
+    """Start writes at `rate` per second until `seconds` have passed or one fails, and await them.
+
+    Unless it `may_disturb`, it stops early if the median latency is far above `usual`, that without
+    load. It then returns a sentence that says so, and otherwise "".
+    """
     waiting: set[asyncio.Task[None]] = set()
     began, number, stopped = time.perf_counter(), 0, ""
     while (passed := time.perf_counter() - began) < seconds and not found.failure:
@@ -159,14 +177,17 @@ async def send(
 
 
 def wanted_by(passed: float, rate: int) -> int:
-    """How many writes should have begun by then: the rate rises evenly at the beginning."""
+    """Return how many writes should have begun after `passed` seconds.
+
+    The rate rises evenly from 0 to `rate` per second during RAMP_SECONDS.
+    """
     if passed < RAMP_SECONDS:
         return int(rate * passed**2 / (2 * RAMP_SECONDS))
     return int(rate * (passed - RAMP_SECONDS / 2))
 
 
 async def write(client: CoreClient, lease: int, found: Measurement, name: str) -> None:
-    """The result of a single write is not awaited, so its error is recorded."""
+    """Write and read one key in the background. An etcd error goes into `found.failure`."""
     try:
         await write_and_read(client, lease, found, name)
     except EtcdError as error:
@@ -174,6 +195,7 @@ async def write(client: CoreClient, lease: int, found: Measurement, name: str) -
 
 
 async def write_and_read(client: CoreClient, lease: int, found: Measurement, name: str) -> None:
+    """Put one key with this lease and get it again, and add both durations to `found`."""
     key = found.prefix + name
     found.sent[key.encode()] = time.perf_counter()
     found.puts.append(await timed(client.kv.put(key, VALUE, lease=lease)))
@@ -181,20 +203,21 @@ async def write_and_read(client: CoreClient, lease: int, found: Measurement, nam
 
 
 async def timed(request: Awaitable[object]) -> float:
+    """Await the request, and return the seconds that it took."""
     began = time.perf_counter()
     await request
     return time.perf_counter() - began
 
 
 async def follow(events: Watcher[WatchEvent], found: Measurement) -> None:
-    """From the start of a write until its event has arrived."""
+    """Add to `found.delays` the seconds from the start of each of our puts to its watch event."""
     async for event in events:
         if event.kv.key in found.sent:
             found.delays.append(time.perf_counter() - found.sent[event.kv.key])
 
 
 async def clean(client: CoreClient, lease: int, prefix: str) -> None:
-    """Delete the keys. If that fails, the lease ends soon and takes them with it."""
+    """Delete the keys and revoke their lease. If that fails, the lease soon expires with them."""
     with suppress(EtcdError):
         await client.kv.delete(prefix, prefix=True)
         await client.leases.revoke(lease)

@@ -13,7 +13,11 @@ from etcdpilot.workflows.change.returned_members import HOST_SECONDS
 
 
 async def may_lack_claims(wanted: ClusterSpec, members: int) -> bool:
-    """Tell whether a diagnosis is due, because not all members are known to have a sound claim."""
+    """Tell whether a member's PersistentVolumeClaim may be missing, so that a diagnosis is due.
+
+    That is so if there are fewer current claims than `members`, if one is lost or being deleted, or
+    if Kubernetes does not answer.
+    """
     place = pods_of(wanted)
     labels = f"{CLUSTER_LABEL}={wanted.name},{DATA_LABEL}={ClaimState.CURRENT.value}"
     try:

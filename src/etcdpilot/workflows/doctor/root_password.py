@@ -22,7 +22,13 @@ from etcdpilot.workflows.context.cluster_context import ClusterContext
 
 
 def password_recovery(*, may_interrupt: bool) -> Change:
+    """Return the change of `recover password`, which sets root's password in a managed cluster.
+
+    `may_interrupt` waives the check that refuses an interruption of the service.
+    """
+
     async def plan(context: ClusterContext) -> Plan:
+        """Ask whether authentication is enabled and refuses our login as root, and plan by that."""
         inputs = await look(context, remember(context.state, context.identity))
         is_enabled = await ask_whether_enabled(context.connection) is not False
         is_refused = is_enabled and await is_refused_as_root(context.connection)
@@ -35,7 +41,10 @@ def password_recovery(*, may_interrupt: bool) -> Change:
 
 
 async def steps_by_hand(config: ClientConfig) -> EtcdpilotError:
-    """For an external cluster. A member whose host was read gives the most exact commands."""
+    """Diagnose an external cluster, and return the error that says how to set root's password.
+
+    etcdpilot cannot set it there. See `password_refusal` for the cases.
+    """
     from etcdpilot.workflows.doctor.external import diagnose_external_cluster
 
     diagnosis = await diagnose_external_cluster(config)
@@ -43,6 +52,11 @@ async def steps_by_hand(config: ClientConfig) -> EtcdpilotError:
 
 
 def password_refusal(evidence: ClusterEvidence) -> EtcdpilotError:
+    """Return the error with which `recover password` ends for an external cluster.
+
+    It says so if no member answers, authentication is off, or the members run in pods. Otherwise it
+    has the manual steps for one running member, preferably one whose host was read.
+    """
     from etcdpilot.diagnosing.by_hand import OneStart, new_root_password
 
     running = [each for each in evidence.members if each.answers or each.denied]
@@ -69,6 +83,6 @@ def password_refusal(evidence: ClusterEvidence) -> EtcdpilotError:
 
 
 def place_of_new_password(outcome: ChangeOutcome, state: Path) -> str | None:
-    """None if no password was set."""
+    """Return where the state keeps root's new password, or None if the change has set none."""
     is_set = any(isinstance(each.step, SetRootPassword) for each in outcome.last.steps)
     return StateFolder(state).places.of(password_record(ROOT).name) if is_set else None

@@ -35,9 +35,10 @@ RECENTLY = timedelta(days=1)
 
 
 async def check_managed(status: Status, context: ClusterContext) -> tuple[Status, bool]:
-    """Tell whether a certificate of a cluster with a cluster file expires soon, or is rejected.
+    """Return the status, and whether a certificate of this cluster expires soon or is rejected.
 
-    The status is returned too, with a note if the certificate of a consumer could not be read.
+    It checks those of this machine, the members, `pki client` and the consumers; the last only if
+    `upkeep run` has not within a day. The status notes if that of a consumer could not be read.
     """
     wanted, now = context.wanted, context.clock.now()
     if not wanted.encrypted or not context.identity.formed:
@@ -59,7 +60,11 @@ async def check_managed(status: Status, context: ClusterContext) -> tuple[Status
 
 
 def clients_give_cause(context: ClusterContext, now: datetime) -> bool:
-    """Tell whether a certificate of `pki client` that may be in use is about to expire."""
+    """Tell whether a certificate of `pki client` that may be in use is about to expire.
+
+    That is within 30 days or a third of its lifetime, whichever is shorter. Copies whose dates are
+    only estimated do not count.
+    """
     for client in context.state.read(CLIENTS):
         for copy in client.copies:
             if copy.is_estimate:
@@ -105,7 +110,11 @@ def are_due(status: Status, config: ClientConfig) -> bool:
 
 
 def any_expires_soon(files: Iterable[UsedCertificate], now: datetime) -> bool:
-    """Tell whether a certificate or a CA in these files has expired, or expires soon."""
+    """Tell whether a certificate or a CA in these files has expired, or expires soon.
+
+    Soon is 90 days for a CA. For others it is 30 days or a third of the lifetime, whichever is
+    shorter. Files that could not be read do not count.
+    """
     for file in files:
         if not isinstance(file.content, Known):
             continue

@@ -85,7 +85,10 @@ async def may_have_hidden_fault(status: Status, context: ClusterContext) -> bool
 
 
 async def has_faulty_route(context: ClusterContext) -> bool:
-    """Tell whether SSH refuses a needed tunnel, or a tunnel hides a port closed to clients."""
+    """Tell whether an SSH tunnel hides a client port that is closed to the other hosts too.
+
+    If no tunnel leads around a closed port, tell instead whether SSH refuses a needed tunnel.
+    """
     routes = context.hosts.routes
     if not routes.around_closed_ports:
         return any(tunnel.is_refused for tunnel in routes.needed)
@@ -217,7 +220,10 @@ async def judged_external_cluster(config: ClientConfig, name: str, meanwhile: Me
 
 
 async def hosts_show_signs(config: ClientConfig) -> bool:
-    """Tell whether a quick check of the members' hosts shows a reason for a full diagnosis."""
+    """Tell whether a quick check of the members' hosts shows a reason for a full diagnosis.
+
+    Such reasons are signs of a fault on a host, a failing health check, and a closed client port.
+    """
     if not config.installed:
         return False
     from etcdpilot.workflows.change.failed_starts import locate_member, shows_signs
@@ -270,7 +276,9 @@ def as_misled(status: Status) -> Status:
 def gives_cause(status: Status) -> bool:
     """Tell whether the status shows something that only a full diagnosis can explain.
 
-    A minority of members that merely time out does not count.
+    That is an outdated machine, an overdue backup, answers that disagree, an alarm, a returned
+    member, no quorum, or another fault. A minority of voters that merely time out does not count,
+    nor does a cluster that is not built.
     """
     if status.is_missing or status.is_misled:
         return status.is_misled

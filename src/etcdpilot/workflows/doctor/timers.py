@@ -77,23 +77,29 @@ class WatchedTimer:
 
     @property
     def kind(self) -> JobKind:
-        """Tell whether the timer only takes backups, or does all upkeep."""
+        """Return the timer's kind: it only takes backups, or does all upkeep."""
         return JobKind.BACKUP if self.runs.only_backups else JobKind.UPKEEP
 
     @property
     def backup_interval(self) -> timedelta:
-        """Return the time between two backups that the cluster file asks for, or else a day."""
+        """Return the interval of the cluster file's backup schedule, or a day if it has none."""
         return interval_of(self.wanted.backup.schedule) if self.wanted.backup else DAY
 
     @property
     def deadline(self) -> datetime | None:
-        """Return when it will have missed two runs. None if no runs are expected."""
+        """Return when the timer is overdue: `longest_silence` after its last run or installation.
+
+        Return None if neither is recorded.
+        """
         times = [each for each in (self.runs.installed_at, self.runs.last_run) if each]
         return max(times) + self.longest_silence if times else None
 
     @property
     def longest_silence(self) -> timedelta:
-        """Return how long the timer may go without a run: two intervals, and an hour of grace."""
+        """Return how long the timer may go without a run: two intervals, and an hour of grace.
+
+        If its schedule cannot be parsed, the interval is that of the backups, but at least a day.
+        """
         try:
             every = interval_of(self.runs.schedule)
         except ValueError:  # somebody else has scheduled it
@@ -102,7 +108,11 @@ class WatchedTimer:
 
     @property
     def is_too_slow(self) -> bool:
-        """Tell whether backups are late, or a certificate gets fewer than two tries."""
+        """Tell whether the installed timer runs too rarely for the cluster file.
+
+        It must run as often as the backups are scheduled. If it renews certificates, it must also
+        run six times in their lifetime, so that each renewal gets two tries.
+        """
         if self.job is None or not self.job.schedule:
             return False
         every, wanted = interval_of(self.job.schedule), self.wanted
@@ -113,7 +123,10 @@ class WatchedTimer:
 
     @property
     def installation(self) -> Command:
-        """Return the command that installs it again, with the choices of the last time."""
+        """Return the command that installs the timer again, with `--cron` if cron ran it.
+
+        It repeats the `--every` that the user chose for upkeep, unless that is too slow.
+        """
         from etcdpilot.planning.commands.maintenance import default_schedule
 
         command = Command.recorded(self.kind.installer)
@@ -140,7 +153,10 @@ def watched_timer(wanted: ClusterSpec, root: Path) -> WatchedTimer:
 
 
 def last_work(kind: JobKind, state: StateFolder) -> datetime | None:
-    """Estimate when the timer last ran, if it is of a release that did not record its runs."""
+    """Estimate when the timer last ran, if it is of a release that did not record its runs.
+
+    That is the last run of the upkeep tasks, or for a backup timer, the time of the last backup.
+    """
     from etcdpilot.state.upkeep import TASKS
 
     if kind is JobKind.UPKEEP:
@@ -152,9 +168,10 @@ def last_work(kind: JobKind, state: StateFolder) -> datetime | None:
 def timer_findings(
     wanted: ClusterSpec, root: Path, now: datetime, *, by_timer: bool = False
 ) -> list[Finding]:
-    """Return the findings about the cluster's timer, the worst first.
+    """Report a timer that cannot start, is overdue, another cluster's, outdated or cannot notify.
 
-    `by_timer`: the timer itself asks, so it does run.
+    The findings come in this order, and the first kind hides all others. With `by_timer`, the timer
+    itself asks, so only the last two are checked. A cluster of the operator has no timer.
     """
     if wanted.is_from_resource:
         return []
@@ -187,7 +204,10 @@ def with_timer_findings(
 
 
 def goes_before(new: Finding, other: Finding) -> bool:
-    """Tell whether a finding about the timer is shown before this other finding."""
+    """Tell whether a finding about the timer is shown before this other finding.
+
+    It goes before less severe findings, and before one of equal severity about missed backups.
+    """
     if new.severity is other.severity:
         return other.rule == NO_RECENT_BACKUP
     return new.severity.rank < other.severity.rank
@@ -206,8 +226,9 @@ def is_missing(path: str) -> bool:
 
 
 def cannot_start(timer: WatchedTimer) -> Finding | None:
-    """Report a timer whose program, cluster file or state is gone, or whose cluster file is
-    invalid.
+    """Report a timer on this machine that names a missing path, or an invalid cluster file.
+
+    The paths are those of its program, its cluster file and its state directory.
     """
     if (job := timer.job) is None:
         return None
@@ -235,7 +256,11 @@ def invalid_file(job: InstalledJob) -> Finding | None:
 
 
 def overdue(timer: WatchedTimer, now: datetime) -> Finding | None:
-    """Report a timer that has missed two runs, with the steps to start it again."""
+    """Report a timer that has missed two runs, with the steps to start it again.
+
+    It is an error, but only a warning for a cron line that has never run. A timer that starts on
+    time, and has only lacked its cluster file, is not reported.
+    """
     runs, job = timer.runs, timer.job
     if timer.deadline is None or now <= timer.deadline:
         return None
@@ -263,7 +288,10 @@ def overdue(timer: WatchedTimer, now: datetime) -> Finding | None:
 
 
 def waited_for_its_file(timer: WatchedTimer, now: datetime) -> bool:
-    """Tell whether it starts on time, and has only lacked the cluster file, which is valid now."""
+    """Tell whether the timer has started within `longest_silence`, but lacked its cluster file.
+
+    Then it is not overdue, although it has completed no run.
+    """
     from etcdpilot.state.notify_memory import read_memory
 
     last_try = read_memory(timer.state.root).lacked_file_at
@@ -271,7 +299,11 @@ def waited_for_its_file(timer: WatchedTimer, now: datetime) -> bool:
 
 
 def of_another_cluster(timer: WatchedTimer) -> Finding | None:
-    """Report a timer that has the name of this cluster, but works for another state directory."""
+    """Report a timer that has the name of this cluster, but works for another state directory.
+
+    Nothing is reported if another checkout or scheduler does the work for this cluster. For a
+    rehearsal it is only a note.
+    """
     state, job = timer.state, timer.job
     if job is not None and job.names(state.root):
         return None
@@ -292,7 +324,10 @@ def of_another_cluster(timer: WatchedTimer) -> Finding | None:
 
 
 def about_namesake(job: InstalledJob) -> Remedy:
-    """Explain a unit that an installation or a removal has left alone."""
+    """Say that a timer of the same name belongs to another state directory, and was left alone.
+
+    If that directory does not exist, add the command that disables the timer.
+    """
     text = f"{job.title} belongs to {job.state or 'something else'}, and stays as it is."
     if not is_missing(job.state):
         return Remedy(text)
@@ -313,7 +348,10 @@ def outdated(timer: WatchedTimer) -> Finding | None:
 
 
 def renewal_warning(wanted: ClusterSpec, root: Path) -> Remedy:
-    """Ask for an installation if a new client certificate is out of the timer's reach."""
+    """Advise installing the timer again if it may not write to a folder of `pki client`.
+
+    It could not renew the certificates there. The result is empty if it can, or is not installed.
+    """
     from etcdpilot.workflows.context.timer_folders import client_folders, closed_folders
 
     job = own_job(JobKind.UPKEEP, StateFolder(root))
@@ -329,7 +367,11 @@ def renewal_warning(wanted: ClusterSpec, root: Path) -> Remedy:
 
 
 def differences(timer: WatchedTimer, job: InstalledJob) -> Iterator[str]:
-    """Say what the installed timer cannot do. Other edits of its units are the user's choice."""
+    """Yield a sentence for each way in which the installed timer no longer fits.
+
+    It may be too slow, run another release, lack write access to a folder, have an untested notify
+    command, or differ from `backup.stream`. Other edits of its units are the user's choice.
+    """
     from etcdpilot.rendering.schedule import MESSENGER_CHECKSUM, checksum_of
     from etcdpilot.workflows.context.timer_folders import closed_folders
 

@@ -32,7 +32,8 @@ from etcdpilot.workflows.doctor.diagnose import (
 async def diagnose_unopened(wanted: ClusterSpec, root: Path, error: EtcdpilotError) -> Diagnosis:
     """Diagnose a cluster by its members and hosts alone, because `error` keeps us from its state.
 
-    That error is the first finding, because every repair would end with it too.
+    That error is the first finding, and the remedy of all others points to it, because every repair
+    would end with it too. If no host has data, its advice also covers the stored backups.
     """
     hosts = hosts_of(wanted)
     async with AsyncExitStack() as stack:
