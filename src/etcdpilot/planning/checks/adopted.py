@@ -37,7 +37,10 @@ def is_as_found(wanted: ClusterSpec, host: HostObservation) -> bool:
 
 
 def is_untouched(wanted: ClusterSpec, host: HostObservation) -> bool:
-    """Tell whether the host has an adopted member's data, and nothing that we have written."""
+    """Tell whether the host has an adopted member's data, and no marker file of etcdpilot.
+
+    It is always true if another tool, such as kubeadm, manages the members.
+    """
     if wanted.abilities.follows_manager:
         return True  # also after a restore
     return has_adopted_data(wanted, host) and isinstance(host.marker, Absent)
@@ -86,7 +89,7 @@ CERTIFICATES = frozenset(name for name in OF_ETCDPILOT if name.endswith("-file")
 
 
 def expired_originals(inputs: PlanningInput, *purposes: Purpose) -> tuple[str, ...]:
-    """Name the adopted members that still use an original certificate which has expired.
+    """Name the reachable adopted members whose original certificate has expired.
 
     Only certificates with one of these `purposes` count.
     """
@@ -102,7 +105,11 @@ def expired_originals(inputs: PlanningInput, *purposes: Purpose) -> tuple[str, .
 
 
 def cannot_start_as_found(inputs: PlanningInput, name: str) -> bool:
-    """Tell whether an adopted member that is down needs our files or binary to come back."""
+    """Tell whether an adopted member that is down needs our files or binary to come back.
+
+    That is so if it is the only voter and its peer URL changes, if its own etcd cannot read its
+    data, or if it has missed `pki rescue`. It is never so if another tool manages the members.
+    """
     wanted, members = inputs.wanted, inputs.observed.membership
     if wanted.abilities.follows_manager or members.state_of(name) is not MemberState.DOWN:
         return False
@@ -122,7 +129,10 @@ def has_wrong_binary(inputs: PlanningInput, name: str) -> bool:
 
 
 def is_unfit_release(inputs: PlanningInput, name: str, release: str) -> bool:
-    """Tell whether `release` cannot read a member's data, while the cluster file's release can."""
+    """Tell whether `release` cannot read a member's data, while the cluster file's release can.
+
+    It is false if the member's stored data was not read.
+    """
     data = dict(inputs.observed.stored).get(name)
     if data is None or fits_data(release, data.version):
         return False
@@ -132,7 +142,8 @@ def is_unfit_release(inputs: PlanningInput, name: str, release: str) -> bool:
 def has_missed_a_rescue(inputs: PlanningInput, name: str) -> bool:
     """Tell whether an adopted member has missed `pki rescue`, and so cannot connect to its peers.
 
-    Its host was down when the others got new certificates.
+    The signs are that it trusts none of our CAs, or that its peer certificate has expired. They
+    count only if etcdpilot issues the certificates, and the cluster has a quorum.
     """
     host, works = inputs.observed.reachable[name], inputs.observed.membership.quorum.holds
     if not (inputs.wanted.issues_certificates and works and isinstance(host.original, Known)):
@@ -176,7 +187,10 @@ def expired_peer_refusals(inputs: PlanningInput, steps: tuple[Step, ...]) -> Ite
 def futile_start_refusal(
     inputs: PlanningInput, steps: tuple[Step, ...], expired: tuple[str, ...]
 ) -> Refusal | None:
-    """Refuse to start a cluster whose members cannot connect with `expired` peer certificates."""
+    """Refuse to start members whose peer certificates have expired, unless they get new files.
+
+    `expired` names these members. Returns None if the cluster has a quorum, or only one voter.
+    """
     known = inputs.observed.membership
     if known.quorum.holds or len(known.voters) <= 1:
         return None
@@ -194,7 +208,10 @@ def futile_start_refusal(
 
 
 def renewing_originals(inputs: PlanningInput, names: tuple[str, ...]) -> Remedy:
-    """Advise how to renew the expired original certificates of these adopted members."""
+    """Advise how to renew the expired original certificates of these adopted members.
+
+    If one is a static pod, kubeadm must do it. Otherwise they restart together with new ones.
+    """
     if any(inputs.wanted.member(name).is_static_pod for name in names):
         return Remedy("Let kubeadm renew their certificates. To see how:", Command("pki status"))
     return LOCKED_OUT.steps("Restart them together with new certificates")

@@ -43,7 +43,11 @@ def applied_settings(applied: AppliedFile) -> Iterator[Settings]:
 
 
 def missing_edits(settings: Settings, applied: AppliedFile) -> tuple[SettingChange, ...]:
-    """Return the applied changes that a file with these settings lacks, and so would revert."""
+    """Return the applied changes that a file with these settings lacks, and so would revert.
+
+    These are the changes since the applied version that is most like the file, and any change of
+    backup retention whose old value the file has. Returns none if all are incidental, such as SSH.
+    """
 
     def distance(version: Settings) -> int:
         """Count the essential settings in which an applied version differs from the file."""
@@ -67,7 +71,11 @@ def makes_edits(settings: Settings, edits: Iterable[SettingChange]) -> bool:
 def after_applying(
     applied: AppliedFile | None, settings: Settings, digest: str, made: Authorship
 ) -> AppliedFile:
-    """Return the record of the applied file after these settings, with a bounded history."""
+    """Return the record of the applied cluster file, updated with these newly applied settings.
+
+    The oldest changes are dropped to bound its size. `made` replaces the recorded author only if an
+    essential setting has changed.
+    """
     if applied is None:
         return AppliedFile(made, digest, settings)
     new = differences(applied.settings, settings)

@@ -65,7 +65,12 @@ def unaccepted_peer_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 def authority_steps(
     inputs: PlanningInput,
 ) -> Iterator[CreateAuthorities | IssueOperatorCertificate]:
-    """Yield the steps that set up the CAs, and etcdpilot's own client certificate, if needed."""
+    """Yield at most one step that sets up the CAs, or etcdpilot's own client certificate.
+
+    The first that applies is chosen: create or import missing CAs, take a changed signer, encrypt
+    CA keys, reissue that certificate. With certificates of others, only a missing client
+    certificate of etcdpilot is copied.
+    """
     wanted, recorded = inputs.wanted, inputs.recorded
     if wanted.encrypted and wanted.tls.issuer.copies_operator and not recorded.has_operator:
         yield CreateAuthorities(())
@@ -92,7 +97,10 @@ def authority_names(wanted: ClusterSpec) -> tuple[str, ...]:
 def keys_to_seal(
     wanted: ClusterSpec, needed: Iterable[str], recorded: RecordedState
 ) -> tuple[str, ...]:
-    """Name the CAs whose keys are not encrypted yet, although the cluster file asks for that."""
+    """Name the `needed` CAs whose keys are not encrypted yet, although the file asks for that.
+
+    Keys that are kept outside the state do not count. During a CA rotation there are none.
+    """
     if not wanted.tls.sealed or recorded.rotation is not None:
         return ()
     kept = [recorded.authority(name) for name in needed]
@@ -102,7 +110,11 @@ def keys_to_seal(
 
 
 def operator_due(inputs: PlanningInput) -> str:
-    """Say why etcdpilot's own client certificate must be reissued, or return an empty text."""
+    """Say why etcdpilot's own client certificate must be reissued, or return an empty text.
+
+    It is due if it is missing, signed by another CA, not valid yet or in the last third of its
+    lifetime, or if its CA bundle is outdated. It is never due unless etcdpilot issues it.
+    """
     recorded = inputs.recorded
     name = client_authority(inputs.wanted)
     own, signer = recorded.operator, recorded.authority(name)
@@ -132,7 +144,11 @@ def bundle_hash(authorities: tuple[str, ...], recorded: RecordedState) -> str:
 def due(
     spec: CertificateSpec, observed: CertificateFacts | None, recorded: RecordedState, now: datetime
 ) -> str:
-    """Say why a leaf certificate must be reissued, or return an empty text."""
+    """Say why a leaf certificate must be reissued, or return an empty text.
+
+    It is due if it is missing, signed by another CA, differs from `spec` in its names, lacks a
+    usage, or is in the last third of its lifetime.
+    """
     authority = recorded.authority(spec.authority)
     if observed is None:
         return "it is missing"

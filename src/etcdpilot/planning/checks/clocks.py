@@ -14,9 +14,10 @@ TOLERANCE = timedelta(minutes=5)
 
 
 def late_clock_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Refusal]:
-    """Refuse a certificate that would not be valid yet on the host that gets it.
+    """Refuse to give a member a new certificate if its host's clock is over five minutes behind.
 
-    All members judge those of clients. There, a minority of wrong clocks stops no renewal.
+    The certificate would not be valid there yet. If most hosts are behind, every step that signs is
+    refused, because all members check the certificates of clients.
     """
     steps, host_clocks = tuple(steps), dict(clocks(inputs.observed))
     late = [name for name, clock in host_clocks.items() if clock < inputs.now - TOLERANCE]
@@ -37,7 +38,7 @@ def late_clock_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterato
 
 
 def is_postdated(not_before: datetime, inputs: PlanningInput) -> bool:
-    """Tell whether a certificate was issued by a clock that was ahead.
+    """Tell whether a certificate is not valid yet, and so was issued by a clock that was ahead.
 
     Most hosts must confirm the time: to a clock that is behind, every certificate looks like this.
     """

@@ -54,8 +54,9 @@ class AffectedMembers:
 
     @property
     def is_any(self) -> bool:
-        """Tell whether any member starts, joins, leaves or loses its data, which needs a
-        comparison.
+        """Tell whether any member starts, joins, leaves or has its data set aside.
+
+        Such a plan needs a comparison of the members' data.
         """
         return bool(self.starting or self.set_aside or self.removed or self.filled)
 
@@ -131,7 +132,10 @@ def affected_members(plan: Plan, done: Sequence[Step]) -> AffectedMembers:
 
 
 def uncovered(affected: AffectedMembers, clearance: Clearance | None) -> frozenset[str]:
-    """Name the members whose data the plan abandons, but which the user's consent did not cover."""
+    """Name the members whose data the plan abandons, but which the user's consent did not cover.
+
+    There are none without a clearance, or if it is not limited to certain members.
+    """
     if clearance is None or clearance.members is None:
         return frozenset()
     return affected.abandoned.difference(clearance.members)
@@ -176,10 +180,11 @@ def clearance_refusal(
 
 
 def endangered(affected: AffectedMembers, copies: Sequence[DataCopy]) -> list[DataCopy]:
-    """Return the copies whose committed writes would be overwritten after the starts.
+    """Return the copies with differing committed writes that the plan's starts would overwrite.
 
-    A quorum refuses a member of another cluster, and so leaves its data alone. Without a quorum,
-    the starts make one, which then endangers also the members that the plan does not start.
+    With a leader, these are the starting members that may share its lineage: a quorum rejects a
+    member of another cluster, and so leaves its data alone. Without a leader, any start may make a
+    quorum, so all differing members count, also those that the plan does not start.
     """
     serving = [each for each in copies if each.leader]
     differing = [
@@ -205,7 +210,11 @@ def newer_than_quorum(stored: Sequence[DataCopy], copies: Sequence[DataCopy]) ->
 
 
 def open_choice(affected: AffectedMembers, copies: Sequence[DataCopy]) -> list[History]:
-    """Return the histories between which the plan would choose, or nothing if it chooses none."""
+    """Return the histories between which the plan would choose, or nothing if it chooses none.
+
+    It chooses if a start would overwrite differing writes. It also chooses if it gives up a copy
+    with writes while there are several histories, or a copy with writes from before a restore.
+    """
     if endangered(affected, copies):
         return histories_of(contested(copies))
     written = with_writes(copies)
@@ -220,9 +229,10 @@ def open_choice(affected: AffectedMembers, copies: Sequence[DataCopy]) -> list[H
 def given_up_with(
     consent: Consent, histories: Sequence[History], affected: AffectedMembers
 ) -> list[DataCopy] | None:
-    """Return the copies that the plan gives up, if it keeps the history that the user has chosen.
+    """Return the copies of other histories that the plan gives up, with the user's consent.
 
-    No consent allows a start of data that differs: raft would then choose, and not the user.
+    Returns None if the consent does not cover the plan: it names no history to keep, the plan gives
+    up all of that one, or it starts a member of another. Raft would then choose, and not the user.
     """
     kept: History | None = None
     others: list[DataCopy] = []
@@ -239,10 +249,10 @@ def given_up_with(
 
 
 def until_old_cluster_stops(plan: Plan, copies: Sequence[DataCopy], *, serves: bool) -> Plan | None:
-    """Cut a plan off where it has stopped returned members that may have a quorum.
+    """Cut a plan off after it has stopped the members that are back from before a restore.
 
     They may acknowledge a write at any moment, so only a comparison after their stop counts.
-    `serves`: one of them has a leader.
+    Returns None if the plan stops none, or too few for a quorum while none has a leader (`serves`).
     """
     returned = {each.name: each for each in copies if each.kind is CopyKind.RETURNED}
     stops = [
@@ -260,7 +270,10 @@ def until_old_cluster_stops(plan: Plan, copies: Sequence[DataCopy], *, serves: b
 def second_cluster_refusal(
     affected: AffectedMembers, returned: Sequence[ReturnedMember]
 ) -> Refusal | None:
-    """Refuse to start a cluster that is down, while the one from before its restore serves."""
+    """Refuse if the cluster from before a restore has a leader, so that two would accept writes.
+
+    Members whose data the plan sets aside do not count. Returns None if no other has a leader.
+    """
     serving = {each.name for each in returned if each.has_leader} - affected.set_aside
     if not serving:
         return None

@@ -135,7 +135,8 @@ def of_somebody(wanted: ClusterSpec, member: MemberSpec, host: HostObservation) 
 def lost_data(inputs: PlanningInput) -> dict[str, str]:
     """Return the members that are down without usable data, each with what is wrong with it.
 
-    The data is missing, too old, from before a restore, or that of another member.
+    The data is missing, too old, from before a restore, or that of another member. Members on
+    unreachable hosts are left out, and so are those whose data only has to move.
     """
     wanted, observed = inputs.wanted, inputs.observed
     problems = {}
@@ -183,7 +184,7 @@ def other_owner(inputs: PlanningInput, name: str) -> str:
 
 
 def crashing_members(inputs: PlanningInput) -> set[str]:
-    """Name the voters of the cluster file that are down, although their service tries to start."""
+    """Name the cluster file's voters that are down: crash-looping, or with no node to run on."""
     observed = inputs.observed
     trying = {
         name
@@ -217,7 +218,10 @@ def once_others_run(lost: Collection[str], observed: Observation) -> Quorum:
 
 
 def can_start(name: str, observed: Observation) -> bool:
-    """Tell whether this member's host is reachable. One that will leave must also have data."""
+    """Tell whether this member's host is reachable, so that it can be started.
+
+    If it shares that host with its replacement, the host must also have data.
+    """
     host = observed.reachable.get(host_name(name, observed))
     return host is not None and (name in observed.reachable or host.data.has_member)
 
@@ -257,7 +261,10 @@ def place_warnings(inputs: PlanningInput) -> Iterator[Advice]:
 
 
 def lost_warnings(inputs: PlanningInput, advice: Advice = USE_REPAIR) -> Iterator[Advice]:
-    """Warn of members that have lost their data, and so stay stopped while the others start."""
+    """Warn of members that have lost their data, and so stay stopped while the others start.
+
+    There is no warning if the cluster has a quorum.
+    """
     for name, what in lost_data(inputs).items():
         if name in inputs.wanted.names and not inputs.observed.membership.quorum.holds:
             warning = f"The data of {name} is {what}, so it is not started."
@@ -272,7 +279,8 @@ def lost_warnings(inputs: PlanningInput, advice: Advice = USE_REPAIR) -> Iterato
 def moved_data(wanted: ClusterSpec, observed: Observation) -> dict[str, str]:
     """Return the members whose data is not where the cluster file says, with its present place.
 
-    A working learner counts, because it is promoted before it restarts. A stopped one rejoins.
+    Only voters and working learners on reachable hosts count. Such a learner is promoted before it
+    restarts, while a stopped one rejoins.
     """
     platform, hosts = platform_of(wanted), observed.reachable
     places = {}
@@ -320,7 +328,7 @@ def empty_restart_refusals(inputs: PlanningInput, steps: Sequence[Step]) -> Iter
 
 
 def of_other_clusters(inputs: PlanningInput) -> set[str]:
-    """Name the hosts that record another cluster ID, such as that from before a restore."""
+    """Name the members whose hosts' markers have another cluster ID, as from before a restore."""
     markers = ((name, host.marker) for name, host in inputs.observed.reachable.items())
     ids = {name: each.value.cluster_id for name, each in markers if isinstance(each, Known)}
     return {

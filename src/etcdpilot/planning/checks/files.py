@@ -38,7 +38,10 @@ class FilesOfHost(Protocol):
 
 
 def all_changes(inputs: PlanningInput, files: Files) -> Files:
-    """Return for each reachable member those of these files that differ from its host's."""
+    """Return for each reachable member those of these files that differ from its host's.
+
+    Certificates that are due for renewal count as different. Members without changes are left out.
+    """
     hosts = inputs.observed.reachable
     changes = {
         name: differing(wanted_files, hosts[name], inputs.recorded, inputs.now)
@@ -61,7 +64,10 @@ def without(files: Collection[FileSpec], others: Collection[FileSpec]) -> tuple[
 def differing(
     files: tuple[FileSpec, ...], host: FilesOfHost, recorded: RecordedState, now: datetime
 ) -> tuple[FileSpec, ...]:
-    """Return those files that must be written on this host. A key goes with its certificate."""
+    """Return the files that must be written on this host: missing, changed or due for renewal.
+
+    A certificate and its key are always written together.
+    """
     renewed = {file.path for file in files if certificate_is_due(file, host, recorded, now)}
     renewed |= {
         file.content.certificate_path
@@ -72,7 +78,11 @@ def differing(
 
 
 def differs(file: FileSpec, host: FilesOfHost, recorded: RecordedState, renewed: set[str]) -> bool:
-    """Tell whether a wanted file differs from that on the host, or belongs to a `renewed` pair."""
+    """Tell whether a wanted file is missing on the host, or differs in content, mode or owner.
+
+    A leaf certificate and its key differ only if the certificate's path is in `renewed`. A file
+    that somebody else installs never differs.
+    """
     match file.content:
         case InstalledFile():
             return False
@@ -101,7 +111,10 @@ def differs(file: FileSpec, host: FilesOfHost, recorded: RecordedState, renewed:
 def certificate_is_due(
     file: FileSpec, host: FilesOfHost, recorded: RecordedState, now: datetime
 ) -> bool:
-    """Tell whether this file is a leaf certificate that must be issued again."""
+    """Tell whether this file is a leaf certificate that must be issued again.
+
+    That is so if it is missing, has a wrong mode, owner, CA, name or usage, or expires soon.
+    """
     if not isinstance(file.content, LeafCertificate):
         return False
     return attributes_differ(file, host.file(file.path)) or bool(
@@ -110,7 +123,11 @@ def certificate_is_due(
 
 
 def key_is_wrong(file: FileSpec, key: LeafKey, host: FilesOfHost, recorded: RecordedState) -> bool:
-    """Tell whether a private key is missing, has a wrong mode, or does not fit its certificate."""
+    """Tell whether a private key is missing, has a wrong mode or owner, or was replaced.
+
+    It was replaced if its hash is not the one recorded for its certificate. A key without its
+    certificate is wrong too.
+    """
     on_host, leaf = host.file(file.path), host.certificate(key.certificate_path)
     if attributes_differ(file, on_host) or on_host is None or leaf is None:
         return True
@@ -140,11 +157,17 @@ def option_refusals(inputs: PlanningInput, *, formed: bool) -> Iterator[Refusal]
 
 
 def setting_lines(file: FileSpec) -> list[str]:
-    """Return the lines of a text file that are lasting settings, for a comparison."""
+    """Return a file's lines for a comparison of settings, without those about `initial-cluster`.
+
+    There are none for the marker, or for a file that is not plain text.
+    """
     return lasting_lines(file.content.text) if isinstance(file.content, Text) else []
 
 
 def lasting_lines(text: str) -> list[str]:
-    """Return a file's lines, without those that change with the cluster's ID or member list."""
+    """Return a file's lines, without those about `initial-cluster`, or none for the marker.
+
+    What is left does not change with the cluster's ID or member list.
+    """
     lines = [] if is_marker(text) else text.splitlines()
     return [each for each in lines if not re.search("initial.cluster", each, re.IGNORECASE)]

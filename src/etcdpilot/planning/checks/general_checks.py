@@ -181,7 +181,10 @@ def plan_of(
 
 
 def with_safe_advice(plan: Plan, inputs: PlanningInput) -> Plan:
-    """Check that the manual actions which the plan's warnings and refusals advise are safe."""
+    """Return the plan after checking that the manual steps in its advice are safe for the cluster.
+
+    A plan whose warnings and refusals advise no manual step is returned as it is.
+    """
     if not Remedy(*plan.warnings, *(each.remedy for each in plan.refusals)).actions:
         return plan
     from etcdpilot.planning.checks.printed_steps import with_judged_advice  # few plans need it

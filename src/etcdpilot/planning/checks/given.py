@@ -53,7 +53,10 @@ def given_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 
 
 def installed_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """Refuse if certificates that somebody else installs on the hosts are missing or expired."""
+    """Refuse if certificates that somebody else installs on the hosts are missing or expired.
+
+    Expiry counts only for the one that etcdpilot borrows, while members run but do not answer.
+    """
     own, observed = inputs.recorded.operator, inputs.observed
     if (
         inputs.wanted.tls.issuer.borrows_operator
@@ -192,7 +195,8 @@ def refusal(pair: GivenPair, remedy: Advice, more: str = "") -> Refusal:
 def crossing(breaks: tuple[Finding, ...], given: GivenFiles, *, answers: bool) -> Refusal:
     """Build the refusal for certificates of a new CA that the running members would not trust.
 
-    If all CAs change at once, members cannot restart one by one, only all together.
+    If a member `answers`, it advises how to replace the CA while the cluster runs. Otherwise it
+    advises to stop all members, and start them with the new files.
     """
     reasons = "; ".join(f"{each.where} {each.what}" for each in breaks)
     if not answers:

@@ -27,7 +27,7 @@ from etcdpilot.platforms.registry import platform_of
 def last_run_of(inputs: PlanningInput, name: str) -> LastRun | None:
     """Return the etcd release with which this member last ran, or None if that is unknown.
 
-    If its data rejects the recorded release, the cluster file's is taken instead.
+    If the recorded release cannot read its data and the cluster file's can, the latter is taken.
     """
     run = recorded_run(inputs, name)
     if run and inputs.wanted.version and is_unfit_release(inputs, name, str(run.release)):
@@ -36,7 +36,10 @@ def last_run_of(inputs: PlanningInput, name: str) -> LastRun | None:
 
 
 def recorded_run(inputs: PlanningInput, name: str) -> LastRun | None:
-    """Look up a member's last run: in its host's marker, the state, or its installed binary."""
+    """Look up a member's last run in its host's marker, or failing that in the state.
+
+    Without either, the installed binary is taken. Returns None if that is unknown too.
+    """
     host = inputs.observed.reachable.get(name)
     if host and isinstance(host.marker, Known) and host.marker.value.last_run:
         return host.marker.value.last_run
@@ -58,7 +61,10 @@ def running_releases(observed: Observation) -> dict[str, Version]:
 
 
 def releases(inputs: PlanningInput) -> dict[str, Version]:
-    """Return each member's etcd release where it is known, from its status or from records."""
+    """Return each member's etcd release: the one that it reports, or its last one if it is down.
+
+    Of those that are down, only the cluster file's members with a known last release are included.
+    """
     known = running_releases(inputs.observed)
     for name, state in inputs.observed.membership.states:
         if name not in known and name in inputs.wanted.names and state is MemberState.DOWN:
@@ -69,7 +75,11 @@ def releases(inputs: PlanningInput) -> dict[str, Version]:
 
 
 def behind(inputs: PlanningInput) -> dict[str, LastRun]:
-    """Return the last runs of the stopped members whose release differs from the cluster file."""
+    """Return the last runs of the stopped members whose release differs from the cluster file.
+
+    Members on unreachable hosts are left out, and so are adopted ones that still have their own
+    files.
+    """
     wanted = inputs.wanted
     runs = {}
     for member, host in inputs.observed.with_hosts(wanted.members):
@@ -122,7 +132,10 @@ def overwritten_release_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 
 
 def missing_release_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """Refuse if a stopped member must start with its last release, whose binary is gone."""
+    """Refuse if a stopped member must start with its last release, whose binary is gone.
+
+    If etcdpilot installs the binaries, this concerns only adopted members without a quorum.
+    """
     if inputs.wanted.abilities.installs_binaries and not inputs.observed.membership.quorum.holds:
         yield from overwritten_release_refusals(inputs)
     if not inputs.wanted.abilities.runs_binaries_in_place:

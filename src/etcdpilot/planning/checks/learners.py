@@ -55,7 +55,10 @@ def learner_support_refusals(inputs: PlanningInput, due: Sequence[Step]) -> Iter
 
 
 def release_of(name: str, inputs: PlanningInput) -> Version | None:
-    """Return the etcd release that a member reports or last ran, or None if it is unknown."""
+    """Return the etcd release that a member reports, or its last one if it does not answer.
+
+    Returns None if neither is known, or if the reported version cannot be parsed.
+    """
     entry = inputs.entries.get(name)
     for _, status in inputs.observed.etcd.statuses:
         if isinstance(status, Known) and entry is not None and status.value.member_id == entry.id:
@@ -97,7 +100,7 @@ def too_old(
 
 
 def gone_for_good(inputs: PlanningInput) -> tuple[str, ...]:
-    """Name the voters that are down, and whose host or data is missing."""
+    """Name the cluster file's voters that are down, on a host that is unreachable or empty."""
     hosts = inputs.observed.reachable
     return tuple(
         name
@@ -109,7 +112,10 @@ def gone_for_good(inputs: PlanningInput) -> tuple[str, ...]:
 
 
 def upgrade_first(inputs: PlanningInput) -> UpgradeFirst | None:
-    """Return how to upgrade a cluster whose etcd is too old for learners, or else None."""
+    """Return how to upgrade if a member's etcd is too old for learners (before 3.4), or None.
+
+    If no member answers, the release in the cluster file decides.
+    """
     running = [status.version for status in inputs.observed.etcd.answers.values()]
     oldest = without_learners(running or [str(inputs.wanted.version)])
     return advice_for_release(oldest, inputs) if oldest else None

@@ -35,7 +35,10 @@ EARLY = 365  # days
 
 
 def renewals_first(changes: Files, inputs: PlanningInput) -> tuple[Files, Files]:
-    """Split file changes into certificate renewals, which need no restart, and all the rest."""
+    """Split file changes into certificate renewals, which need no restart, and all the rest.
+
+    Only working voters get such renewals, and only of certificates that keep their names.
+    """
     observed = inputs.observed
     renewed, rest = {}, {}
     for name, files in changes.items():
@@ -54,9 +57,10 @@ def reload_warnings(inputs: PlanningInput, steps: tuple[Step, ...]) -> Iterator[
 
 
 def renewals_of_leaving(inputs: PlanningInput) -> Files:
-    """Return the certificates to renew on leaving voters, where they are about to expire.
+    """Return the certificates to renew on leaving voters, if one of theirs expires within a day.
 
-    After an interruption, the quorum may need these voters for months.
+    After an interruption, the quorum may need these voters for months. Unreachable hosts are left
+    out, and so are adopted members without our files.
     """
     wanted, hosts = inputs.wanted, inputs.observed.reachable
     leaving = (inputs.observed.membership.voters - wanted.names) & hosts.keys()
@@ -125,9 +129,10 @@ def with_present_names(file: FileSpec, host: HostObservation, recorded: Recorded
 
 
 def awaits_renewal(name: str, inputs: PlanningInput) -> bool:
-    """Tell whether a member's certificates near their end, and its host can take new ones.
+    """Tell whether a member of the cluster file has a certificate in the last third of its life.
 
-    A host whose clock is behind cannot, and must not stop the renewal of the others.
+    It is false if its host is unreachable, or if its clock is over five minutes behind: such a host
+    cannot take new ones, and must not stop the renewal of the others.
     """
     host = inputs.observed.reachable.get(name)
     if host is None or name not in inputs.wanted.names:
@@ -218,7 +223,10 @@ def expiry_refusals(inputs: PlanningInput, steps: Iterable[Step]) -> Iterator[Re
 def ending_certificates(
     observed: Observation, now: datetime
 ) -> Iterator[tuple[str, str, CertificateFacts]]:
-    """Yield the voters' certificates that have expired or are about to, with member and path."""
+    """Yield the working voters' certificates that expire within a day, with member and path.
+
+    Expired ones are included. Those that cannot serve as server certificates are left out.
+    """
     for name, host in observed.reachable.items():
         if not is_voting(name, observed):
             continue
@@ -229,7 +237,10 @@ def ending_certificates(
 
 
 def is_ending(facts: CertificateFacts, now: datetime) -> bool:
-    """Tell whether a certificate has expired, or may expire during a change."""
+    """Tell whether a certificate has expired, or has less than a day left.
+
+    A short-lived one counts only in the last third of its lifetime.
+    """
     return facts.not_after - now < SOON and is_running_out(facts, now)
 
 

@@ -116,7 +116,10 @@ def missing(wanted: ClusterSpec, observed: NamesObservation) -> Iterator[Finding
 
 
 def near(member: MemberSpec, observed: NamesObservation) -> str:
-    """Mention an SRV record with this member's address but a wrong port or scheme, if any."""
+    """Mention an SRV record with this member's address but a wrong port or scheme.
+
+    The text continues a sentence, and is empty if no record has that address.
+    """
     url = MemberUrl.parse(member.advertise_peer_urls[0])
     for target in observed.targets:
         if shares(target, member, observed):

@@ -16,7 +16,10 @@ from etcdpilot.rendering.process_options import options_in_force
 
 
 def with_services_tried(inputs: PlanningInput, steps: tuple[Step, ...]) -> tuple[Step, ...]:
-    """Put a trial of the new units first, if running members stop together and then get them."""
+    """Put a trial of the new systemd units first, if running members stop together to get them.
+
+    Otherwise, or if no unit or setting changes, the steps are returned as they are.
+    """
     hosts = inputs.observed.reachable
     running = {name for name, host in hosts.items() if host.runs}
     stops = (step for step in steps if Trait.MAY_COST_QUORUM in step.traits)
@@ -53,7 +56,10 @@ def changes_service(inputs: PlanningInput, name: str, files: tuple[FileSpec, ...
 
 
 def has_own_unit(inputs: PlanningInput, name: str) -> bool:
-    """Tell whether the user's unit runs the member, and would join the others with new data."""
+    """Tell whether an adopted member runs under the user's unit, and could keep it after a restore.
+
+    It could not if that unit has `force-new-cluster`, or if its data directory changes.
+    """
     host = inputs.observed.reachable[name]
     splits = options_in_force(host).get("force-new-cluster", "false") != "false"
     moves = name in data_elsewhere(inputs.wanted, inputs.observed)

@@ -84,6 +84,7 @@ def due_on_nodes(inputs: PlanningInput, is_due: Callable[[CertificateFacts], boo
     """Return by member the certificates of kubeadm that `is_due` selects for renewal.
 
     A CA is renewed only once it has expired, because members and API servers must restart for that.
+    All certificates of its node are then due too. There are none unless kubeadm issues them.
     """
     wanted, hosts = inputs.wanted, inputs.observed.reachable
     if not wanted.tls.issuer.renews_on_hosts:
@@ -117,7 +118,7 @@ def expired_on_nodes(inputs: PlanningInput) -> Due:
 
 
 def renewal_steps(due: Due, because: str) -> Iterator[RenewOnNodes]:
-    """Yield the step that renews these certificates on the nodes, if any are due."""
+    """Yield one step that renews these certificates on the nodes, or none if `due` is empty."""
     if due:
         yield RenewOnNodes(tuple(due.items()), because)
 

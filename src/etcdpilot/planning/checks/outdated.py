@@ -77,7 +77,8 @@ def way_to_newer_state(wanted: ClusterSpec, newest: Generation) -> Remedy:
 def way_to_newer_version(newest: Generation) -> Remedy:
     """Advise how to bring a shared state in a store back to its newest version.
 
-    The applied file shows whether the change can have been made without the store.
+    Unless the applied file shows that the newest change used the store, it also says how to import
+    the state from the machine that made it.
     """
     was_shared = newest.file is not None and "state.signed-by" in newest.file.settings
     unshared = (

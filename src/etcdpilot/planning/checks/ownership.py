@@ -101,7 +101,11 @@ def ownership_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 
 
 def is_member_of_others(inputs: PlanningInput, member: MemberSpec, host: HostObservation) -> bool:
-    """Tell whether a member works on a host that etcdpilot has neither set up nor adopted."""
+    """Tell whether a member works on a host that etcdpilot has neither set up nor adopted.
+
+    Only a working learner counts, or a working voter that no host's marker lists. It is false on
+    platforms without a shell on the hosts.
+    """
     entry = inputs.entries.get(member.name)
     is_at_its_address = entry is not None and entry.is_at(member.advertise_peer_urls)
     state = inputs.observed.membership.state_of(member.name)
@@ -119,7 +123,8 @@ def is_member_of_others(inputs: PlanningInput, member: MemberSpec, host: HostObs
 def is_unknown_to_markers(inputs: PlanningInput, name: str) -> bool:
     """Tell whether no host's marker file lists this voter, so that somebody else added it.
 
-    One of our voters that has lost its own marker is still listed on the other hosts.
+    One of our voters that has lost its own marker is still listed on the other hosts. It is false
+    if no marker lists any member, or if etcd does not list this one.
     """
     voters: dict[str, str] = {}
     for host in inputs.observed.reachable.values():

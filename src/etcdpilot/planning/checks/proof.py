@@ -190,7 +190,8 @@ def step_quorum_refusal(planned: PlannedStep) -> Refusal | None:
     """Return the refusal of one step if it is unsafe for the quorum, or None.
 
     The proof counts only on members that are reached directly: only those are asked again before
-    each step. If it fails for lack of others, the refusal must not call them down.
+    each step. If others are out of reach while there is a quorum, the refusal says so and does not
+    call them down. The removal of a failed member is then allowed.
     """
     known = planned.relies_on
     reached = known.directly_reached
@@ -207,7 +208,8 @@ def step_quorum_refusal(planned: PlannedStep) -> Refusal | None:
 def first_broken_rule(planned: PlannedStep, known: Membership) -> Refusal | None:
     """Apply the rules for quorum and learners to one step, and return the first refusal, or None.
 
-    `known` is the full membership, from which the messages say why members cannot be used.
+    A step that is meant to cost the quorum is exempt. `known` is the full membership, from which
+    the messages say why members cannot be used.
     """
     before = planned.relies_on.quorum
     meanwhile = planned.step.during(planned.relies_on).quorum

@@ -41,7 +41,10 @@ def unusable(observed: SignerObservation) -> Iterator[Refusal]:
 
 
 def is_in_use(name: str, observed: SignerObservation, recorded: RecordedState) -> bool | None:
-    """Tell whether a signer has the key of the cluster's CA of this name, or None if unknown."""
+    """Tell whether a signer has the key of the cluster's CA of this name.
+
+    Returns None if the signer's certificate was not read, or the cluster has no such CA.
+    """
     kept = recorded.authority(name)
     return observed.facts.public_key == kept.facts.public_key if observed.facts and kept else None
 
@@ -65,7 +68,10 @@ def signer_warnings(recorded: RecordedState) -> Iterator[Advice]:
 
 
 def no_other_signer(recorded: RecordedState) -> Refusal | None:
-    """Refuse to begin a CA rotation unless `tls.signer` names new CAs that can sign."""
+    """Refuse to begin a CA rotation if a CA in `tls.signer` cannot sign, or is already in use.
+
+    Returns None otherwise, also without signers, or if a rotation has begun.
+    """
     if recorded.rotation is not None:
         return None
     for name, observed in recorded.given.signers:
@@ -84,7 +90,7 @@ def no_other_signer(recorded: RecordedState) -> Refusal | None:
 def signers_to_take(wanted: ClusterSpec, recorded: RecordedState) -> Iterator[tuple[str, bool]]:
     """Yield the CAs whose signer has the same key, but a new certificate or place for that key.
 
-    Each comes with whether its key leaves the state.
+    Each name comes with whether its key leaves the state. There are none during a CA rotation.
     """
     if recorded.rotation is not None:
         return

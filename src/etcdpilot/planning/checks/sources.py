@@ -15,7 +15,10 @@ from etcdpilot.rendering.certificate_files import peer_certificate
 
 
 def source_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """Refuse a new cluster in which a member's certificate lacks the address it connects from."""
+    """Refuse a new cluster in which a member's certificate lacks the address it connects from.
+
+    A certificate that also has a DNS name is not refused, because reverse DNS may match it.
+    """
     for member, missing, by_name in unnamed_sources(inputs):
         if not by_name:
             yield Refusal(
@@ -27,7 +30,11 @@ def source_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 
 
 def source_warnings(inputs: PlanningInput, *, formed: bool) -> Iterator[str]:
-    """Warn of members whose certificates lack the address from which they connect to peers."""
+    """Warn of members whose certificates lack the address from which they connect to peers.
+
+    Before the cluster has `formed`, those without a DNS name are left out, because they are
+    refused.
+    """
     for member, missing, by_name in unnamed_sources(inputs):
         if not formed and not by_name:
             continue
@@ -43,9 +50,10 @@ def source_warnings(inputs: PlanningInput, *, formed: bool) -> Iterator[str]:
 
 
 def unnamed_sources(inputs: PlanningInput) -> Iterator[tuple[MemberSpec, str, bool]]:
-    """Yield each member and source address that its peer certificate does not cover.
+    """Yield each reachable member and source address that its peer certificate does not cover.
 
-    The third value says whether a DNS name in the certificate may be enough.
+    The third value says whether the certificate has a DNS name, which may be enough. Certificates
+    without any IP address are skipped, and so is a cluster without TLS.
     """
     wanted = inputs.wanted
     if not wanted.encrypted:
@@ -60,7 +68,11 @@ def unnamed_sources(inputs: PlanningInput) -> Iterator[tuple[MemberSpec, str, bo
 def named(
     wanted: ClusterSpec, member: MemberSpec, recorded: RecordedState
 ) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """Return the DNS names and the IP addresses in a member's peer certificate, if known."""
+    """Return the DNS names and the IP addresses in a member's peer certificate.
+
+    If etcdpilot issues it, they are those that it would put in. Otherwise they are those recorded
+    for the certificate that the user has given. Both are empty if there is no such record.
+    """
     if wanted.tls.issuer.issues_here:
         spec = peer_certificate(wanted, member)
         return spec.dns_names, spec.ip_addresses

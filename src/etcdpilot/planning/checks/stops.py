@@ -64,7 +64,8 @@ def deleted_volumes(inputs: PlanningInput) -> Iterator[PerishableData]:
 def first_decisive_effect(data: PerishableData, steps: Sequence[Step]) -> DataEffect | None:
     """Return the first effect among the steps that destroys or rescues this data, or None.
 
-    Later steps meet other data.
+    A stop of its member always counts. For deleted files that are still open, a defragmentation or
+    a rescue of them counts too. Later steps meet other data.
     """
     decisive = {DataEffect.STOPS, DataEffect.DISMISSES}
     if data.is_in_process:

@@ -19,7 +19,11 @@ from etcdpilot.rendering.process_options import options_in_force
 
 
 def serving_v2(inputs: PlanningInput) -> tuple[str, ...]:
-    """Name the members that serve the v2 API, by their running or else their configured options."""
+    """Name the cluster file's members that serve the v2 API.
+
+    For a running member the options of its process decide, for any other those in the cluster file.
+    Without `enable-v2`, the default of its release counts.
+    """
     now = releases(inputs)
     serving = []
     for member in inputs.wanted.members:

@@ -84,7 +84,8 @@ def preparing_steps(
 ) -> Iterator[Step]:
     """Yield the steps before the first member changes its release: a snapshot, and data checks.
 
-    The members run the releases in `now` by then. Those that already have the new one, after an
+    A downgrade is also enabled or cancelled here. `reasons` names the members that restart, and
+    `now` has the releases that they run by then. Those that already have the new one, after an
     interruption, are not checked again.
     """
     yield from cancelling_steps(wanted, observed, now)
@@ -110,10 +111,10 @@ def preparing_steps(
 def cancelling_steps(
     wanted: ClusterSpec, observed: Observation, now: dict[str, Version]
 ) -> Iterator[CancelDowngrade]:
-    """Cancel a downgrade if the cluster file has the newer release again.
+    """Yield a step that cancels a downgrade, if the cluster file has the newer release again.
 
-    If no member answers, it is unknown whether different releases come from an upgrade or a
-    downgrade.
+    It is also yielded if no member answers and their minor releases differ, which may be due to a
+    downgrade. It is never yielded if the file has a release before 3.6.
     """
     answers = list(observed.etcd.answers.values())
     targets = [Version.parse(each.downgrade_target) for each in answers if each.downgrade_target]
@@ -222,14 +223,20 @@ def joining_refusals(
 
 
 def command(wanted: ClusterSpec, release: Version) -> Advice:
-    """Return the `upgrade` command for this release as advice, with --etcd-dir if it needs that."""
+    """Return the `upgrade` command for this release as advice.
+
+    It has `--etcd-dir DIR` if etcd is installed from a directory, and not run in place there.
+    """
     named = isinstance(wanted.source, Directory) and not wanted.abilities.runs_binaries_in_place
     directory = "--etcd-dir DIR" if named else ""
     return Remedy(Command("upgrade {}", release).plus(directory))
 
 
 def step_to(wanted: ClusterSpec, line: Line, change: str) -> Advice:
-    """Advise to upgrade or downgrade to this next minor release first, if one is known."""
+    """Advise to upgrade or downgrade to the newest release of this minor `line` first.
+
+    If etcdpilot knows no release of it, the advice is only to go one minor release at a time.
+    """
     release = newest_of(line)
     if release is None:
         return f"{change} one minor release at a time. etcdpilot knows no release after {NEWEST_KNOWN}."

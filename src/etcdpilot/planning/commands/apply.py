@@ -113,7 +113,11 @@ def converging_plan(inputs: PlanningInput, waived: frozenset[str]) -> Plan:
 
 
 def plan_if_refused(inputs: PlanningInput, waived: frozenset[str]) -> Plan | None:
-    """Check the inputs. If they are refused, return the refusals, or a repair that comes first."""
+    """Check the inputs, and return a plan with their refusals, or None if there are none.
+
+    Unless the change of members itself is refused, a repair that can come first is returned
+    instead.
+    """
     formed = inputs.has_formed
     member_refusals = (*returned_refusals(inputs), *membership_refusals(inputs, waived))
     refusals = [
@@ -141,7 +145,9 @@ def plan_if_refused(inputs: PlanningInput, waived: frozenset[str]) -> Plan | Non
 def preliminary_plan(inputs: PlanningInput) -> Plan | None:
     """Plan what the members need to reach each other, because all other steps need their quorum.
 
-    That is a renewal of certificates, or a start at the addresses that the members still know.
+    That is a renewal of certificates on the way to http, or a start at the addresses that the
+    members still know. The plan is refused if all have new addresses. Returns None for a new
+    cluster, or if nothing must come first.
     """
     if not inputs.has_formed:
         return None
@@ -251,7 +257,10 @@ def without_repetition(steps: Iterable[Step]) -> Iterator[Step]:
 
 
 def unfinished(wanted: ClusterSpec, agreed: Plan) -> tuple[str, ...]:
-    """Name the members that do not vote after the plan, because their hosts cannot be reached."""
+    """Name the cluster file's members that do not vote after the plan, whatever the reason.
+
+    Usually their hosts are unreachable. There are none if no member list is known.
+    """
     last = agreed.steps[-1].leaves if agreed.steps else agreed.start
     if not last.states:
         return ()

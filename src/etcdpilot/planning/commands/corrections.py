@@ -74,7 +74,8 @@ def can_restart_without_quorum_loss(member: CorrectionFacts, inputs: PlanningInp
 def start_refusal(member: CorrectionFacts) -> Refusal | None:
     """Return why a corrected member must not start, or None if it may.
 
-    A second mistake, such as a missing disk, would do harm as soon as the first is corrected.
+    A second mistake would do harm as soon as the first is corrected: `force-new-cluster`, an
+    unmounted or full disk, missing data, or another known obstacle to its start.
     """
     correction = member.correction
     if member.options.get("force-new-cluster", "").lower() in TRUE:
@@ -98,9 +99,7 @@ def start_refusal(member: CorrectionFacts) -> Refusal | None:
 
 
 def record_step(members: Sequence[CorrectionFacts]) -> RecordCorrections:
-    """Return the step that records these corrections on their hosts, so that a later run can finish
-    them.
-    """
+    """Return the step that records these corrections on their hosts, for a later run to finish."""
     corrections = tuple(member.correction for member in members)
     return RecordCorrections(tuple(each.name for each in corrections), corrections)
 
@@ -117,7 +116,7 @@ class UnitJoiner(Joiner):
         self.member, self.is_listed = member, is_listed
 
     def resumes_from(self, listed: MemberState) -> MemberState:
-        """Return the stage at which a rejoin goes on: the first, if the member is not listed."""
+        """Return the state from which the rejoin goes on: ABSENT if the member is not listed."""
         return listed if self.is_listed else MemberState.ABSENT
 
     def vacate(self, state: MemberState) -> Iterator[Step]:
@@ -154,8 +153,9 @@ def rolling_plan(
 ) -> Plan:
     """Plan to correct and restart working members one at a time, the leader last.
 
-    Refuse if that could cost the quorum, or mix two histories. The proof of `plan_of` covers the
-    members that answer, and `running` the others.
+    If some of them do not answer this machine, only those are planned now. Refuse if that could
+    cost the quorum, or mix two histories. The proof of `plan_of` covers the members that answer,
+    and `running` the others.
     """
     silent = [member for member in members if not member.correction.was_working]
     refusals = []

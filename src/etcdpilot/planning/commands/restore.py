@@ -199,7 +199,8 @@ def start_steps(inputs: RestoreInput, unplaced: tuple[str, ...]) -> Iterator[Ste
 def needs_start(inputs: RestoreInput, name: str) -> bool:
     """Tell whether the restore must start this member.
 
-    One that has lost the restored data after the cluster's start is left to `apply` or `repair`.
+    One with the restored data must start unless it votes already. One without it must start unless
+    the new cluster has started: then it has lost that data, and is left to `apply` or `repair`.
     """
     if inputs.has_restored_data(name):
         return name not in voting(inputs.observed)

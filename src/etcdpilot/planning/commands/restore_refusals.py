@@ -132,7 +132,10 @@ def changed_place_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
 
 
 def snapshot_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
-    """Refuse a snapshot of a newer etcd, or one with authentication that we could not log in to."""
+    """Refuse a snapshot of a newer minor release, or one whose authentication would lock us out.
+
+    It would if the cluster has no TLS, and the state has no password of root.
+    """
     source, version = inputs.restore.source, inputs.wanted.version
     if source.etcd and version is not None and Version.parse(source.etcd).line > version.line:
         minor_release = ".".join(source.etcd.split(".")[:2])

@@ -25,7 +25,7 @@ from etcdpilot.platforms.registry import platform_of
 
 
 def restore_warnings(inputs: RestoreInput) -> Iterator[Advice]:
-    """Yield all that the user should know before agreeing to a restore, the loss of data first."""
+    """Yield all that the user should know before agreeing to a restore or a recovery."""
     source = inputs.restore.source
     if inputs.recorded.formed and not inputs.begun:
         yield from present_data_warnings(inputs)
@@ -110,7 +110,10 @@ def fate_of_present_data(inputs: RestoreInput) -> str:
 
 
 def interruption_warnings(inputs: RestoreInput) -> Iterator[Advice]:
-    """Repeat what an interrupted restore loses, and how to cancel it, while it still can be."""
+    """Repeat what an interrupted restore loses, and say how to cancel it if no data has moved yet.
+
+    There is no warning before the old cluster has stopped, or if the restore replaces no cluster.
+    """
     source = inputs.restore.source
     if not inputs.begun or inputs.restore.replaced is None:
         return

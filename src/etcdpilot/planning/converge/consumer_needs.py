@@ -62,7 +62,10 @@ def needs_restart(
 
 
 def awaits_restart(consumer: ConsumerSpec, observed: ConsumerObservation) -> bool:
-    """Tell whether an interrupted update wrote a consumer's settings, but did not restart it."""
+    """Tell whether an interrupted update wrote a consumer's settings, but did not restart it.
+
+    It is false for a consumer that etcdpilot may not restart.
+    """
     return consumer.may_restart and observed.text(consumer.waiting) == RESTART_NEEDED
 
 
@@ -96,6 +99,7 @@ def needs_server_name(
 ) -> bool:
     """Tell whether the consumer is an APISIX that needs a TLS server name (SNI) to verify etcd.
 
+    It does if it verifies etcd, and has such a name already or a client URL has an IP address.
     nginx compares only the DNS names of a certificate, even if the URL has an IP address
     (ngx_ssl_check_host). One name counts for all endpoints.
     """
@@ -145,7 +149,11 @@ def present_names(member: MemberSpec, inputs: PlanningInput) -> tuple[str, ...] 
 
 
 def coming_names(member: MemberSpec, inputs: PlanningInput) -> tuple[str, ...] | None:
-    """Return the DNS names in a member's server certificate after the plan, if known."""
+    """Return the DNS names in a member's server certificate after the plan.
+
+    If etcdpilot issues it, they are those that it would put in. Otherwise they are those of the
+    given certificate, or without one those of the present one. Returns None if that was not read.
+    """
     if inputs.wanted.issues_certificates:
         return server_certificate(inputs.wanted, member).dns_names
     for pair in inputs.recorded.given.pairs:
@@ -177,7 +185,10 @@ def no_server_name_refusal(consumer: ConsumerSpec, inputs: PlanningInput) -> Ref
 def denied_prefix(
     consumer: ConsumerSpec, observed: ConsumerObservation, inputs: PlanningInput
 ) -> str:
-    """Return the consumer's key prefix if its user may read no key there, or else an empty text."""
+    """Return the consumer's key prefix if its user may read no key there, or an empty text.
+
+    It is also empty if authentication is off, or the cluster file does not list that user.
+    """
     auth = inputs.wanted.auth
     user = auth.user(consumer.etcd_user) if auth and auth.enabled else None
     prefix = consumer_settings.prefix_in(consumer.program, observed.text(consumer.file))
@@ -190,7 +201,7 @@ def denied_prefix(
 def overlapping(grants: Iterable[Grant], prefix: str) -> Iterator[Grant]:
     """Yield the grants that allow reading at least some keys with this prefix.
 
-    Users may know that these are enough.
+    A partial grant counts, because the consumer may need no more than that.
     """
     for grant in grants:
         has_start = grant.key <= prefix and (grant.end == "\0" or prefix < grant.end)

@@ -61,8 +61,9 @@ def reachable(inputs: PlanningInput) -> Iterator[tuple[ConsumerSpec, ConsumerObs
 def with_consumers(inputs: PlanningInput, steps: Sequence[Step]) -> tuple[Step, ...]:
     """Insert the steps that update the consumers' settings at a safe place among the other steps.
 
-    New members are given to them once they vote: a learner rejects requests. Programs have the new
-    list before the last member leaves that is in the old one.
+    That is after the last promotion, because a learner rejects requests, and before the last
+    removal or change of a client URL, unless a promotion follows it. Without any of these, or with
+    only one voter, the updates come last.
     """
     updates = tuple(updates_due(inputs))
     if not updates:
@@ -90,7 +91,10 @@ def address_changes(inputs: PlanningInput, steps: Sequence[Step]) -> list[int]:
 
 
 def without_settings(update: UpdateConsumer, inputs: PlanningInput) -> UpdateConsumer:
-    """Strip the new endpoints from a consumer's update. It restarts only if that is still due."""
+    """Strip the new endpoints from a consumer's update.
+
+    The consumer then restarts only if an interrupted update still owes it a restart.
+    """
     awaiting = {
         each.title for each, observed in reachable(inputs) if awaits_restart(each, observed)
     }
@@ -137,9 +141,10 @@ def files_due(
     access: ConsumerAccess,
     inputs: PlanningInput,
 ) -> tuple[FileSpec, ...]:
-    """Return the consumer's certificate and key files that are missing or differ.
+    """Return the consumer's certificate and key files that are missing, differ or expire soon.
 
-    Existing ones keep their owner and mode.
+    Existing ones keep their owner and mode. Files that a member on the same host writes are left
+    out.
     """
     files = tuple(
         with_present_attributes(file, observed)
@@ -158,7 +163,8 @@ def files_due(
 def with_present_attributes(file: FileSpec, observed: ConsumerObservation) -> FileSpec:
     """Give a wanted file the owner and mode that it has on the consumer's host now.
 
-    A key is made readable for the consumer's user, and is never left open to everybody.
+    A key that is new, or that the consumer's user cannot read, gets that user as its owner instead.
+    A private file that is open to everybody gets its wanted mode back.
     """
     on_host = observed.file(file.path)
     if is_unreadable(file, observed) or (on_host is None and is_key_of_reader(file, observed)):

@@ -96,7 +96,8 @@ def is_ours(
 ) -> bool:
     """Tell whether the member on this host belongs to this cluster, by the marker file there.
 
-    Without the state directory, the name of the cluster decides.
+    Without the state directory, the name of the cluster decides. Without a marker, the host must
+    have our service. An unreadable marker counts as not ours.
     """
     match host.marker:
         case Known(marker):
@@ -112,7 +113,10 @@ def is_ours(
 
 
 def stop(wanted: ClusterSpec, ours: list[MemberSpec], observed: Observation) -> Iterator[Step]:
-    """Yield one step that stops all these members together, if any of them runs."""
+    """Yield one step that stops these members together, and disables them if they start at boot.
+
+    Those that neither run nor would start at boot are left out. If none remains, there is no step.
+    """
     started = tuple(
         member.name for member in ours if is_started(wanted, observed.reachable[member.name])
     )
@@ -128,7 +132,10 @@ def stop(wanted: ClusterSpec, ours: list[MemberSpec], observed: Observation) -> 
 def free(
     inputs: PlanningInput, ours: list[MemberSpec], untouched: list[MemberSpec]
 ) -> Iterator[Step]:
-    """Yield the steps that rename the members' data, and remove etcdpilot's files from `ours`."""
+    """Yield the steps that rename the members' data, and remove etcdpilot's files from `ours`.
+
+    The snapshots of their backup timers are renamed too. `untouched` members keep their own files.
+    """
     hosts = inputs.observed.reachable
     with_data = [member for member in (*ours, *untouched) if hosts[member.name].data.has_files]
     platform = platform_of(inputs.wanted)
@@ -155,7 +162,10 @@ def free_hosts(inputs: PlanningInput, machines: list[MemberSpec]) -> FreeHosts:
 def refused(
     inputs: PlanningInput, machines: list[MemberSpec], gone: frozenset[str]
 ) -> Iterator[Refusal]:
-    """Refuse `destroy` for hosts that may not be ours, or if the file lacks running members."""
+    """Refuse `destroy` for hosts that may not be ours, or if the file lacks running members.
+
+    An adopted member that does not have etcdpilot's files yet is refused too.
+    """
     wanted, recorded = inputs.wanted, inputs.recorded
     for member in machines:
         host = inputs.observed.reachable[member.name]

@@ -63,7 +63,10 @@ def peer_schemes(inputs: PlanningInput, *, leaving: bool = False) -> dict[str, P
 
 
 def needs_tls_migration(inputs: PlanningInput) -> bool:
-    """Tell whether a voter still has to change from http to https, or back."""
+    """Tell whether a voter that stays still has to change from http to https, or back.
+
+    On the way to http, a running voter that still has its certificates counts too.
+    """
     schemes = peer_schemes(inputs)
     if not inputs.wanted.encrypted and PeerScheme.HTTPS not in schemes.values():
         # If the voters do not run, it is unknown whether they had certificates.
@@ -165,7 +168,7 @@ def steps_after_transition(
 
 
 def tls_migration_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """Refuse a change between http and https while a member joins, moves its data or is away.
+    """Refuse a change between http and https while a member joins, moves data or is unreachable.
 
     Members cannot join meanwhile, because they would need both schemes. They can leave.
     """

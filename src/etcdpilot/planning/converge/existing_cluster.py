@@ -39,6 +39,8 @@ def change_steps(before: PlanningInput, *, only_starting: bool = False) -> Itera
     3. Members join and leave while all others run as before.
     4. Files that need no restart are written.
     5. Members restart one at a time, the leader last.
+
+    With `only_starting`, the steps end after part 2.
     """
     wanted = before.wanted
     observed = before.observed
@@ -175,14 +177,15 @@ def recorded_members(inputs: PlanningInput) -> Iterator[MemberEntry]:
 
 
 def last_successor(steps: tuple[Step, ...]) -> str:
-    """Name the leader after these steps, if one of them moves the leadership."""
+    """Name the member to which these steps last move the leadership, or return an empty text."""
     return next((step.to for step in reversed(steps) if isinstance(step, MoveLeader)), "")
 
 
 def peer_url_updates(inputs: PlanningInput, reasons: dict[str, str]) -> Iterator[UpdateMember]:
-    """Yield a step for each member whose listed peer URLs differ from the cluster file.
+    """Yield a step for each voter whose listed peer URLs differ from the cluster file.
 
-    Members that restart are left out: theirs are updated right before the restart.
+    Members that restart, which `reasons` names, are left out: theirs are updated right before the
+    restart. So are those on unreachable hosts. Without a quorum there are no steps.
     """
     for member in inputs.wanted.members:
         entry = inputs.entries.get(member.name)
@@ -267,7 +270,11 @@ def stop_outdated(
 
 
 def reason_to_stop(inputs: PlanningInput, name: str, changed: tuple[FileSpec, ...]) -> str:
-    """Say why a silent member must stop before it is started, or return an empty text."""
+    """Say why a silent member must stop before it is started, or return an empty text.
+
+    It must if its process runs with outdated CAs, or has any other reason to restart. One whose
+    data moves is left out, because the move stops it.
+    """
     if not inputs.observed.reachable[name].runs:
         return ""
     if name in data_elsewhere(inputs.wanted, inputs.observed):
@@ -306,7 +313,10 @@ def installs_without_restart(
 
 
 def restart_reasons(inputs: PlanningInput, changes: Files) -> dict[str, str]:
-    """Return why each running member must restart. Those that need not are left out."""
+    """Return why each working member of the cluster file must restart to match it.
+
+    Those that need no restart, or whose hosts are unreachable, are left out.
+    """
     reasons = {}
     for name in inputs.observed.reachable:
         state = inputs.observed.membership.state_of(name)

@@ -32,7 +32,11 @@ def has_last_certificates(inputs: PlanningInput) -> bool:
 
 
 def first_renewal(inputs: PlanningInput) -> Plan | None:
-    """Plan a renewal before the rest of the change to http, if certificates are about to expire."""
+    """Plan a renewal before the rest of the change to http, if certificates are about to expire.
+
+    Returns None if none that is still in use expires within a day. The plan is refused if etcdpilot
+    cannot renew them.
+    """
     if not has_last_certificates(inputs):
         return None
     why = next(expiring(inputs), "")
@@ -58,7 +62,10 @@ def last_renewal_plan(
 
 
 def renewal_steps(inputs: PlanningInput, *, everything: bool = False) -> Iterator[Step]:
-    """Yield the steps that renew the due certificates of etcdpilot and the members, or all."""
+    """Yield the steps that renew the certificates of etcdpilot and the members that are due.
+
+    With `everything`, those that are not due are renewed too.
+    """
     if everything or operator_due(inputs):
         yield IssueOperatorCertificate(STILL_NEEDED)
     files = replaceable(inputs)
@@ -87,8 +94,8 @@ def expiring(inputs: PlanningInput) -> Iterator[str]:
 def can_renew(inputs: PlanningInput) -> bool:
     """Tell whether etcdpilot can renew all expiring certificates that are still in use.
 
-    It cannot if the CA has expired or is somebody else's, or if the settings with which they were
-    issued have been deleted from the cluster file.
+    It cannot if the CA is about to expire or is somebody else's, during `pki rescue`, or if the
+    settings with which they were issued have been deleted from the cluster file.
     """
     wanted, hosts = inputs.wanted, inputs.observed.reachable
     signers = [inputs.recorded.authority(name) for name in authority_names(wanted)]

@@ -107,8 +107,8 @@ def out_of_reach(inputs: PlanningInput) -> list[MemberSpec]:
 def replaces(member: MemberSpec, leaving: str, inputs: PlanningInput) -> bool:
     """Tell whether the healthy member `leaving` must stay until the new `member` votes.
 
-    That is the case for the member that it replaces. If that one has already stopped, the cluster
-    has lost a voter, so no other member leaves before the new one votes.
+    If the predecessor of `member` still votes, only that one must. Otherwise every leaving member
+    must, except those that have a replacement of their own.
     """
     old = retired(member.name)
     if inputs.observed.membership.state_of(old) is MemberState.VOTING:
@@ -143,7 +143,7 @@ def learners_to_add_again(inputs: PlanningInput) -> dict[str, str]:
 
 
 def has_own_data(name: str, host: HostObservation, inputs: PlanningInput) -> bool:
-    """Tell whether the host has data that belongs to this member's present ID.
+    """Tell whether the host has data with this member's present ID, or with an unknown ID.
 
     The data of a removed member, in whose place somebody has added this one, does not count.
     """
@@ -184,7 +184,10 @@ def leaving(inputs: PlanningInput) -> tuple[list[str], list[str]]:
 
 
 def replaces_on_same_host(member: MemberSpec, inputs: PlanningInput) -> bool:
-    """Tell whether a new member needs the very host of the member that it replaces."""
+    """Tell whether a new member needs the very host of the member that it replaces.
+
+    It does if the old one runs there, or if no other host is recorded for the old one.
+    """
     if not member.retire:
         return False
     host = inputs.observed.reachable.get(member.name)
@@ -240,7 +243,8 @@ def peers_when_joining(
 ) -> tuple[tuple[str, tuple[str, ...]], ...]:
     """Return the names and peer URLs of the members that vote when this one joins.
 
-    These are the present voters, and members that join before it.
+    These are the voters that work now, and new members that join before it. Members that are in no
+    present or earlier cluster file are left out.
     """
     observed = inputs.observed.membership
     ours = {each.name for each in (*inputs.wanted.members, *inputs.wanted.former)} - {member.name}
@@ -259,7 +263,11 @@ def prepare(
     state: MemberState,
     inputs: PlanningInput,
 ) -> Iterator[Step]:
-    """Yield the steps that prepare a joiner's host: rename old data, install, write files."""
+    """Yield the steps that prepare a joiner's host: rename old data, install etcd, write files.
+
+    A learner keeps its own data, and a snapshot is saved first if its release changes. There are no
+    steps if `host` is None, which means unreachable.
+    """
     if host is None:
         return  # the plan refuses steps on hosts that cannot be reached
     absent = state is MemberState.ABSENT
@@ -411,10 +419,10 @@ def leads(name: str, inputs: PlanningInput) -> bool:
 
 
 def successor(name: str, inputs: PlanningInput, joined: Sequence[str] = ()) -> str | None:
-    """Choose the member that takes over from this leader: one that stays and votes, if any.
+    """Choose the member that takes over from this leader, or return None if there is none.
 
-    A member that will leave takes over only if there is no other, for example because its
-    replacement cannot join yet.
+    Members that stay come first: a working voter, then one that has `joined`, then one that the
+    plan starts. Failing those, it is a leaving voter that waits for an unreachable new member.
     """
     observed = inputs.observed
     down = [other for other, state in observed.membership.states if state is MemberState.DOWN]
@@ -439,8 +447,9 @@ def leader_last(names: Iterable[str], inputs: PlanningInput) -> list[str]:
 def hand_over(name: str, inputs: PlanningInput, joined: Sequence[str] = ()) -> Iterator[MoveLeader]:
     """Yield a step that moves the leadership away from this member, if it is the leader.
 
-    Otherwise writes would wait for an election. An old release cannot be asked for that, but does
-    it by itself when it is stopped.
+    Otherwise writes would wait for an election. There is no step without a successor, or if that
+    one follows another leader. Nor is there one for a release without `move-leader`, which hands
+    over by itself when it is stopped.
     """
     hands_over = leads(name, inputs) and can_hand_over(name, inputs)
     if hands_over and (to := successor(name, inputs, joined)):
@@ -451,7 +460,7 @@ def hand_over(name: str, inputs: PlanningInput, joined: Sequence[str] = ()) -> I
 
 
 def can_hand_over(name: str, inputs: PlanningInput) -> bool:
-    """Tell whether this member's etcd release supports `move-leader`."""
+    """Tell whether this member's etcd release supports `move-leader`, or is unknown."""
     release = releases(inputs).get(name)
     return release is None or not Capability.MOVE_LEADER.is_missing_in(release)
 

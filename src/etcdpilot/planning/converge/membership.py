@@ -49,7 +49,11 @@ def client_urls(inputs: PlanningInput) -> set[str]:
 
 
 def changes_client_urls(inputs: PlanningInput, steps: tuple[Step, ...]) -> bool:
-    """Tell whether clients need other URLs after these steps."""
+    """Tell whether clients need other URLs after these steps.
+
+    Behind a load balancer, only a change of the scheme counts. It is false without steps, or if no
+    member answers.
+    """
     known = client_urls(inputs)
     wanted = {url for member in inputs.wanted.members for url in member.advertise_client_urls}
     if inputs.wanted.abilities.balances_clients:  # their address stays, so only the scheme counts
@@ -181,7 +185,10 @@ def unknown_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 
 
 def moved_member_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
-    """Refuse if a member runs on another host than the cluster file says."""
+    """Refuse if a member runs on another host than the cluster file says.
+
+    The sign is that it works, while the named host has neither its process nor a data directory.
+    """
     for member in inputs.wanted.members:
         host = inputs.observed.reachable.get(member.name)
         state = inputs.observed.membership.state_of(member.name)
@@ -244,7 +251,8 @@ def members_on_same_host(member: MemberSpec, inputs: PlanningInput) -> frozenset
 def lives_elsewhere(owner: str, member: MemberSpec, inputs: PlanningInput) -> bool:
     """Tell whether the data of `owner` was only copied or moved to the place of `member`.
 
-    Otherwise their two addresses may lead to one machine, where `owner` needs that data.
+    Otherwise their two addresses may lead to one machine, where `owner` needs that data. So it is
+    false if the host of `owner` is unreachable.
     """
     wanted, hosts = inputs.wanted, inputs.observed.reachable
     here, there = hosts[member.name], hosts.get(host_name(owner, inputs.observed))
@@ -317,7 +325,8 @@ def loopback_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
 def same_host_refusals(inputs: PlanningInput) -> Iterator[Refusal]:
     """Refuse to replace a running member on its own host, which lowers the fault tolerance.
 
-    It would have to leave before the new one joins. `--allow-reduced-redundancy` waives this.
+    It would have to leave before the new one joins. `--allow-reduced-redundancy` waives this. The
+    only voter is left to `only_voter_refusals`.
     """
     observed = inputs.observed.membership
     if len(observed.voters) == 1:

@@ -100,5 +100,8 @@ def rejoin_steps(
 
 
 def can_add_voter(listed: int, working: int) -> bool:
-    """Tell whether the quorum holds with one more voter that never starts."""
+    """Tell whether the `working` voters are still a quorum if one more is added and never starts.
+
+    `listed` is the number of members before that.
+    """
     return Quorum(listed + 1, working).holds

@@ -38,10 +38,12 @@ REPAIR_FIRST = "These steps only deal with members that are down or missing. The
 
 
 def repair_first(refused: Plan, inputs: PlanningInput) -> Plan:
-    """Cut a refused or doomed plan down to the removal of its dead members, if that is safe.
+    """Cut a refused or doomed plan down to the removal of its dead members, to come first.
 
-    A plan is doomed if it would start a crashing member. If there is nothing to remove, the refusal
-    gets advice on which edit to revert.
+    A plan is doomed if it would start a crashing member. It is cut only if the cluster has a
+    quorum, and the removals pass the general checks. Failing that, a refused change of release or
+    TLS that blocks a repair gets advice on which edit to revert. Any other plan is returned as it
+    is.
     """
     if not (inputs.has_formed and inputs.observed.membership.quorum.holds):
         return refused
@@ -68,9 +70,10 @@ def repair_first(refused: Plan, inputs: PlanningInput) -> Plan:
 
 
 def without_failed_successors(inputs: PlanningInput) -> Plan | None:
-    """Remove new members that cannot start, while those that they replace still work.
+    """Plan to remove new members that cannot start, while those that they replace still work.
 
-    That loses nothing, and the quorum gets no larger. The next plan lets them rejoin.
+    That loses nothing, and the quorum gets no larger. The next plan lets them rejoin. Returns None
+    if there are no such members or no quorum, or if the removal would be refused.
     """
     observed = inputs.observed
     crashing = {name for name, host in observed.reachable.items() if host.is_between_crashes}
@@ -91,10 +94,11 @@ def without_failed_successors(inputs: PlanningInput) -> Plan | None:
 
 
 def before_other_removals(steps: Iterable[Step], inputs: PlanningInput) -> Plan | None:
-    """Plan only the steps before the first removal of a working voter, if they are a repair.
+    """Plan only the steps before the first removal of a working voter that nothing replaces.
 
-    Otherwise return None. That removal needs a confirmation which only `apply` takes, and `apply`
-    is refused until the repair is done.
+    That removal needs a confirmation which only `apply` takes, and `apply` is refused until the
+    repair is done. Returns None without such a removal, or if the steps before it are refused or
+    repair nothing: they neither promote a learner nor remove a member that is down.
     """
     head: list[Step] = []
     for step in steps:
@@ -123,7 +127,7 @@ def is_given_up(name: str, inputs: PlanningInput) -> bool:
 
 
 def lost_members(inputs: PlanningInput) -> tuple[str, ...]:
-    """Name the cluster file's voters that are down, and whose host or data is gone."""
+    """Name the cluster file's voters that are down, with an unreachable host or unusable data."""
     observed, without_data = inputs.observed, lost_data(inputs)
     return tuple(
         member.name
@@ -158,7 +162,7 @@ def removals(inputs: PlanningInput) -> tuple[Step, ...]:
 
 
 def members_to_repair(inputs: PlanningInput) -> tuple[str, ...]:
-    """List the members that have to be replaced or added."""
+    """Name the members that are lost, are down and must leave, or have yet to become voters."""
     absent = inputs.wanted.names - inputs.observed.membership.voters
     lost = map(plain_name, (*lost_members(inputs), *leaving_down(inputs)))
     return tuple(sorted({*lost, *absent}))
@@ -179,7 +183,10 @@ def advice_to_revert(
 
 
 def settings_to_take_back(inputs: PlanningInput) -> dict[str, str]:
-    """Return the present values of settings whose change is refused, and that no member has yet."""
+    """Return the present `etcd.version` and `tls.mode`, each only if its change is refused.
+
+    A setting is left out unless all members have the same value for it.
+    """
     present = {}
     running = set(running_releases(inputs.observed).values())
     if len(running) == 1 and any(version_refusals(inputs)):

@@ -18,10 +18,11 @@ WHY = "members take backups on a schedule"
 
 
 def with_member_schedules(inputs: PlanningInput, steps: Sequence[Step]) -> tuple[Step, ...]:
-    """Append the steps that keep the backup timers installed and running on all members.
+    """Append the steps that keep the backup timers installed and running on reachable members.
 
     This applies once `backup schedule --on-members` has installed them. They come last, because new
-    members have etcdctl and their certificates by then.
+    members have etcdctl and their certificates by then. Static pods and adopted members without our
+    files are left out, unless kubeadm manages the cluster.
     """
     wanted, hosts = inputs.wanted, inputs.observed.reachable
     if not inputs.recorded.members_back_up:
@@ -108,7 +109,7 @@ def unschedule_plan(inputs: PlanningInput) -> Plan:
 
 
 def timers_of(wanted: ClusterSpec) -> dict[str, BackupTimer]:
-    """Return the backup timer of each member, if its platform has one."""
+    """Return the backup timer of each member. Members whose platform has none are left out."""
     platform = platform_of(wanted)
     return {each.name: timer for each in wanted.members if (timer := platform.backup_timer(each))}
 

@@ -41,11 +41,12 @@ from etcdpilot.rendering.process_options import options_that_differ
 
 
 def start_steps(inputs: PlanningInput) -> Iterator[StartMembers]:
-    """Start all members that do not answer together, because none gets ready alone.
+    """Yield one step that starts all members that are down together, as none gets ready alone.
 
     This includes members that run but do not answer: starting them again changes nothing, but the
-    step waits for them, and restarts those that hang. A member without its data never starts, nor
-    does one that `member stop` keeps down.
+    step waits for them, and restarts those that hang. It includes leaving members if the quorum
+    needs them. A member without its data or on an unreachable host never starts, nor does one that
+    `member stop` keeps down.
     """
     lost = {*lost_data(inputs), *stopped_members(inputs)}
     silent = tuple(
@@ -59,7 +60,11 @@ def start_steps(inputs: PlanningInput) -> Iterator[StartMembers]:
 
 
 def installs_of_leaving(inputs: PlanningInput) -> Iterator[InstallBinaries]:
-    """Reinstall the last release of a leaving member that must start, if it was replaced."""
+    """Yield the steps that give leaving members their last release back, if they must start.
+
+    That is needed only where another binary is installed now. An adopted member whose own etcd
+    cannot read its data gets the cluster file's release instead.
+    """
     if not inputs.wanted.abilities.installs_binaries:
         return
     starting = hosts_changed_by(start_steps(inputs), StartMembers)
@@ -76,7 +81,11 @@ def installs_of_leaving(inputs: PlanningInput) -> Iterator[InstallBinaries]:
 def leaving_but_needed(
     inputs: PlanningInput, lost: Collection[str], started: tuple[str, ...]
 ) -> tuple[str, ...]:
-    """Name the stopped members that will leave, but must start for a quorum to agree to that."""
+    """Name the stopped members that will leave, but must start for a quorum to agree to that.
+
+    There are none if the others can form a quorum. Those that are `lost`, already `started` or
+    unreachable are left out. One that is replaced on its own host has the name of its replacement.
+    """
     observed = inputs.observed
     leaving = sorted(observed.membership.voters - inputs.wanted.names - set(lost))
     if not leaving or once_others_run({*lost, *leaving, *crashing_members(inputs)}, observed).holds:
@@ -97,7 +106,10 @@ def is_silent(member: MemberSpec, observed: Observation) -> bool:
 
 
 def enable_steps(inputs: PlanningInput) -> Iterator[EnableServices]:
-    """Yield the step that makes the voters' services start at boot, where they would not."""
+    """Yield the step that makes the voters' services start at boot, where they would not.
+
+    Members that were started by hand, or that `member stop` keeps down, are left out.
+    """
     wanted, observed = inputs.wanted, inputs.observed
     if not wanted.abilities.starts_at_boot or wanted.abilities.stays_stopped:
         return

@@ -36,7 +36,10 @@ def configures(plan: Plan) -> bool:
 
 
 def unfinished_change(plan: Plan, inputs: PlanningInput, move: Move) -> Refusal | None:
-    """Refuse a repair whose plan would also finish an upgrade, or remove a member that works."""
+    """Refuse a repair whose plan would also finish an upgrade, or remove a member that works.
+
+    Only members outside the `move` count, and a rebuild is never refused.
+    """
     running = {name: str(release) for name, release in running_releases(inputs.observed).items()}
     others = set(voting(inputs.observed)) - set(move.members)
     staying = {as_hex(entry.id) for name, entry in inputs.entries.items() if name in others}
@@ -82,7 +85,8 @@ def changes_access(step: Step) -> bool:
 def without_user_changes(plan: Plan, inputs: PlanningInput, by_hand: Remedy) -> Plan:
     """Remove the steps for users and roles from a repair's plan.
 
-    The plan is refused instead if no other step is left, or if a later one needs them.
+    The plan is refused instead if no other step is left, or if a restart or a consumer's update
+    follows them, which may need them. `by_hand` is the advice in that refusal.
     """
     steps = [each.step for each in plan.steps]
     changes = list(filter(changes_access, steps))

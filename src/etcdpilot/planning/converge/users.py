@@ -57,7 +57,12 @@ def present(inputs: PlanningInput) -> AuthObservation | None:
 
 
 def with_users(inputs: PlanningInput, steps: Sequence[Step]) -> tuple[Step, ...]:
-    """Insert the steps for users, roles and authentication at safe places among the other steps."""
+    """Insert the steps for users, roles and authentication at safe places among the other steps.
+
+    Roles and users are saved before the first consumer is updated, or before the first restart on
+    the way to http. Removals, and enabling authentication, come last. Nothing is added if the
+    cluster file has no `auth`, or etcd's users could not be read.
+    """
     observed, auth = present(inputs), inputs.wanted.auth
     if observed is None or auth is None:
         return tuple(steps)
@@ -134,7 +139,7 @@ def ends_password(step: SaveUser) -> bool:
 def removals(
     inputs: PlanningInput, auth: AuthSpec, observed: AuthObservation
 ) -> Iterator[UserStep]:
-    """Yield the steps that remove users and roles which the cluster file does not list."""
+    """Yield the steps that remove users and roles which the cluster file lacks, except root."""
     for name, _ in observed.users:
         if name != ROOT and auth.user(name) is None:
             yield RemoveUser(name, tuple(using(name, inputs, observed)))
@@ -214,7 +219,9 @@ def unknown_password_refusals(
 ) -> Iterator[Refusal]:
     """Refuse if the plan needs a user's password, and this machine does not have it.
 
-    etcd tells no password, and a new one would lock out whoever uses the present one.
+    It needs those of consumers' users, all when it enables authentication, and that of root when
+    TLS is turned off. etcd tells no password, and a new one would lock out whoever uses the present
+    one.
     """
     needs = {each.etcd_user: f"{each.title} logs in with it" for each in inputs.wanted.consumers}
     if any(isinstance(step, EnableAuthentication) for step in steps):
@@ -241,9 +248,10 @@ def advice_on_passwords(names: Sequence[str]) -> Remedy:
 
 
 def removal(others: Sequence[str]) -> Command:
-    """Return the command that deletes one of these users, as an example for the advice.
+    """Return a command that deletes the first of these users with a plain name, as an example.
 
-    It names only plain users: one that is called `--endpoints=…` would be an option of etcdctl.
+    A user called `--endpoints=…` would be an option of etcdctl. If no name is plain, the command
+    lists the users instead.
     """
     plain = next((name for name in others if PLAIN_NAME.fullmatch(name)), None)
     return Command("ctl -- user delete {}", plain) if plain else Command("ctl -- user list")

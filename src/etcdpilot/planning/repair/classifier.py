@@ -79,7 +79,8 @@ def classify_member(member: MemberSymptoms, cluster: ClusterSymptoms) -> MemberP
 def keeps_working(member: MemberSymptoms, cluster: ClusterSymptoms) -> bool:
     """Tell whether a member counts as working, and is therefore left alone.
 
-    A member that works between its crashes rejoins only if the others can do without it.
+    One that the quorum would not accept does not count. Nor does one that works between crashes on
+    its data, if the others can do without it.
     """
     if member.is_ruled_out and cluster.has_quorum:
         return False
@@ -117,7 +118,13 @@ def idle_service(member: MemberSymptoms, cluster: ClusterSymptoms) -> ServiceSta
 
 
 def lacks_data(member: MemberSymptoms, cluster: ClusterSymptoms) -> bool:
-    """Tell whether a member is known to have no data with which it could take part."""
+    """Tell whether a member is known to have no data with which it could take part.
+
+    That is so if its data is missing, damaged, blocked by an interrupted rejoin, has outdated
+    addresses, or would be rejected by the quorum. Without a quorum, where all volumes are read, it
+    is also so for an empty one beside others with data, and an unread one if no start is left to
+    try. It is never so on an unreachable host.
+    """
     if member.is_unreachable:
         return False
     if member.is_spoiled or member.is_blocked or cluster.has_moved:
@@ -146,7 +153,8 @@ def undamaged_data(member: MemberSymptoms, cluster: ClusterSymptoms) -> Data:
 def is_resumable(member: MemberSymptoms, cluster: ClusterSymptoms) -> bool:
     """Tell whether a member has no vote and is down, so that a start may be all it needs.
 
-    That never holds with records: there, its interrupted join is resumed.
+    It is false if it was removed, and on platforms for which etcdpilot keeps records: there, its
+    interrupted join is resumed instead.
     """
     if member.seat is Seat.VOTER or member.was_removed or cluster.traits.has_records:
         return False
@@ -156,9 +164,10 @@ def is_resumable(member: MemberSymptoms, cluster: ClusterSymptoms) -> bool:
 def histories_to_choose_from(cluster: ClusterSymptoms) -> tuple[tuple[str, ...], ...]:
     """Return the groups of members with diverged data between which a person must choose.
 
-    There is no choice until a returned old cluster is stopped, because two must not take writes.
-    But if the new one has none, clients may need the old. The data of unrelated clusters is no
-    choice either.
+    The data of unrelated clusters is left out, and one group alone is no choice. There is none
+    either while a returned old cluster runs beside a quorum: it must be stopped first. The
+    exception is an old one that serves while the new one has no writes, because clients may need
+    the old.
     """
     old = cluster.returned
     if old and old.runs and cluster.has_quorum and (old.is_new_one_used or not old.serves):
@@ -188,7 +197,11 @@ def with_unread_hosts(picture: Picture, cluster: ClusterSymptoms) -> Picture:
 
 
 def may_recover(picture: Picture, cluster: ClusterSymptoms) -> bool:
-    """Tell whether the quorum may come back once an option or a host is corrected."""
+    """Tell whether the quorum may come back without a rebuild.
+
+    That is so if certificates have expired, or if a fault lies outside the data, such as a wrong
+    option, and enough voters have data.
+    """
     return picture.is_expired or (cluster.has_fault_outside_data and picture.can_have_quorum)
 
 
@@ -200,9 +213,10 @@ def gives_no_sign(member: MemberSymptoms) -> bool:
 def with_wishes(picture: Picture, cluster: ClusterSymptoms) -> Picture:
     """Mark the data that the user's options have decided against as given up.
 
-    The table then rebuilds, and asks. People undo a restore by renaming the old data back. That is
-    no choice between histories: the restore has had the consent to give this data up, and the other
-    side may be gone.
+    The table then rebuilds, and asks. All data is given up if the user says so, or if `--member`
+    names a member whose data from before a restore was renamed back. That is no choice between
+    histories: the restore has had the consent to give this data up, and the other side may be gone.
+    The data of all others is given up if it names one whose rejoin could lose writes.
     """
     everyone = {member.name for member in picture.members}
     if cluster.is_given_up:

@@ -50,7 +50,11 @@ from etcdpilot.planning.converge.services import enable_steps
 
 
 def start_plan(inputs: PlanningInput, names: tuple[str, ...]) -> Plan:
-    """Plan to start these members, with the files they should have and the release they had."""
+    """Plan to start those of these members that are down, with their files and their last release.
+
+    The plan is empty if all voters work. If certificates must be renewed first, or the members must
+    first meet at their old addresses, the plan for that is returned instead.
+    """
     if inputs.observed.membership.quorum.is_complete:
         return plan_of(inputs)
     if preliminary := preliminary_plan(inputs):
@@ -110,9 +114,7 @@ class RepairedJoiner(OwnJoiner):
         yield from super().start(state)
 
     def renewals(self) -> Iterator[Step]:
-        """Yield the steps that create missing CAs, and write the certificates that peers still
-        lack.
-        """
+        """Yield the steps that set up the CAs, and write the certificates that peers still lack."""
         yield from authority_steps(self.inputs)
         yield from overdue_certificates(self.inputs)
 
@@ -120,7 +122,8 @@ class RepairedJoiner(OwnJoiner):
 def rejoin_plan(inputs: PlanningInput, old_id: str, name: str = "") -> Plan:
     """Plan to remove the member `old_id` if it is still listed, and then to let `name` join.
 
-    Without a `name`, or if etcd would not accept it yet, the plan ends after the removal.
+    The plan ends after the removal without a `name`, or while a voter is down, another learner is
+    listed or an alarm is raised.
     """
     after, departures = inputs, []
     for old, entry in inputs.entries.items():
@@ -171,7 +174,10 @@ def overdue_certificates(inputs: PlanningInput) -> Iterator[WriteFiles]:
 
 
 def is_mild(plan: Plan) -> bool:
-    """Tell whether a plan leaves the running members, the member list and the users alone."""
+    """Tell whether a plan is not refused, and leaves members, member list and users alone.
+
+    Such a plan starts, stops and restarts no member.
+    """
     disturbing = Trait.PAUSES_MEMBER | Trait.STARTS | Trait.MAY_COST_QUORUM | Trait.FOLLOWS_AUTH
     return not plan.refusals and all(
         each.leaves == each.relies_on and not each.step.traits & disturbing for each in plan.steps

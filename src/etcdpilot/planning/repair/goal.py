@@ -74,7 +74,12 @@ def goal_settings(
     listed = {name for name, each in inputs.recorded.member_ids if each in ids or not ids}
 
     def counts(edit: SettingChange) -> bool:
-        """Tell whether the repair applies this edit of the cluster file, which has not run yet."""
+        """Tell whether the repair applies this edit of the cluster file, which has not run yet.
+
+        It does if the members have it already, or if it only changes how etcdpilot reaches hosts
+        and files. It also does if it cures the fault: a displaced member's new address, a
+        correction of the failed change, or a higher quota under NOSPACE.
+        """
         key = edit.key
         if is_in_force and IN_MEMBER_FILES.match(key):
             return True
@@ -160,7 +165,11 @@ def last_run_settings(applied: AppliedFile, inputs: PlanningInput) -> Settings:
 
 
 def needed_leavers(inputs: PlanningInput) -> list[str]:
-    """Name the voters whose removal or move cannot even begin, because there is no quorum."""
+    """Name the voters that were to leave or move, but that a repair keeps to regain the quorum.
+
+    There are none while the cluster has a quorum. Only those on reachable hosts with data count,
+    and only if no replacement for them is in the member list yet.
+    """
     members, hosts = inputs.observed.membership, inputs.observed.reachable
     leaving = () if members.quorum.holds else sorted(members.voters & inputs.wanted.former_names)
     with_data = (name for name in leaving if name in hosts and hosts[name].data.has_member)
@@ -173,7 +182,10 @@ def with_values(settings: Settings, values: Mapping[str, str | None]) -> Setting
 
 
 def unreached_settings(inputs: PlanningInput) -> Iterator[SettingChange]:
-    """Yield the release and the options that the cluster file asks for, and no member has."""
+    """Yield the release and the options that the cluster file asks for, and no member has.
+
+    For options, only running members are compared. Without any, no option is yielded.
+    """
     wanted, present = inputs.wanted, set(releases(inputs).values())
     if present and wanted.version and wanted.version not in present:
         yield SettingChange(VERSION, str(min(present)), str(wanted.version))

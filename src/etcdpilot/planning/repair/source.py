@@ -76,8 +76,7 @@ class SourceDecision:
         return bool(self.loss.others or self.loss.writes)
 
     def with_file(self, file: RestoreSource) -> "SourceDecision":
-        """Return this decision with the user's snapshot file as its source, and the loss that
-        follows.
+        """Return this decision with the user's snapshot file as its source, and the resulting loss.
 
         This is a second stage, because the file is verified only if it is taken.
         """
@@ -112,7 +111,12 @@ def decide(read: SourceCandidates, wish: SourceWish) -> SourceDecision:
 
 
 def chosen_copy(read: SourceCandidates, wish: SourceWish) -> SourceDecision:
-    """Choose the member or backup with the best data, or return rivals for a person to judge."""
+    """Choose the member or backup with the best data, or return rivals for a person to judge.
+
+    Rivals are returned if histories differ and the wish neither names a member nor insists on a
+    file, or if the named member has no usable data. A named member limits the choice to its
+    history.
+    """
     rivals = tuple(read.members) if wish.is_split else rivals_among(read.members, read.logs)
     if wish.member is None and (wish.insists or not rivals):
         member = best_source(read.members, ())
@@ -162,7 +166,8 @@ def losses_in_logs(
 ) -> Iterator[str]:
     """Return a sentence for each member whose WAL has, or may have, writes that `chosen` lacks.
 
-    Of a member that is left out, only entries that were found count.
+    Of a member that is left out, only entries that were found count. Members of other histories do
+    not count, nor do the peers of a named member if the wish gives up their later writes.
     """
     history = decision.history or read.logs
     logs = {name: log for name, log in read.logs.items() if name in history}
@@ -205,7 +210,8 @@ def losses_of_clients(source: RestoreSource, served: Mapping[str, int]) -> tuple
 def v2_losses(counts: Mapping[str, int], member: Survivor | None) -> tuple[str, ...]:
     """Return a sentence about the v2 keys that a rebuild loses, because no snapshot has them.
 
-    It counts those of this member, or else of the member with the most.
+    It counts those of `member`. If `counts` has no entry for it, the member with the most is taken.
+    There is no sentence if the count is zero.
     """
     name = max(counts, key=counts.__getitem__, default="")
     if member is not None and member.name in counts:

@@ -114,9 +114,10 @@ def with_all_working(cluster: Picture, learners: tuple[str, ...]) -> Iterator[Mo
 
 
 def rebuilding(cluster: Picture) -> Iterator[Move]:
-    """Yield the moves that found a new cluster, or first the question about silent hosts.
+    """Yield the moves that found a new cluster, or finish an interrupted rebuild.
 
-    Those hosts may have the newest data.
+    While hosts are silent, only the question about them is yielded, since they may have the newest
+    data. If certificates have expired, their renewal is the last resort.
     """
     if silent := cluster.names(lambda member: member.host is HostState.SILENT):
         yield Move(Cure.ASK_HOST, silent)

@@ -39,9 +39,7 @@ class VolumeJoiner(Joiner):
         return self.on_volume(VolumeAction.SET_ASIDE)
 
     def admit(self, *, as_voter: bool) -> Iterator[Step]:
-        """Yield the step that adds the member to the member list, or recreates a pod without a
-        claim.
-        """
+        """Yield the step that adds the member to etcd, or recreates its pod if it has no claim."""
         action = VolumeAction.ADD if self.keeps_volume else VolumeAction.RECREATE
         yield ChangeVolumes(action, (self.name,), as_voter)
 
@@ -54,9 +52,7 @@ class VolumeJoiner(Joiner):
         return self.on_volume(VolumeAction.PROMOTE)
 
     def on_volume(self, action: VolumeAction) -> Iterator[Step]:
-        """Yield a step with this action, or nothing if the member has no volume that outlasts its
-        pod.
-        """
+        """Yield a step with this action, or nothing if the member's volume ends with its pod."""
         if self.keeps_volume:
             yield ChangeVolumes(action, (self.name,))
 
