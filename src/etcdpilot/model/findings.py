@@ -82,12 +82,15 @@ class Finding:
 
     @property
     def is_present_fault(self) -> bool:
-        """Tell whether it is an error now, and not only after a restart."""
+        """Tell whether it is an error or critical now, and not only for a restart or restore."""
         return self.severity.is_bad and (self.denies is None or self.denies.is_about_now)
 
     @property
     def subject(self) -> str:
-        """Return where the finding is, as a user calls it: the member, its container, or both."""
+        """Return where the finding is, as a user calls it: the member, its container, or both.
+
+        Both are named if they differ, unless the member has etcd's default name, "default".
+        """
         if self.container in ("", self.where) or self.where == "default":
             return self.container or self.where
         return f"{self.container} (member {self.where})"

@@ -105,7 +105,10 @@ class Repair:
 
     @classmethod
     def by(cls, cause: Finding, command: Command, purpose: str = "", loses: str = "") -> Self:
-        """Make a repair that runs a command. Its label gives the `purpose`, and what it `loses`."""
+        """Make a repair that runs a command. Its label gives the `purpose`, and what it `loses`.
+
+        Without a `purpose`, the label has the standard one of that command.
+        """
         label = f"{purpose or PURPOSES[command.verb]}. {loses}".rstrip(". ")
         return cls(cause, Remedy(f"{label}:", command), command, loses)
 
@@ -127,8 +130,9 @@ class Repair:
 
     @property
     def label(self) -> Remedy:
-        """Return the text of the remedy without the line of its command, because `repair` runs
-        that.
+        """Return the remedy without the lines that have this repair's command, or `repair`.
+
+        It describes the repair to a reader for whom `repair` runs that command.
         """
         own = [
             command
@@ -146,6 +150,7 @@ class Repair:
     def needs_settled_members(self) -> bool:
         """Tell whether this repair must wait until recently started members are up.
 
+        That holds for all that cannot be planned beforehand, such as a rebuild, except removals.
         Otherwise a member that is only starting could be mistaken for a failed one.
         """
         return self.means is not Means.PLAN and self.move.cure is not Cure.REMOVE
@@ -191,10 +196,11 @@ class Question:
     loss: "LossReport | None" = field(default=None, compare=False)  # is shown before it
 
     def answered_by(self, given: Collection[Option]) -> Repair | None:
-        """Return the first answer whose options the user has all passed on the command line.
+        """Return the first repair whose options the user has all passed, or None.
 
-        `--member` may name any member of the history that an answer keeps. An option is not limited
-        to the writes that a question has shown.
+        An answer without options is never chosen. `--member` may name any member of the history
+        that an answer keeps. The returned consent is not limited to the writes that a question has
+        shown.
         """
         for answer in self.answers:
             if not isinstance(answer, Repair) or not answer.options:
@@ -262,7 +268,10 @@ def agrees(advice: Advice, step: NextStep) -> bool:
 
 
 def is_repairable(step: NextStep | None) -> bool:
-    """Tell whether `repair` can take this step, if necessary after its question."""
+    """Tell whether `repair` can take this step, or one of the offered answers of a question.
+
+    It cannot take a manual task, or a rollout of edits in the cluster file.
+    """
     if isinstance(step, Question):
         return any(map(is_repairable, step.offered))
     return isinstance(step, Repair) and not step.is_rollout
@@ -279,20 +288,31 @@ def is_by_hand(step: NextStep) -> bool:
 
 
 def ending_with_repair(advice: Advice, step: NextStep | None) -> Advice:
-    """Append a pointer to `repair` to advice for single commands, if it can take the step."""
+    """Append a pointer to `repair` to this advice, if `repair` can take the step.
+
+    Nothing is appended if the advice or the step's remedy names `repair` already.
+    """
     if step is None or not is_by_hand(step) or names_repair(advice):
         return advice
     return Remedy(advice, "Next step: Repair the cluster. This shows its plan first: " + REPAIR)
 
 
 def next_action(step: NextStep) -> Remedy:
-    """Return the advice to print for a step: `repair`, in place of the commands it would run."""
+    """Return the advice to print for a step: `repair`, in place of the commands it would run.
+
+    A step that `repair` cannot take, or whose remedy names it already, keeps its own remedy.
+    """
     repair = Remedy("Repair the cluster. This shows its plan, and asks first:", REPAIR)
     return repair if is_by_hand(step) else step.remedy
 
 
 def covers(step: NextStep | None, finding: Finding) -> bool:
-    """Tell whether `repair` cures this finding by this step, so that its commands are needless."""
+    """Tell whether `repair` cures this finding by this step, so that its commands are needless.
+
+    That is so if the finding has the code of the step's cause, advises the same command, or its
+    edits or its rejoin are among the step's. It is never so if the finding names `repair` itself,
+    if the step lacks access to the hosts, or if it does more than the cure, as an adoption does.
+    """
     if step is None or not is_repairable(step) or names_repair(finding.remedy):
         return False
     if isinstance(step, Repair) and step.command == REPAIR:

@@ -108,8 +108,8 @@ class MemberPicture(NamedTuple):
     def is_spent(self) -> bool:
         """Tell whether it must rejoin, and its data may be set aside without a question.
 
-        Only data that could not be compared may have writes that the quorum lacks, and a learner
-        has acknowledged none.
+        A question is needed only for data that could not be compared: it may have writes that the
+        quorum lacks. A learner needs none even then, because it has acknowledged no write.
         """
         return self.must_rejoin and (self.data is not Data.UNKNOWN or self.seat is Seat.LEARNER)
 

@@ -202,7 +202,10 @@ class MemberEvidence:
 
     @property
     def no_answer(self) -> NoAnswer | None:
-        """Return the kind of failure with which the request for its status ended, if known."""
+        """Return the kind of failure of the request for its status, such as a timeout.
+
+        Return None if it has answered, or if the failure has no such kind.
+        """
         return self.status.kind if isinstance(self.status, Unknown) else None
 
     @property
@@ -386,12 +389,19 @@ class ClusterEvidence:
 
     @property
     def can_choose_data(self) -> bool:
-        """Tell whether `repair --member` can make the data of one member that of all."""
+        """Tell whether `repair --member` can make the data of one member that of all.
+
+        It can with a cluster file. Without one, hosts must have been read, no member may be a
+        container of an engine, and their manager must allow repairs.
+        """
         has_units = bool(self.installed) and not any(member.engine for member in self.installed)
         return self.managed or (has_units and self.manager.allows_repair)
 
     def manager_of(self, member: str) -> Manager:
-        """Return what manages this member, by its host if that was read, else by command lines."""
+        """Return what manages this member, such as kubeadm, k3s, or a person.
+
+        The hosts that were read tell that. If none was read, the members' command lines do.
+        """
         if self.shown_manager and not self.installed:
             return self.shown_manager
         return manager_of(self.installed, member)
@@ -411,7 +421,7 @@ class ClusterEvidence:
         return host.observed.value.runs if host and isinstance(host.observed, Known) else None
 
     def log_files(self, member: str) -> int:
-        """Return how many WAL and raft snapshot files this member has, or 0 if not known."""
+        """Count this member's WAL and raft snapshot files. Return 0 if its host was not read."""
         if (host := self.host(member)) and isinstance(host.observed, Known):
             return host.observed.value.data.log_files
         return next((each.seen.log_files for each in self.installed if each.name == member), 0)

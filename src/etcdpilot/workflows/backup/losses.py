@@ -79,7 +79,10 @@ def add_unusable_members(
 
 
 def add_running_voters(survey: LossSurvey, context: ClusterContext, inputs: PlanningInput) -> None:
-    """Add each voter that answers as a copy of the data, with its revision and its leader."""
+    """Add each voter that has given its status to the survey, with its revision and its leader.
+
+    One for which the connection has no endpoint is left out.
+    """
     connection = context.connection
     member_ids = frozenset(entry.id for entry in inputs.entries.values())
     for name, status in inputs.observed.etcd.answers.items():
@@ -94,7 +97,11 @@ def add_running_voters(survey: LossSurvey, context: ClusterContext, inputs: Plan
 
 
 def snapshot_row(source: RestoreSource, manifest: Manifest | None) -> ListedCopy:
-    """Describe the snapshot of a restore as a row in the table of copies, with its age if known."""
+    """Describe the snapshot of a restore as a row in the table of copies.
+
+    Its time is the moment of a point-in-time restore, or that in the manifest. Without either, it
+    is the modification time of the file, or None if there is no such file.
+    """
     origin = CopyOrigin.KEPT if split_name(source.name) else CopyOrigin.BACKUP
     row = ListedCopy(source.name, origin, source.revision)
     if source.moment or source.name == RECORDED:
@@ -174,9 +181,11 @@ def add_snapshot(survey: LossSurvey, row: ListedCopy, survivor: Survivor) -> Non
 
 
 def with_kept_losses(decision: SourceDecision, loss: LossReport) -> SourceDecision:
-    """Return the decision with a loss for each kept copy of this cluster that has more writes.
+    """Return the decision with a loss for each kept copy of this cluster that the report offers.
 
-    Such a copy is never chosen unasked, but `--rebuild` alone must not pass it over either.
+    Such a copy has more writes. It is never chosen unasked, but `--rebuild` alone must not pass it
+    over either. A decision that has losses already, chooses a history, or has chosen no data of a
+    known cluster is returned unchanged.
     """
     chosen = decision.chosen
     if chosen is None or decision.lost or decision.history or not chosen.copy.cluster_id:
@@ -189,7 +198,10 @@ def with_kept_losses(decision: SourceDecision, loss: LossReport) -> SourceDecisi
 
 
 def heads_of_histories(survivors: Collection[Survivor]) -> list[str]:
-    """Return the name of one member of each history: the one that has the writes of the others."""
+    """Name one survivor of each history, the highest revision first.
+
+    A survivor is left out if one that is named before it is known to contain its writes.
+    """
     heads: list[Survivor] = []
     for survivor in sorted(
         survivors, key=lambda survivor: (-survivor.source.revision, survivor.name)
@@ -238,7 +250,8 @@ def best_unused_copy(
 ) -> list[str]:
     """Return the name of the one copy that best shows what `in_use` lacks, or an empty list.
 
-    That is the newest copy with a higher revision, or any other one if writes are known to be lost.
+    That is the other copy with the highest revision, if it is ahead of `in_use` or writes are known
+    to be lost. Given-up copies do not count, nor backups once a history is chosen.
     """
     copies = list(collector.usable)
     if not decision.history:
@@ -276,7 +289,10 @@ async def loss_by_recovery(
 
 
 def offering_kept_copies(error: EtcdpilotError, loss: LossReport) -> EtcdpilotError:
-    """Attach the loss report to an error that found no usable data, and offer any kept copies."""
+    """Attach the loss report to an error that found no usable data, and return that error.
+
+    If the report offers kept copies, the error's text and advice are changed to offer them first.
+    """
     error.loss = replace(loss, advises=False)
     if loss.offers:
         error.what = "The members cannot start with their data, but there are kept copies."

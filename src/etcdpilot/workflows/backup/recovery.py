@@ -127,10 +127,11 @@ class QuorumRecovery:
         return plan
 
     def narrow_clearance(self, clearance: Clearance, restore: Restore) -> Clearance:
-        """Limit a restore's permission to drop data to the loss that the user has accepted.
+        """Return a restore's permission to drop data, limited to the loss that the user accepts.
 
         Until its first start, the steps of a recovery compare the logs of members that return.
         After that, both clusters may have acknowledged writes, so the gate must read those members.
+        The permission then covers only the restored members, unless the user accepts any loss.
         """
         covers_all = restore.source.old_logs is not None or self.options.accept_data_loss
         return replace(
@@ -144,8 +145,8 @@ class QuorumRecovery:
     def overtaken_source(self, state: StateFolder) -> RestoreSource | None:
         """Return the data that this recovery chose, if a step has since found newer writes.
 
-        What an earlier command found before its switch does not count: the old cluster may have
-        gone on for months.
+        Return None otherwise. What an earlier command found before it stopped the old cluster does
+        not count: that cluster may have gone on for months.
         """
         interrupted = unfinished(state) if self.restore else begun(state)
         if interrupted is None:
@@ -154,7 +155,11 @@ class QuorumRecovery:
         return interrupted.source if logs and logs.ahead else None
 
     async def continues(self, context: ClusterContext) -> bool:
-        """Tell whether an interrupted recovery goes on, instead of a new one with fresh data."""
+        """Tell whether an interrupted recovery goes on, instead of a new one with fresh data.
+
+        One that has started the new cluster goes on if that has a quorum. Before that start, it
+        goes on if it has stopped the old cluster.
+        """
         interrupted = unfinished(context.state)
         if interrupted is not None and interrupted.started and interrupted.verb in RECOVERIES:
             inputs = await restore_plans.observe_cluster(context)
@@ -241,9 +246,10 @@ class QuorumRecovery:
         return collector
 
     def named_member(self, earlier: OldLogs | None) -> str | None:
-        """Return the member whose history the user has chosen, now or earlier, or else None.
+        """Return the member whose history the user has chosen, or None if there is no choice.
 
-        An earlier choice holds only if it has recorded no logs as given up.
+        That is the one of `--member`. Without it, the choice of an `earlier` attempt holds, unless
+        that has recorded logs as given up.
         """
         if self.member:
             return self.member
@@ -320,7 +326,7 @@ class QuorumRecovery:
         raise refusal.error
 
     def record(self, context: LockedContext) -> None:
-        """Record the recovery before its first step, and save the data that it gives up."""
+        """Record the recovery before its first step, and save the data of given-up histories."""
         assert self.restore is not None
         self.needs_copies = True
         if self.collector is not None:
@@ -361,10 +367,11 @@ async def recover_quorum(
 
 
 async def counts_on_v2_export(context: ClusterContext, collector: SurvivorCollector) -> bool:
-    """Tell whether an export takes the place of the consent to drop the v2 keys.
+    """Tell whether an export of the v2 keys takes the place of the consent to drop them.
 
-    It does for `recover`; `repair` always asks. The export is tried, because a member that has
-    restarted without a quorum runs, but serves no client.
+    It does for `recover`, if there are such keys and a running member exports them now; `repair`
+    always asks. The export is tried, because a member that has restarted without a quorum runs, but
+    serves no client.
     """
     has_keys = context.wanted.serves_v2 and any(collector.v2_keys.values())
     if context.repair_id or not (has_keys and collector.running):
@@ -375,10 +382,11 @@ async def counts_on_v2_export(context: ClusterContext, collector: SurvivorCollec
 async def separate_histories(
     context: ClusterContext, inputs: PlanningInput, named: str | None
 ) -> list[History]:
-    """Compare the members' data, and return the separate histories among them, if there are any.
+    """Compare the reachable members' data, and return their separate histories, or none.
 
     If a member is `named`, the comparison is complete: the user may have seen a difference in a
-    large database.
+    large database. Otherwise nothing is compared if no member list is known or only one member has
+    data, unless members are back with the data from before a restore.
     """
     returned = members_with_former_data(inputs)
     if not (named or inputs.entries or returned):
@@ -398,7 +406,11 @@ async def separate_histories(
 def separate_members(
     context: ClusterContext, inputs: PlanningInput, sides: list[History], named: str | None
 ) -> tuple[str, ...]:
-    """Return the names of all members if they have separate histories, and none otherwise."""
+    """Name all members if their data must be compared whatever its IDs are, and none otherwise.
+
+    That is so if they have separate histories or clusters, if an interrupted recovery has chosen a
+    history and no quorum serves, or if the `named` member has data from before a restore.
+    """
     has_quorum = inputs.observed.membership.quorum.holds
     interrupted = unfinished(context.state)
     logs = interrupted.source.old_logs if interrupted else None
@@ -417,7 +429,8 @@ def members_sharing_history(
 ) -> tuple[str, ...]:
     """Return the names of the members that share the history of this one, including itself.
 
-    A comparison of their data comes first, because following one leader does not prove that.
+    After an `earlier` attempt, its record decides. Otherwise the compared `sides` do. Only a member
+    on no side is grouped with those that follow its leader, which proves no shared history.
     """
     if earlier is not None:
         return earlier.history if name in earlier.history else (name,)

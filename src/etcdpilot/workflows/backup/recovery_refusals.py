@@ -19,7 +19,11 @@ from etcdpilot.workflows.backup.survivors import SurvivorCollector
 def require_data(
     collector: SurvivorCollector, decision: SourceDecision, lost: tuple[str, ...]
 ) -> None:
-    """Raise ClusterFailed without usable data, and SpecError if the named member has none."""
+    """Raise ClusterFailed without usable data, and SpecError if the named member has none.
+
+    A chosen backup counts as usable data if a member has a log. `lost` is for the advised
+    `restore`.
+    """
     survivors, named = collector.usable, collector.named
     if not (survivors or (decision.chosen and collector.logs)):
         restore = Command("restore latest").option("--lost", *lost)
@@ -67,7 +71,11 @@ def advice_against_loss(
     wish: SourceWish,
     options: RestoreOptions,
 ) -> Remedy:
-    """Say how a recovery could lose less: with newer data, or with data that was not read."""
+    """Say how a recovery could lose less: with newer data, or with data that was not read.
+
+    It advises to drop `--member`, or to drop `--lost` for members whose logs go further. If neither
+    helps, it names the members' files and the backups that could not be read.
+    """
     source = decision.chosen
     assert source is not None
     if wish.member and (wish.newer or decision.lacks_stored):
@@ -116,7 +124,10 @@ def choice_refusal(choices: Collection[Survivor], options: RestoreOptions) -> Re
 
 
 def copy_failure_advice(collector: SurvivorCollector) -> Remedy:
-    """Say why the files of members could not be copied, unless that was said, and what helps."""
+    """Return the advice for members whose files could not be copied, each text once.
+
+    It begins with the causes of those that are not in `collector.failed`, which is shown elsewhere.
+    """
     causes, advice = [], {}
     for name, error in collector.uncopied.items():
         if name not in collector.failed:

@@ -71,7 +71,7 @@ class SnapshotFile:
 
 @dataclass
 class SnapshotRestore:
-    """Plans and records the restore of `snapshot`, or else the rest of an interrupted one."""
+    """Plans and records the restore of `snapshot`, or the rest of an interrupted one if None."""
 
     snapshot: SnapshotFile | None
     options: RestoreOptions
@@ -85,7 +85,11 @@ class SnapshotRestore:
         return restore_change(self.options, self.plan, self.record)
 
     async def plan(self, context: ClusterContext) -> Plan:
-        """Verify the snapshot, observe the cluster, and return the plan with what it loses."""
+        """Verify the snapshot, observe the cluster, and return the plan with what it loses.
+
+        Until the old cluster is replaced, the plan is also checked against the backup store. A
+        refused plan, and that of a restore which has started its members, have no loss report.
+        """
         if self.snapshot is not None and self.source is None:
             floor = await present_floor(context, raises=not self.options.keep_revisions)
             self.source = await verify_source(
@@ -113,9 +117,11 @@ class SnapshotRestore:
     async def compared_with_store(
         self, plan: Plan, context: ClusterContext, snapshot: SnapshotFile
     ) -> Plan:
-        """Return the plan with a warning if the store has newer data, or a refusal of wrong CAs.
+        """Return the plan with a refusal if the store shows that the cluster would get wrong CAs.
 
-        Also note in the restore how far the store has the timeline that this restore leaves.
+        It gets a warning if the store cannot be read, or if another store was named and the
+        cluster's own have newer data. Also note in the restore whether a store was missed, and up
+        to which revision the store has the timeline that this restore leaves.
         """
         assert self.restore is not None
         wanted, root = context.wanted, context.state.root
@@ -206,9 +212,10 @@ class BestBackupRestore(SnapshotRestore):
         return replace(plan, warnings=(*plan.warnings, *self.notes))
 
     async def open_best_copy(self, context: ClusterContext) -> SnapshotFile:
-        """Fetch the stored copy with the highest revision, or else the backup `latest`.
+        """Fetch this cluster's stored copy with the highest revision, and return its file.
 
-        A copy from the backup stores is refused unless it is clearly their newest data.
+        If the cluster has never formed, or no such copy can be opened, fetch the backup `latest`. A
+        copy from the backup stores is refused unless it is clearly their newest data.
         """
         wanted, root = context.wanted, context.state.root
         hosts = (await restore_plans.observe_cluster(context)).observed.reachable
@@ -279,7 +286,10 @@ def restoring(
 
 
 def interrupted_at(root: Path, moment: PastMoment | None) -> RestoreSource | None:
-    """Return the source of an interrupted point-in-time restore, unless `moment` is another one."""
+    """Return the source of an interrupted point-in-time restore that `moment` repeats.
+
+    None for `moment` repeats any. Return None if there is no such restore.
+    """
     state = StateFolder(root)
     interrupted = unfinished(state)
     if interrupted is None or interrupted.source.moment is None:
@@ -296,7 +306,11 @@ def completed_restore(root: Path) -> Restore | None:
 
 
 def take_unshown_ways_back(root: Path, last: Restore) -> list[WayBack]:
-    """Return how to undo a restore that was killed before it printed that, only once."""
+    """Return the ways back to the data given up by a restore that was killed before its summary.
+
+    This clears their record, so that they are shown once, unless the run is dry or the state
+    locked.
+    """
     copies = best_of_each_side(StateFolder(root).read(GIVEN_UP))
     if copies and not IS_DRY_RUN.get():
         with suppress(Busy), locked(StateFolder(root), "restore", SystemClock().now()) as state:

@@ -77,7 +77,10 @@ async def require_newest(
 
 
 def missing_data_warnings(newest: NewestData, own_chains: Sequence[Chain]) -> Iterator[str]:
-    """Warn of each empty store, and of a damaged end of the recording: both may hide newer data."""
+    """Yield a warning for each empty store, and for a damaged end of the recording.
+
+    Both may hide newer data.
+    """
     for store, backups in newest.stored.by_store.items():
         if not backups.files:
             yield f"! {store.url} is empty. If it is only not mounted, it may have newer data and CAs."
@@ -157,7 +160,8 @@ def unreadable_newer(
 def unreadable_store(chains: Chains, stored: StoredBackups, revision: int) -> str:
     """Return a sentence about a store that cannot be read and may go beyond `revision`, or "".
 
-    The notes of the recorder and of the last backup tell how far each store goes.
+    The notes of the recorder and of the last backup tell how far each store goes. Without any such
+    note, every unreadable or unmounted store counts.
     """
     state = chains.store.keyring.state
     noted = [(chains.noted.store, chains.noted.revision)] if chains.noted else []
@@ -176,9 +180,10 @@ def unreadable_store(chains: Chains, stored: StoredBackups, revision: int) -> st
 
 
 def may_be_unmounted(store: SnapshotStore, state: StateFolder | None) -> bool:
-    """Tell whether the store's directory is empty or missing: a new machine has no mount point.
+    """Tell whether the store is a directory that is empty or missing, as a missing mount is.
 
-    The folder in the state directory is no mount.
+    A new machine does not even have the mount point. The backup folder in the state directory is no
+    mount, so it does not count if it is missing.
     """
     if not isinstance(store, DirectoryStore):
         return False
@@ -187,10 +192,10 @@ def may_be_unmounted(store: SnapshotStore, state: StateFolder | None) -> bool:
 
 
 def may_end_later(chains: Chains, chain: Chain, newest: NewestData) -> bool:
-    """Tell whether the damaged part of a recording may go beyond the newest snapshot.
+    """Tell whether a recording, with its damaged part, may go beyond the newest snapshot.
 
-    Only the recorder's note knows the revision of a lost end. `verify --repair` can accept that
-    loss.
+    Only the recorder's note knows the revision of a lost end; without that note, it may be any. A
+    lost end that `verify --repair` has accepted does not count.
     """
     depth, noted = newest.stored.attribution.tree.depth(chain.cluster_id), chains.noted
     revision: float = chain.stretches[-1].last.last if chain.stretches else 0
@@ -223,7 +228,7 @@ def check_predecessor(
     """Warn if the store also has backups of another cluster with this name, whatever their dates.
 
     Raise UnclearLineage if the present cluster's snapshots have no keys: it was probably built by
-    mistake, after the loss of the other.
+    mistake, after the loss of the other. Do nothing if the user has named a lineage.
     """
     own = stored.own
     other = max(stored.foreign, key=lambda backup: backup.taken_at, default=None)
@@ -245,10 +250,10 @@ def check_predecessor(
 def wrong_cas_refusal(
     context: ClusterContext, stored: StoredBackups, options: RestoreOptions, again: Command
 ) -> Refusal | None:
-    """Return a refusal if the restored cluster would get the wrong CAs, or else None.
+    """Return a refusal if the restored cluster would get the wrong CAs, and None otherwise.
 
-    Wrong are new CAs while the store has a copy of the old ones, and CAs that were replaced. An
-    option allows each.
+    Wrong are new CAs while the store has a copy of the old ones, which `--without-state` allows,
+    and CAs that were replaced, which `--with-former-cas` allows. Only CAs of etcdpilot are checked.
     """
     if not context.wanted.issues_certificates:
         return None

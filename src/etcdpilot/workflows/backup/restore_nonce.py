@@ -7,6 +7,7 @@ RESERVED: ContextVar[list[str]] = ContextVar("reserved_restore_nonce")
 
 
 def new_nonce() -> str:
+    """Return 16 random bytes in hex."""
     return secrets.token_hex(16)
 
 
@@ -16,6 +17,9 @@ def reserve_nonce(nonce: str) -> None:
 
 
 def next_nonce() -> str:
-    """Use up the reserved nonce, or draw one. Two restores must never share their IDs."""
+    """Return the reserved nonce and use it up, or a random one if none is reserved.
+
+    Two restores must never share their IDs.
+    """
     reserved = RESERVED.get([])
     return reserved.pop() if reserved else new_nonce()

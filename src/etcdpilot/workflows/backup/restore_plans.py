@@ -102,7 +102,8 @@ async def verify_again(source: RestoreSource, floor: RevisionFloor) -> RestoreSo
 async def is_beyond_repair(context: ClusterContext, restore: Restore) -> bool:
     """Tell whether so much restored data is damaged or gone that the restore must begin again.
 
-    That is so if the members with sound data are no majority.
+    That is so if it has replaced the old cluster, no quorum serves, and the other members are no
+    majority. An unreachable member counts as sound.
     """
     if not has_switched(context.state, restore):
         return False
@@ -122,8 +123,10 @@ async def is_beyond_repair(context: ClusterContext, restore: Restore) -> bool:
 async def assume_started_if_changed(context: ClusterContext) -> None:
     """Treat the interrupted restore as started, if the restored cluster has changed since.
 
-    Another machine may have finished it, with a copy of these records, and then changed the
-    members. Restoring those would undo writes, or stop the cluster.
+    It has if a disk shows a new member of it, or if it answers and its member list differs, a host
+    is unreachable or data has moved. Another machine may have finished the restore, with a copy of
+    these records, and then changed the members. Restoring those would undo writes, or stop the
+    cluster.
     """
     restore = begun(context.state)
     if restore is None:
@@ -158,9 +161,11 @@ def is_far_above(restore: Restore, highest_revision: int) -> bool:
 def settle(
     context: ClusterContext, source: RestoreSource | None, options: RestoreOptions
 ) -> Restore:
-    """Return the interrupted restore if it can go on, or else a new one with a new identity.
+    """Return the interrupted restore if it can go on, and otherwise a new one with new IDs.
 
-    Without a source, that of the interrupted restore is used. Raise SpecError if there is none.
+    It can if it has the same snapshot, lost members and peer URLs, and its first revision still
+    fits. Without a `source`, that of the interrupted restore is used. Raise SpecError if there is
+    none.
     """
     interrupted = unfinished(context.state)
     if source is None:
@@ -277,7 +282,7 @@ def require_known(wanted: ClusterSpec, lost: tuple[str, ...]) -> None:
 async def observe_before_restore(context: ClusterContext, restore: Restore) -> PlanningInput:
     """Observe the cluster that a restore replaces, and return the planner's input.
 
-    The cluster may not exist yet.
+    If the state has no identity yet, the input records no token, cluster ID or member IDs.
     """
     identity = context.state.identity()
     recorded = remember(
@@ -294,8 +299,9 @@ async def plan(
 ) -> Plan:
     """Return the plan of a restore, or of the rest of an interrupted one.
 
-    This clears the plan to abandon the present data. It also checks that the snapshot is unchanged,
-    and that the hosts have room for it.
+    It sets `context.clearance`, which allows the plan to abandon the present data. It also checks
+    that the snapshot is unchanged, and that the hosts have room for it. Without `inputs`, it
+    observes the cluster first.
     """
     inputs = inputs or await observe_before_restore(context, restore)
     unread = () if has_switched(context.state, restore) else tuple(inputs.observed.unreachable)
@@ -347,7 +353,10 @@ async def present_floor(context: ClusterContext, *, raises: bool) -> RevisionFlo
 
 
 async def revisions_of_voters(context: ClusterContext) -> list[int]:
-    """Ask the members for their status, and return the revisions of this cluster's voters."""
+    """Ask the members for their status, and return the revisions of the voters that answer.
+
+    One with another cluster ID is left out.
+    """
     if not await context.connection.listening():
         return []
     revisions = []
@@ -360,10 +369,10 @@ async def revisions_of_voters(context: ClusterContext) -> list[int]:
 
 
 def with_interrupted_options(options: RestoreOptions, state: StateFolder) -> RestoreOptions:
-    """Return the options, completed by those with which the interrupted restore began.
+    """Return the options, with the `--lost` and `--keep-revisions` of the interrupted restore.
 
-    Without its lost members, the lock might need a majority of hosts that are gone. With another
-    choice of revisions, a second restore would begin.
+    Lost members that are given now take precedence. Without any, the lock might need a majority of
+    hosts that are gone. With another choice of revisions, a second restore would begin.
     """
     interrupted = unfinished(state)
     if interrupted is None:

@@ -53,7 +53,8 @@ def lost_revisions(result: Salvage) -> tuple[tuple[int, int], ...]:
 def compare_writes(kept: Survivor, other: Survivor) -> Relation:
     """Tell whether `kept` contains the newest writes of `other`, differs, or cannot show either.
 
-    Data with gaps cannot show that a write is missing. Users and roles are compared separately:
+    The result is UNKNOWN if `kept` is inexact or has gaps, because it cannot show that a write is
+    missing. If a backup or a recording is involved, older users and roles in `kept` can differ too:
     they have no revision of the keys, and recorded changes may lack their last edits.
     """
     is_stored = not kept.copy.kind.has_log

@@ -198,15 +198,15 @@ class SurvivorCollector:
 
     @property
     def has_gaps(self) -> bool:
-        """Tell whether the best snapshot lacks writes that a member's WAL may still add."""
+        """Tell whether the best snapshot lacks writes, or none exists, and a WAL may add some."""
         best = best_source(self.usable, self.backups)
         is_lacking = best is None or any(losses(best, self.logs, self.old.voters))
         return is_lacking and bool(self.incomplete)
 
     async def fill_gaps(self) -> AsyncIterator[str]:
-        """Apply the WAL of each member with incomplete data to the snapshots of the others.
+        """Apply the WAL of each member with incomplete data to the others' snapshots it continues.
 
-        This yields lines of progress.
+        This ends once no gap is left, and yields lines of progress.
         """
         for other in sorted(self.usable, key=lambda each: -each.index):
             base = BackupInput(Path(other.source.path), f"the data of {other.name}")
@@ -249,7 +249,7 @@ class SurvivorCollector:
                     return
 
     def worth_opening(self, ranked: Iterable[DataCopy], complete_to: int) -> list[DataCopy]:
-        """Return the first few stored copies that can be opened and may help.
+        """Return the first `MOST_OPENED` stored copies that can be opened and may help.
 
         Any backup may. Other copies must go beyond `complete_to`, the revision that a member has.
         """
@@ -368,7 +368,7 @@ class SurvivorCollector:
         )
 
     def voters_by(self, name: str) -> frozenset[str]:
-        """Name the voters of the old cluster, as far as this member knows them."""
+        """Name the voters of the old cluster. Only a subclass reads them from `name`'s data."""
         return self.old.voters
 
     def keep_only(self, decision: SourceDecision) -> None:
@@ -380,7 +380,10 @@ class SurvivorCollector:
             self.logs = {name: log for name, log in self.logs.items() if name in decision.history}
 
     def written_logs(self) -> dict[str, LogEnd]:
-        """Return the end of each member's log, unless it has no write: its term means nothing."""
+        """Return the end of each member's log, except of members that have stored no write.
+
+        The term of such a log means nothing.
+        """
         empty = {survivor.name for survivor in self.usable if survivor.copy.has_no_write}
         return {name: log for name, log in self.logs.items() if name not in empty}
 
@@ -392,7 +395,7 @@ class SurvivorCollector:
                 keep_snapshot(plain, path, keyring.sealing(), cluster, plain_name(survivor.name))
 
     def old_logs(self, cluster_id: str, source: Survivor) -> OldLogs:
-        """Record how far `source` and each member's log go, so that later writes can be noticed."""
+        """Return a record of how far `source` and each readable log go, to notice later writes."""
         readable = (
             (name, log) for name, log in (self.logs | self.logs_left_out).items() if log.index
         )
@@ -506,7 +509,7 @@ class SurvivorCollector:
         return await damage_of(driver.run_script, driver.member_location())
 
     def note_damage(self, name: str, of_copy: tuple[str, ...]) -> None:
-        """Note the damage found in the copy of a member's data, unless the member runs.
+        """Note the damage found in a copy, unless its member runs or has damage noted already.
 
         One that runs may have written while it was copied. It may even be part of a quorum that
         cannot be seen from here, so only its log can show that it is damaged.

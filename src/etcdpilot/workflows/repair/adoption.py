@@ -76,9 +76,7 @@ def starts_after_adoption(idle: Sequence[MatchedMember], diagnosis: Diagnosis) -
 
 
 def hosts_to_adopt(evidence: ClusterEvidence) -> tuple[str, ...]:
-    """Return the hosts for an adoption: those that were read, then those of other members that
-    answer.
-    """
+    """Return the hosts for an adoption: those that were read, and of other members that answer."""
     read = [member.urls("initial-advertise-peer-urls") for member in evidence.installed]
     names = {member.name for member in evidence.installed}
     others = (
@@ -138,7 +136,8 @@ async def describe_rebuilt(installed: Sequence[InstalledMember], run: RepairRun)
 def note_old_cluster(installed: Sequence[InstalledMember], adoption: Adoption, file: Path) -> None:
     """Record the former cluster IDs and left-out members of a rebuild in this file's state.
 
-    Commands that are given the file then recognize old members that return.
+    Commands that are given the file then recognize old members that return. Do nothing unless a
+    member has the record of a rebuild that founded the adopted cluster.
     """
     records = filter(None, map(rebuild_record_of, installed))
     record = next(
@@ -164,8 +163,9 @@ def note_old_cluster(installed: Sequence[InstalledMember], adoption: Adoption, f
 
 
 def write_file(adoption: Adoption, run: RepairRun) -> Path:
-    """Write the cluster file of an adoption below the state home, make the run use it, and return
-    it.
+    """Write the cluster file of an adoption, make the run use it, and return its path.
+
+    It lies below the state home, or below the scratch folder of a dry run.
     """
     name = f"{adoption.cluster.members[0].login.host}-{adoption.cluster.cluster_id}"
     file = (run.scratch or state_home()) / "adopted" / name / "cluster.yaml"
@@ -185,8 +185,9 @@ def discard_if_unused(file: Path) -> bool:
 def earlier_adoption(evidence: ClusterEvidence, *, are_ours: bool = False) -> Path | None:
     """Return the cluster file that an earlier repair has written for this cluster, or None.
 
-    It must have the same cluster ID, and one of these hosts. A file that only describes them counts
-    once the user has applied it, so that they `are_ours`.
+    It must have one of these hosts, and the same cluster ID; any recorded ID will do if no member
+    shows one. A file that only describes a rebuilt cluster counts once the user has applied it, so
+    that the members `are_ours`.
     """
     cluster_ids = {
         start.data.value.cluster_id for start in evidence.starts if isinstance(start.data, Known)

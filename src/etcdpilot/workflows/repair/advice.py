@@ -38,8 +38,10 @@ GLANCE_SECONDS = 0.5  # in which a healthy cluster gives its status
 async def with_next_step(
     cluster: SelectedCluster, context: ClusterContext, diagnosis: Diagnosis
 ) -> Diagnosis:
-    """Add to a bad diagnosis what `repair` would do next, and align each finding's advice with
-    that.
+    """Add to a bad diagnosis what `repair` would do next, and align the findings' advice with it.
+
+    Any other diagnosis is returned unchanged. While our own change has members stopped, the next
+    step is to wait.
     """
     if not diagnosis.is_bad:
         return diagnosis  # without the imports of all planners
@@ -96,7 +98,11 @@ def during_change(diagnosis: Diagnosis) -> Diagnosis | None:
 async def advised_step(
     cluster: SelectedCluster, context: ClusterContext, diagnosis: Diagnosis
 ) -> NextStep | None:
-    """Return what `repair` would do next. If it would do nothing, the first finding advises."""
+    """Return what `repair` would do next, worded as advice, or None unless the diagnosis is bad.
+
+    If `repair` would do nothing, the first finding gives the step: `apply` or the refusal of its
+    plan if the finding advises `apply` or `repair`, and otherwise a task with its remedy.
+    """
     from etcdpilot.observing.members.silent_members import without_waiting_again
     from etcdpilot.planning.commands.apply import voters_given_up
     from etcdpilot.workflows.repair.own_next_step import own_next_step, own_platform
@@ -133,7 +139,11 @@ def has_mistake(cluster: SelectedCluster) -> bool:
 
 
 def in_words_of_cause(step: NextStep) -> NextStep:
-    """Return the step in the words of its finding if those say the same: they have more details."""
+    """Return the step with the remedy of its cause, which has more details, if both agree.
+
+    They must have the same first repairing command, and no edits. If the cause advises `repair`,
+    only its cautions are added. Tasks and steps without a repairing command stay as they are.
+    """
     remedy = Remedy(step.cause.remedy)
     if isinstance(step, ManualTask) or not first_repair(step.remedy):
         return step
@@ -150,8 +160,9 @@ def in_words_of_cause(step: NextStep) -> NextStep:
 def in_line_with(step: NextStep, finding: Finding, first: Finding) -> Finding:
     """Return the finding with advice that does not contradict the next step.
 
-    Its own command is replaced by the step's, or put off until after it. `first` is the worst
-    finding.
+    Only an error that advises another repairing command is changed. The step's cause and `first`,
+    the worst finding, get the step's remedy. Of the others, a restore or recovery gives way to a
+    pointer to `first`, and any other command but `repair` is put off until after the step.
     """
     own = first_repair(finding.remedy)
     if own is None or not finding.severity.is_bad or agrees(finding.remedy, step):
@@ -184,7 +195,8 @@ async def advised_status(
 async def advise(error: EtcdpilotError, cluster: SelectedCluster, failed: Command) -> None:
     """Add the cluster's next step to the error of the command `failed`, changing it in place.
 
-    Raises what a diagnosis raises.
+    The error stays as it is if it is a question, if the cluster needs no step, or if that step
+    would only repeat the command. Raises what a diagnosis raises.
     """
     if "topic" in error.facts:
         return  # it is a question, and names its answers
@@ -203,7 +215,11 @@ async def advise(error: EtcdpilotError, cluster: SelectedCluster, failed: Comman
 
 
 def repeats(suggested: Command | None, failed: Command) -> bool:
-    """Tell whether the suggested command would only repeat the command that has just failed."""
+    """Tell whether the suggested command would only repeat the command that has just failed.
+
+    That is so if their first three words are equal, if both are `recover nospace`, or if a recovery
+    is suggested after a recovery or a restore.
+    """
     if suggested is None:
         return False
     is_recovery_again = suggested.verb != "restore" and {suggested.verb, failed.verb} <= set(
@@ -214,9 +230,11 @@ def repeats(suggested: Command | None, failed: Command) -> bool:
 
 
 async def step_after(error: EtcdpilotError, cluster: SelectedCluster) -> NextStep | None:
-    """Diagnose the cluster after a command has failed, and return the next step, if it needs one.
+    """Diagnose the cluster after a command has failed, and return its next step.
 
-    A short status comes first, so that a healthy cluster costs no diagnosis.
+    Return None if it is healthy, or has never formed. But one that `up` cannot create gets a step
+    if the error advises `up`. A short status comes first, so that a healthy cluster costs no
+    diagnosis.
     """
     from etcdpilot.model.etcd.comparison import Effort
     from etcdpilot.workflows.change.status import status_of_cluster

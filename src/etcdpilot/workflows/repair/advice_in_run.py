@@ -6,19 +6,28 @@ from etcdpilot.model.next_step import REPAIR, first_repair
 
 
 def advises_with_cluster(error: EtcdpilotError) -> bool:
-    """Tell whether a printed command would name the cluster file, which must then stay."""
+    """Tell whether the error advises a command that selects the cluster.
+
+    Such a command is printed with the cluster file, which must then not be deleted.
+    """
     return any(each.selects for each in error.advice.commands)
 
 
 def after_lost_lock(advice: Remedy) -> Remedy:
-    """Replace the advice to run `plan` after a lost lock by that to run `repair` again."""
+    """Replace the advice to run `plan` after a lost lock by that to run `repair` again.
+
+    Advice that does not name `plan` is returned unchanged.
+    """
     if Command("plan") not in advice.commands:
         return advice
     return Remedy("Run the same command again: it continues from the current state.")
 
 
 def while_repairing(error: EtcdpilotError) -> Advice:
-    """Word an error after which the repair goes on, without any advice to run `repair`."""
+    """Word an error after which the repair goes on.
+
+    Return only its summary if it advises `repair`, and otherwise its whole text with the advice.
+    """
     return error.summary if leads_back(error.advice) else error.whole
 
 

@@ -23,10 +23,12 @@ LATEST = ("restore", "latest")
 async def with_best_backup(
     question: NextStep, context: ClusterContext, inputs: PlanningInput, *, names_kept: bool
 ) -> NextStep:
-    """Make an answer that restores `latest` name the best stored copy, or say that there is none.
+    """Fit a question whose last answer is `restore latest` to the stored copies that exist.
 
-    Any other step is returned as it is. `names_kept` also mentions newer kept copies, for advice:
-    `repair` shows those with its question.
+    That answer names the best copy if it lies outside the backup stores, and the places that were
+    not examined. Without any backup, it becomes a task. Any other step is returned as it is.
+    `names_kept` also mentions newer kept copies, for advice: `repair` shows those with its
+    question.
     """
     if not isinstance(question, Question):
         return question

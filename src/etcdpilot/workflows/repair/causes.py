@@ -41,7 +41,11 @@ def show_causes(step: Repair | Question, diagnosis: Diagnosis, run: RepairRun) -
 
 
 def causes_of(step: Repair | Question, diagnosis: Diagnosis) -> list[Finding]:
-    """List the alarms, the step's own cause, and the other findings that the step cures."""
+    """List the findings to show as the reasons for a step.
+
+    These are the alarms CORRUPT and NOSPACE, the step's own cause, the findings that share an edit
+    with it, and for a rebuild the loss of the quorum.
+    """
     edits = set[object]()
     for answer in answers_in(step):
         if isinstance(answer, Repair):
@@ -56,7 +60,10 @@ def causes_of(step: Repair | Question, diagnosis: Diagnosis) -> list[Finding]:
 
 
 def show_doubts(diagnosis: Diagnosis, run: RepairRun, without: Collection[Finding] = ()) -> None:
-    """Show what speaks against a success, such as data beside an empty cluster."""
+    """Show what speaks against a success, such as data beside an empty cluster.
+
+    The findings in `without` are skipped. Certificates that were not checked are named too.
+    """
     for finding in diagnosis.findings:
         if is_doubt(finding) and finding not in without:
             run.user.show_finding(finding)
@@ -65,7 +72,11 @@ def show_doubts(diagnosis: Diagnosis, run: RepairRun, without: Collection[Findin
 
 
 def is_doubt(finding: Finding) -> bool:
-    """Tell whether a finding must be shown although the cluster serves and needs no repair."""
+    """Tell whether a finding must be shown although the cluster serves and needs no repair.
+
+    That is so if it doubts the data, if something is unreachable from here, or if its cure is a
+    guess.
+    """
     return (
         finding.denies is HealthQuestion.DATA
         or finding.rule == UNREACHABLE_FROM_HERE

@@ -48,7 +48,8 @@ async def chart_of(
 ) -> "ChartMembers | None":
     """Return the `RepairPlatform` for a StatefulSet, or None if the members are not pods.
 
-    Their volumes are read if that is needed, but only for a `run` that is not dry.
+    For a `run` that is not dry, it reads their volumes if the findings call for that, a repair was
+    interrupted, or the user goes back to a kept copy.
     """
     if not diagnosis.evidence.pods:
         return None
@@ -80,7 +81,11 @@ class ChartMembers(VolumeMembers):
 
     @property
     def needs_reading(self) -> bool:
-        """Tell whether the pods' volumes must still be read before a repair can be chosen."""
+        """Tell whether the pods' volumes must still be read before a repair can be chosen.
+
+        They must if the findings call for it, a repair was interrupted, or the user goes back to a
+        kept copy.
+        """
         return self.volumes is None and (
             is_under_repair(self.diagnosis.evidence) or self.can_read() or self.goes_back
         )
@@ -88,7 +93,8 @@ class ChartMembers(VolumeMembers):
     def note_rollout(self, found: FoundPods) -> None:
         """Count a rollout of the StatefulSet as a fault, so that the repair waits for its end.
 
-        The next pod may fail too, and one that is away may come back with a separate history.
+        The next pod may fail too, and one that is away may come back with a separate history. A
+        rollout that a stuck pod has halted does not count.
         """
         evidence = self.diagnosis.evidence
         failing = (adviser.pod for adviser in advisers_of(evidence) if not adviser.works)
@@ -99,8 +105,9 @@ class ChartMembers(VolumeMembers):
             self.symptoms = replace(self.symptoms, has_errors=True)
 
     def can_read(self) -> bool:
-        """Tell whether the findings call for reading the volumes, and no missing login hides the
-        truth.
+        """Tell whether the findings call for reading the volumes, and none is a missing login.
+
+        Without a login, members that work may look as if they had no quorum.
         """
         has_login = all(each.rule != NO_LOGIN for each in self.faults)
         return has_login and needs_volumes(
@@ -108,9 +115,10 @@ class ChartMembers(VolumeMembers):
         )
 
     def can_rebuild(self) -> bool:
-        """Tell whether a rebuild is called for and possible.
+        """Tell whether a rebuild is called for, and the volumes were read and are all claims.
 
-        It stops all pods, so they need claims.
+        It is called for by an unusable volume, separate histories, or going back to a kept copy. It
+        stops all pods, which would delete an emptyDir.
         """
         has_claims = self.volumes is not None and self.volumes.has_claims
         return has_claims and bool(self.unusable or self.picture.histories or self.goes_back)
@@ -120,7 +128,9 @@ class ChartMembers(VolumeMembers):
     ) -> None:
         """Read the volumes of the pods that do not work, and judge the members by them.
 
-        `requested` is a member that the user wants to rejoin, whatever ails it.
+        `requested` is a member that the user wants to rejoin, whatever ails it. Nothing is read for
+        an interrupted rebuild, separate histories or going back: a rebuild reads all volumes by
+        itself.
         """
         volumes = self.volumes = ChartRepair(found, run.tools_image)
         volumes.keep_helpers_for(run)
@@ -217,7 +227,9 @@ class ChartMembers(VolumeMembers):
     def task(self, fault: Finding) -> ManualTask:
         """Return the task for a fault, with what the volumes have shown.
 
-        So no finding sends the user back to `repair`.
+        For a pod whose volume was read, advice to run `repair` gives way to a look at its log. A
+        volume without damage is named, and beside a quorum also the command that lets its pod
+        rejoin anyway.
         """
         evidence, reports = self.diagnosis.evidence, self.reports
         assert evidence.pods is not None
@@ -286,7 +298,8 @@ class ChartMembers(VolumeMembers):
     async def change_volumes(self, repair: Repair, run: RepairRun, state: LockedState) -> None:
         """Let a pod rejoin, or rebuild the cluster, through temporary pods on the volumes.
 
-        Then clear the note of the repair on the StatefulSet, and follow its rollout.
+        Then clear the note of the repair on the StatefulSet, and follow its rollout, except after a
+        mere removal. The cure MEND takes only these last two steps.
         """
         volumes, cure = self.volumes, repair.move.cure
         assert volumes is not None

@@ -13,7 +13,10 @@ from etcdpilot.workflows.change.failed_starts import locate_member
 
 
 async def require_same_mount(member: InstalledMember) -> None:
-    """Raise Refused if the member's next container would mount other data than its last one had."""
+    """Raise Refused if the member's next container would mount other data than its last one had.
+
+    Only a container that a unit creates at each start is checked.
+    """
     engine = member.engine
     if engine is None or not engine.unit_file:
         return
@@ -33,7 +36,8 @@ async def require_same_mount(member: InstalledMember) -> None:
 async def newest_data(member: InstalledMember) -> str:
     """Return the directory on the host in which this member's log was written last.
 
-    It searches the disks, because no engine knows the mount of a removed container.
+    It searches the disks for data with the same cluster and member IDs, because no engine knows the
+    mount of a removed container. If the configured directory is empty or damaged, it returns that.
     """
     others = sorted(search_disks(member.machine).data.keys() - {member.data})
     if not others:
@@ -50,7 +54,7 @@ async def newest_data(member: InstalledMember) -> str:
 
 
 async def data_in(path: str, member: InstalledMember) -> DataReport:
-    """Read the etcd data in this directory of the member's host, or return an empty report."""
+    """Read the etcd data in this directory of the member's host. The report is empty on failure."""
     place = replace(locate_member(member), data=path, log=LogSource())
     data = (await examine(member.machine.run, place)).data
     return data.value if isinstance(data, Known) else DataReport()

@@ -53,7 +53,11 @@ class ContainerRejoin(VolumeRejoin):
     misses: int = 0  # looks that have found no process, or a new one
 
     async def obstacle(self) -> str:
-        """Say that the member keeps exiting, once its process was missing or new too often."""
+        """Say that the member keeps exiting, once its process was missing or new too often.
+
+        Each call looks at the process once. Until more than `MOST_MISSES` looks have missed, return
+        "".
+        """
         member = ForeignMember(self.supervisor.members[self.member.place.name])
         before, self.process = self.process, await member.process()
         if not self.process or self.process != before:
@@ -99,9 +103,10 @@ class ContainerMembers(VolumeMembers):
         return len(self.rebuild.members) == len(self.cluster.config.installed)
 
     def has_rival(self, picture: Picture) -> bool:
-        """Tell whether a member with given-up data serves clients apart from the others.
+        """Tell whether a member with given-up data answers, and the members have different leaders.
 
-        One that has the leader of the others acknowledges no write without them.
+        That rules a rejoin out. One that has the leader of the others acknowledges no write without
+        them.
         """
         leaders = {
             (copy.cluster_id, copy.leader) for copy in answering_copies(self.diagnosis.evidence)
@@ -109,16 +114,15 @@ class ContainerMembers(VolumeMembers):
         return super().has_rival(picture) and len(leaders) > 1
 
     def is_blocked(self, name: str) -> bool:
-        """Tell whether an interrupted rejoin has left the file that keeps this member from
-        starting.
-        """
+        """Tell whether an interrupted rejoin has left the file that blocks this member's start."""
         member = self.by_name[name].installed if name in self.by_name else None
         return member is not None and BLOCKER in member.machine.names(locate_member(member).wal)
 
     def ways_to_rejoin(self, repair: Repair, member: MemberPicture) -> Iterator[NextStep]:
-        """Yield the repair that lets a container rejoin, or a question if it was removed before.
+        """Yield the repair that lets a container rejoin, or a question if somebody has removed it.
 
-        Yield nothing if it cannot rejoin on its volume, or would fail again.
+        No question is asked if its rejoin has begun, or its data was given up. Yield nothing if it
+        cannot rejoin on its volume, or would fail again until the user edits its files.
         """
         name = member.name
         matched = self.by_name.get(name)

@@ -29,7 +29,10 @@ class RepairDialog:
         self.user.show_plan(plan)
 
     async def ask(self, context: ClusterContext, plan: Plan) -> None:
-        """Get the user's consent to a plan. Before the first change, save a snapshot."""
+        """Get the user's consent to a plan, and then save a snapshot if the dialog `saves`.
+
+        None is saved if this repair has one already, or if the plan saves its own.
+        """
         await self.user.ask(context, plan)
         self.report.kept_at = context.kept_at
         has_own = any(isinstance(each.step, SaveSnapshot) for each in plan.steps)
@@ -64,5 +67,5 @@ class RepairDialog:
         self.report.note_given_up(each.copy for each in ways)
 
     def conclude(self, unhealthy: ClusterFailed | None) -> None:
-        """Remember that a change has left the cluster unhealthy, without ending the repair."""
+        """Remember the error of a change that has left the cluster unhealthy, and raise nothing."""
         self.unhealthy = unhealthy  # only the next diagnosis decides the exit code

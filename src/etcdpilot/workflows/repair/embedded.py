@@ -60,8 +60,9 @@ class EmbeddedMembers(ForeignMembers):
     ) -> None:
         """Collect the symptoms, and give up the present data only if the user passes --rebuild.
 
-        Only the user starts these members, so only the user can say that no start helps. The
-        rebuild itself asks about separate histories.
+        That option counts without a quorum, or together with a kept copy as --backup. Only the user
+        starts these members, so only the user can say that no start helps. The rebuild itself asks
+        about separate histories.
         """
         super().__init__(cluster, diagnosis, attempts)
         self.hosts = {member.name: member for member in cluster.config.installed}
@@ -74,7 +75,10 @@ class EmbeddedMembers(ForeignMembers):
             self.symptoms = replace(self.symptoms, is_given_up=True)
 
     def candidates_for(self, move: Move, picture: Picture) -> Iterator[NextStep]:
-        """Yield the repairs that could make this move. A rebuild only builds a snapshot."""
+        """Yield the repairs that could make this move.
+
+        A rebuild is offered only once --rebuild has given up the data, and only builds a snapshot.
+        """
         if move.cure is Cure.REBUILD and self.is_given_up:
             yield Repair.through(
                 Means.DATA, cause_of(self.diagnosis, move), "Build the best snapshot"
@@ -82,7 +86,10 @@ class EmbeddedMembers(ForeignMembers):
         yield from super().candidates_for(move, picture)
 
     async def stop(self, name: str, *, runs: bool = False) -> bool:
-        """Stop nothing, but raise Refused unless the user has stopped this member."""
+        """Stop nothing, but raise Refused if this member's unit is active, or its etcd `runs`.
+
+        Return False: it was not running.
+        """
         member = self.hosts[name]
         if runs or await has_active_unit(member):
             what = f"{name} is not stopped, so a snapshot could lack its last writes."
@@ -91,9 +98,7 @@ class EmbeddedMembers(ForeignMembers):
         return False
 
     def with_kept_copy(self, command: Command) -> Command:
-        """Add the user's --backup to a suggested `repair` command, if this run returns to a kept
-        copy.
-        """
+        """Add the user's --backup to a `repair` command, if this run returns to a kept copy."""
         return command.option("--backup", self.way_back) if command.verb == "repair" else command
 
     async def start(self, name: str) -> None:
@@ -158,9 +163,9 @@ class EmbeddedMembers(ForeignMembers):
         report.way_to = lambda copy: replace(by_repair(copy), before=stop)
 
     async def send_snapshot(self, new: NewCluster, change: RebuildChange) -> LeftUnhealthy:
-        """Send the snapshot to the host with the best data.
+        """Send the snapshot to the host with the best data, and keep the given-up data here.
 
-        Return an error with the steps that restore it.
+        Return an error with the steps that restore it. Raise Refused if that host lacks the room.
         """
         run, left_out = change.run, change.left_out
         member = self.hosts[next(iter(new.peer_urls))]

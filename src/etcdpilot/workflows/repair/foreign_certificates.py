@@ -31,8 +31,9 @@ class MemberLeaf(NamedTuple):
     purpose: Purpose
 
     def path(self, option: str) -> str:
-        """Return the file that a TLS option, such as `cert-file`, names for this certificate's
-        port.
+        """Return the file that a TLS option, such as `cert-file`, names for this certificate.
+
+        For a peer certificate, the option with the prefix `peer-` is read.
         """
         return self.member.path(PREFIXES[self.purpose] + option)
 
@@ -57,14 +58,18 @@ class MemberLeaf(NamedTuple):
 
     @property
     def has_other_issuer(self) -> bool:
-        """Tell whether the certificate is not signed by the CA that the member trusts."""
+        """Tell whether the certificate is not signed by the CA that the member trusts.
+
+        Return False if the files cannot be parsed.
+        """
         with suppress(SpecError):
             return not chain(self.read("cert-file"), self.read("trusted-ca-file"))
         return False
 
     def is_usable(self, now: datetime) -> bool:
-        """Tell whether the certificate has a trusted signature, fits its key, and is valid for its
-        use.
+        """Tell whether the certificate has a trusted signature, fits its key, and is valid.
+
+        It must be valid at `now`, for its purpose and for the hosts that the member advertises.
         """
         certificate = self.read("cert-file")
         use = CertificateContext("", IssuedBy.OTHER, self.purpose, self.hosts(self.purpose))

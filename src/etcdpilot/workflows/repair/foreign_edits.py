@@ -25,9 +25,7 @@ JOINING_OPTIONS = {"initial-cluster", "initial-cluster-state"}
 
 
 def repairs_in_place(findings: Iterable[Finding]) -> Iterator[NextStep]:
-    """Yield one repair with all certain edits of these findings, and then a question for each
-    guess.
-    """
+    """Yield one repair with all certain edits of these findings, then a question for each guess."""
     faults = list(findings)
     if certain := [each for each in faults if not each.facts.is_guess]:
         edits = chain.from_iterable(fault.facts.edits for fault in certain)
@@ -38,7 +36,8 @@ def repairs_in_place(findings: Iterable[Finding]) -> Iterator[NextStep]:
 def edits_before_start(member: InstalledMember) -> tuple[MemberEdit, ...]:
     """Return the edit that removes `force-new-cluster` from a member, if it has that option.
 
-    Without the edit, it would leave the cluster of its new data at once.
+    Without the edit, it would leave the cluster of its new data at once. Also return none if its
+    options cannot be edited.
     """
     if not member.founds_cluster:
         return ()

@@ -156,7 +156,9 @@ class ForeignMembers:
     def can_make(self, edits: Sequence[MemberEdit]) -> bool:
         """Tell whether there are edits, and etcdpilot can make them all on these members' hosts.
 
-        In containers, only the user changes the options.
+        It needs access to the hosts, and edits no member that only a person can start. In
+        containers, it only corrects permissions, starts members and sets data aside: the user
+        changes the options.
         """
         keeps_options = all(isinstance(edit, AccessEdit | ServiceEdit | SetAside) for edit in edits)
         unmanaged = [
@@ -168,9 +170,10 @@ class ForeignMembers:
         return bool(edits) and (self.has_files or (self.has_hosts and keeps_options))
 
     def mistakes(self) -> list[Finding]:
-        """Return the findings that an edit of a member's files corrects.
+        """Return the findings that an edit of a member's files corrects, and etcdpilot can make.
 
-        Starts and rejoins are other moves, and the mistakes of a rejoining member wait for that.
+        Starts and rejoins are other moves. The findings of a member that must certainly rejoin are
+        left out until this run has let it rejoin.
         """
         rejoins = (
             finding
@@ -222,7 +225,11 @@ class ForeignMembers:
         return tuple(dict.fromkeys(names))
 
     def corrections(self, names: tuple[str, ...]) -> Iterator[NextStep]:
-        """Yield the repairs that correct the files or peer URLs of only these members."""
+        """Yield the repairs that correct the files or peer URLs of only these members.
+
+        Unfinished edits come first. The corrections also start those of these members that are
+        down.
+        """
 
         def is_allowed(edits: Sequence[MemberEdit]) -> bool:
             """Tell whether all these edits concern members that the rule table has named."""
@@ -267,9 +274,12 @@ class ForeignMembers:
     def rejoin_or_removal(
         self, cause: Finding, cure: Cure, matched: MatchedMember, picture: Picture
     ) -> Iterator[NextStep]:
-        """Yield the repair that lets this member rejoin, or only removes it for now.
+        """Yield the repair that lets this member rejoin, or for the cure REMOVE only removes it.
 
-        Yield nothing if it could not be brought back afterwards, or a start may still help.
+        Yield nothing if a start may still help, its files cannot be edited, only its manager or a
+        person can bring it back, or too many members have given-up data. A member that is no voter
+        may have been removed on purpose: unless this run has removed it or given up its data, it
+        gets only the edits of a finding that rules its data out.
         """
         member = picture.member(matched.name)
         own = [finding for finding in self.editable if finding.facts.about(matched.installed).edits]
@@ -298,9 +308,11 @@ class ForeignMembers:
             yield from repairs_in_place(own)
 
     def renewals(self, cause: Finding) -> Iterator[Repair]:
-        """Yield the repairs for unusable certificates: issue them with --ca-key, or else adopt.
+        """Yield the repairs for unusable certificates: issuing them again, and then an adoption.
 
-        If a quorum lives on connections from before an expiry, no member can restart alone.
+        The first needs --ca-key. It is left out if a quorum lives on connections from before an
+        expiry and several members are affected, because none can restart alone. The adoption is
+        offered only if the dates of certificates block connections.
         """
         has_expired = any(map(is_blocking, self.faults))
         names = tuple(dict.fromkeys(leaf.member.name for leaf in self.leaves))
@@ -311,7 +323,10 @@ class ForeignMembers:
             yield from self.adoption_if_possible(cause)
 
     def other_cures(self) -> Iterator[NextStep]:
-        """Yield the repairs that apply when all members work: defragment, free space, or adopt."""
+        """Yield the repairs that apply when all members work: defragment, free space, or adopt.
+
+        An adoption is for faults that need another release or new certificates.
+        """
         yield from self.cures_by_api(AilmentKind.FRAGMENTED)
         for fault in self.curable:
             if fault.rule in FULL:
@@ -327,21 +342,19 @@ class ForeignMembers:
                 yield fault, ailment
 
     def cures_by_api(self, kind: AilmentKind) -> Iterator[Repair]:
-        """Yield a repair through etcd's API, such as a defragmentation, for each ailment of this
-        kind.
-        """
+        """Yield a repair through etcd's API for each ailment of this kind, if there is a quorum."""
         for fault, ailment in self.ailments(kind):
             yield Repair.by(fault, ailment.command, THROUGH_API)
 
     def adoption_if_possible(self, cause: Finding) -> list[Repair]:
-        """Return the repair that adopts the cluster, or none if its members' files cannot be
-        edited.
-        """
+        """Return the repair that adopts the cluster, or none if its files cannot be edited."""
         return [by_adoption(cause)] if self.has_files else []
 
     def task(self, fault: Finding) -> ManualTask:
-        """Return the task for a fault that `repair` cannot cure, with the access or key that it
-        lacks.
+        """Return the task for a fault that `repair` cannot cure: to follow its finding.
+
+        It also names unread logs, and what would let `repair` do more: --ca-key for unusable
+        certificates, access to the other hosts, or the cluster file of members that etcdpilot runs.
         """
         config, diagnosis = self.cluster.config, self.diagnosis
         lacks_hosts = len(config.installed) < max(diagnosis.quorum.voters, 1)
@@ -401,7 +414,11 @@ class ForeignMembers:
         return frozenset(urls)
 
     async def needs_rebuild(self, run: RepairRun, _survivors: object) -> bool:
-        """Check again whether the rebuild is needed. Return False if the lost quorum is back."""
+        """Tell whether a planned rebuild is still needed: False only if the lost quorum is back.
+
+        It asks the members again, and tells the user if so. A rebuild that was chosen despite a
+        quorum, or that goes back to a kept copy, is always needed. So is one whose check fails.
+        """
         if self.diagnosis.quorum.holds or must_go_back(run):
             return True
         with suppress(EtcdpilotError):
@@ -471,7 +488,8 @@ class ForeignMembers:
     def without_removed(self) -> ClientConfig:
         """Return the client's configuration without the endpoints of removed members.
 
-        A change tests all endpoints, and a member that rejoins later would fail that test.
+        A change tests all endpoints, and a member that rejoins later would fail that test. If no
+        endpoint would be left, all stay.
         """
         config = self.cluster.config
         removed = (
@@ -485,7 +503,11 @@ class ForeignMembers:
 
 
 def open_repair(repair: Repair, edits: Sequence[MemberEdit]) -> AbstractAsyncContextManager[Change]:
-    """Provide the `Change` of a repair: clearing the alarm, its command, or else these edits."""
+    """Provide the `Change` of a repair without a cluster file.
+
+    For the cure DISARM, it clears the alarm. Otherwise it is that of the repair's command, and
+    makes these `edits` if there is no command.
+    """
     if repair.move.cure is Cure.DISARM:
         return nullcontext(disarming())
     if repair.command:

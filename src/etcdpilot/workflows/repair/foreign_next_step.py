@@ -84,12 +84,12 @@ async def foreign_next_step(
 def keeping_only_writes(
     question: Question, histories: Sequence[History], options: Sequence[Option]
 ) -> NextStep:
-    """Answer the question about histories without asking, if only one of them has writes.
+    """Return the rebuild that keeps the only history with writes, in place of the question.
 
-    The question stays if the user names a member. The others may accept a write at any moment, and
-    only their files show users and leases. So only a rebuild may presume this choice: it reads all
-    files, also after the members have stopped. Its consent covers no write, so it asks as soon as
-    it finds one.
+    The question stays if several or none have writes, the user names a member, or the answer is no
+    rebuild. The others may accept a write at any moment, and only their files show users and
+    leases. So only a rebuild may presume this choice: it reads all files, also after the members
+    have stopped. Its consent covers no write, so it asks as soon as it finds one.
     """
     written = [history for history in histories if has_writes(history)]
     if len(written) != 1 or any(option[0] == "--member" for option in options):
@@ -109,7 +109,8 @@ def has_writes(history: History) -> bool:
 def worded_for_volumes(step: NextStep | None, platform: VolumeMembers) -> NextStep | None:
     """Adapt a step to containers and charts.
 
-    Questions get their own error codes, and tasks the settings that only the user changes.
+    A question about histories or a loss gets its own error code. A task gets advice on what only
+    the user changes: the quota, and the values of a chart. A repair stays as it is.
     """
     if isinstance(step, Question) and step.topic in VOLUME_CODES:
         is_difference = step.cause.rule == DIFFERENT_DATA
@@ -131,8 +132,9 @@ def worded_for_volumes(step: NextStep | None, platform: VolumeMembers) -> NextSt
 async def step_on(platform: ForeignMembers) -> NextStep | None:
     """Return the platform's next repair, question or task, or None if it has no fault.
 
-    A missing login becomes a task, unless the repair needs none. Before the question about a lost
-    host, that host is probed.
+    A member that runs without its disk becomes a task. So does a missing login, unless the repair
+    needs none, and a question without a repair among its answers. If all its repairs are adoptions,
+    the adoption is returned unasked. Before the question about a lost host, that host is probed.
     """
     if unmounted := unmounted_under_member(platform.diagnosis):
         return ManualTask(unmounted, Remedy(f"Follow the finding {unmounted.rule}."))
@@ -170,6 +172,9 @@ async def step_on(platform: ForeignMembers) -> NextStep | None:
 
 
 def needs_no_login(repair: Repair) -> bool:
-    """Tell whether a repair works without etcd's password, because it only touches the hosts."""
+    """Tell whether a repair works without etcd's password, because it only touches the hosts.
+
+    Those are corrections and starts by edits, finishing a rebuild, and going back to a kept copy.
+    """
     is_start = repair.move.cure in (Cure.CORRECT, Cure.START) and bool(repair.edits)
     return is_start or repair.move.cure is Cure.FINISH_REBUILD or repair.cause == GOING_BACK

@@ -47,7 +47,8 @@ class ForeignSurvivors(SurvivorCollector):
     async def examine(self, name: str) -> AsyncIterator[str]:
         """Read one member's data, and yield lines of progress.
 
-        A member with neither a WAL nor keys counts as a lost disk, and not as a damaged one.
+        If nothing can be salvaged and there is no WAL, it counts as a lost disk, and not as a
+        damaged one.
         """
         async for doing in super().examine(name):
             yield doing
@@ -59,8 +60,9 @@ class ForeignSurvivors(SurvivorCollector):
                 self.failed[name] = f"{self.members[name].place.data} has no data."
 
     async def damage_in_place(self, name: str) -> tuple[str, ...]:
-        """Return the damage found in a member's files on its host, reusing the diagnosis if they
-        are unchanged.
+        """Return the damage found in a member's files on its host.
+
+        The result of the diagnosis is reused if the files are unchanged.
         """
         earlier = self.earlier[name]
         earlier.forget_changed((await self.members[name].look()).listed)
@@ -99,10 +101,10 @@ class ForeignSurvivors(SurvivorCollector):
     async def salvaged(
         self, name: str, out: Path, base: BackupInput | None
     ) -> tuple[Salvage, Survivor]:
-        """Salvage a member's data into the snapshot `out`, on top of the backup `base` if there is
-        one.
+        """Salvage a member's data into the snapshot `out`, and return the report and survivor.
 
-        An earlier salvage of the same files is reused.
+        A backup as `base` fills the gaps. Without one, an earlier salvage of the same files is
+        reused.
         """
         earlier = self.earlier[name]
         if base is None:
@@ -135,10 +137,10 @@ class ForeignSurvivors(SurvivorCollector):
     def entry_of(
         self, member: MemberData, stored: tuple[StoredMember, ...], *, is_alone: bool
     ) -> StoredMember | None:
-        """Find a member's entry in a stored member list: by peer URL, by name, or by the ID in its
-        WAL.
+        """Return a member's entry in a stored member list, found by peer URL or name, or None.
 
-        The WAL counts last, and only if the member `is_alone`, because it may be a copy.
+        If neither matches and the member `is_alone`, take the list's only entry, or that with the
+        ID in its WAL. The WAL counts last, because it may be a copy.
         """
         place = member.place
         result = self.results.get(place.name)

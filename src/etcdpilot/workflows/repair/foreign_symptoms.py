@@ -73,7 +73,10 @@ def foreign_member(
 
 
 def name_of(target: EditTarget, members: Sequence[MatchedMember]) -> str:
-    """Return the name that the member of an edit has in the picture. Its files may have another."""
+    """Return the name that the target of an edit has in the picture. Its files may have another.
+
+    If it is none of these `members`, return the target's own name.
+    """
     same = (
         member.name for member in members if member.installed and target.is_for(member.installed)
     )

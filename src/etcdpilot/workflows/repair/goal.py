@@ -53,7 +53,7 @@ class RepairGoal:
 
     @property
     def basis(self) -> str | None:
-        """Return the text of the cluster file that plans of this repair start from."""
+        """Return the text of the cluster file that the repair's plans use, or None without one."""
         return self.cluster.wanted.file.text if self.cluster.wanted.file else None
 
 
@@ -66,7 +66,8 @@ def goal_of(
 ) -> RepairGoal:
     """Return the cluster to aim at: the settings that last ran, plus the edits that cure the fault.
 
-    `displaced` names the members that can only work at their new addresses in the file.
+    `displaced` names the members that can only work at their new addresses in the file. If the
+    former settings are not recorded or cannot be used, the goal is the cluster file as it is.
     """
     file, generation = cluster.wanted.file, state.read(GENERATION)
     if file is None or not is_tracked(cluster.wanted):
@@ -113,10 +114,11 @@ def is_change_at_fault(diagnosis: Diagnosis, inputs: PlanningInput) -> bool:
 def displaced_members(
     goal: RepairGoal, diagnosis: Diagnosis, inputs_of_file: PlanningInput
 ) -> set[str]:
-    """Name the members whose data is at their new address in the file, and that cannot work at
-    their old one. An empty host is never the cure: the old one may have the only copy.
+    """Name the members that a repair must start at their new addresses in the cluster file.
 
-    Once one has moved, a silent new host may have the data that its old address lacks.
+    Their data is at the new address, and they cannot work at the old one. An empty host is never
+    the cure: the old one may have the only copy. Once one has moved, others count too if their new
+    host is silent, because it may have the data that their old address lacks.
     """
     assert diagnosis.inputs is not None
     ids = dict(inputs_of_file.recorded.member_ids)

@@ -24,7 +24,9 @@ GOING_BACK = Finding.error(
 def must_go_back(run: RepairRun | None) -> bool:
     """Tell whether the cluster has yet to return to the kept copy that the user has named.
 
-    An interrupted rebuild is finished first. It was this return, unless it has set that copy aside.
+    The user asks for that with `--rebuild --backup NAME`, and it is done once this run has rebuilt
+    the cluster. An interrupted rebuild is finished first. It was this return, unless it has set
+    that copy aside.
     """
     if not (run and run.backup and REBUILD in run.options and names_kept_copy(run.backup)):
         return False

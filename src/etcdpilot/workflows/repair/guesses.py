@@ -9,7 +9,11 @@ from etcdpilot.model.next_step import ACCEPT_GUESS, ACCEPT_LOSS, REPAIR, Questio
 
 
 def question_about_guess(fault: Finding, edits: tuple[AdvisedEdit, ...] = ()) -> Question:
-    """Return the question whether to make these uncertain edits, or else those of the finding."""
+    """Return the question whether to make these uncertain edits, by default those of the finding.
+
+    If one is a guessed rejoin, it asks to accept a loss of writes, and otherwise whether the guess
+    is right.
+    """
     edits = edits or fault.facts.edits
     edits_cluster_file = any(isinstance(edit, SpecEdit) for edit in edits)
     command = Command("apply") if edits_cluster_file else None
@@ -28,7 +32,8 @@ def question_about_guess(fault: Finding, edits: tuple[AdvisedEdit, ...] = ()) ->
 def wording_of(edits: Iterable[AdvisedEdit]) -> Remedy:
     """Describe the edits that `repair` is about to make, without commands to copy.
 
-    Certain starts are left out, because plans show them.
+    An edit of a service, such as a start, is described only if it is a guess: plans show the
+    others.
     """
     lines: list[Advice] = []
     for edit in dict.fromkeys(edits):

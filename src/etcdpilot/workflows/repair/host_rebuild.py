@@ -61,7 +61,7 @@ class HostRebuild(RebuildChange):
     async def probe_left_out(self) -> None:
         """Raise Refused if a left-out member runs, and prepare to watch them during the rebuild.
 
-        After the stop, the watch does the probing, unless other members are left out by then.
+        Do nothing if these same members are watched already, as after the stop.
         """
         if self.watch and self.watched == self.left_out:
             return
@@ -76,12 +76,13 @@ class HostRebuild(RebuildChange):
 
     @property
     def has_second_view(self) -> bool:
-        """Tell whether this machine may reach peers that the hosts of the members do not."""
+        """Tell whether a member's host is remote, so that this machine may reach other peers."""
         return any(member.machine.is_remote for member in self.supervisor.members.values())
 
     async def choose(self) -> NewCluster | None:
-        """Check that each member's files name the data it really used, then choose the cluster to
-        found.
+        """Choose the cluster to found, or return None if no rebuild is needed any more.
+
+        Before the stop, raise Refused if a member's files name other data than it has really used.
         """
         if not self.has_stopped:
             failed = failed_members(self.evidence)
@@ -93,8 +94,9 @@ class HostRebuild(RebuildChange):
         return await super().choose()
 
     async def steps(self) -> list[ChangeVolumes]:
-        """Return the steps that are left, or only the cleanup if an interrupted rebuild must be
-        called off.
+        """Return the steps that are left.
+
+        If the old cluster is back, call the interrupted rebuild off, and return only the cleanup.
         """
         await self.end_probing()
         self.is_called_off = await self.is_overtaken()
@@ -109,8 +111,9 @@ class HostRebuild(RebuildChange):
     async def is_overtaken(self) -> bool:
         """Tell whether an interrupted rebuild must be called off, because the old cluster is back.
 
-        That needs a quorum or unread data, and the old files still in place. Bitnami's script may
-        delete those with the blocker. Then only the new files have the keys.
+        It is back if it has a quorum, or a member has data that the rebuild has not read. The
+        members that the rebuild has blocked must still have their old files and the blocker.
+        Bitnami's script may delete both. Then only the new files have the keys.
         """
         states = (await self.rebuild.look()).values()
         begun = [state for state in states if state.has_begun]

@@ -137,7 +137,8 @@ class Attempts:
     def note(self, platform: RepairPlatform, repair: Repair, *, has_run: bool = True) -> None:
         """Record that a repair was tried in the platform's present state.
 
-        `has_run`: it was not refused.
+        `has_run` is False if it was refused. An attempt that was refused beside a quorum is
+        forgotten if the next one finds that quorum gone, so that it can be tried again.
         """
         if self.was_refused_with_quorum and not platform.picture.has_quorum:
             self.made.pop()  # the quorum was lost meanwhile: try it again once that is back
@@ -147,7 +148,11 @@ class Attempts:
             self.beside_quorum.append(repair.move)
 
     def has_tried(self, platform: RepairPlatform, repair: Repair) -> bool:
-        """Tell whether this repair was tried in the same state. That keeps the loop finite."""
+        """Tell whether this repair was tried with the same picture and errors.
+
+        That keeps the loop finite. A repair that frees space also counts as tried after
+        `MOST_COMPACTIONS` attempts in any state.
+        """
         if repair.move.cure is Cure.FREE_SPACE:  # a crash loop gives each look another state
             attempts = sum(repair.is_same(each) for *_, each in self.made)
             if attempts >= MOST_COMPACTIONS:
@@ -229,13 +234,14 @@ class RepairRun:
 
     @property
     def may_start_with_loss(self) -> bool:
-        """Tell whether members may start behind their backup, or without room for a copy."""
+        """Tell whether members may start behind their backup, or without room for a copy.
+
+        An answer in this run allows that, or --accept-data-loss.
+        """
         return self.has_allowed_lossy_start or ACCEPT_LOSS in self.options
 
     def answer(self, question: Question) -> Repair:
-        """Return the answer that the command line's options give to a question, or else ask a
-        person.
-        """
+        """Return the repair that the command line's options choose, and ask a person if none."""
         return question.answered_by(self.options) or self.ask(question)
 
     def ask(self, question: Question) -> Repair:

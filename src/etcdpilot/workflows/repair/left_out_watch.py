@@ -37,9 +37,7 @@ class FirstKnocks:
             self._knocks[url] = asyncio.create_task(open_from_here([url], KNOCK_SECONDS))
 
     async def was_open(self, url: str) -> bool:
-        """Tell whether this URL accepted the first connection, and wait for that attempt if
-        necessary.
-        """
+        """Wait for the first connection attempt to this URL, and tell whether it was accepted."""
         return url in await asyncio.shield(self._knocks[url])
 
     async def close(self) -> None:
@@ -99,9 +97,7 @@ class LeftOutWatch:
         return caution or ""
 
     async def _from_here(self, seconds: float) -> None:
-        """Raise Refused if a left-out member's peer port, closed at first, accepts this machine
-        now.
-        """
+        """Raise Refused if a left-out member's peer port, closed at first, is open from here."""
         urls = await open_from_here(self._names, seconds)
         new = [url for url in sorted(urls) if not await self._knocks.was_open(url)]
         if alive := {self._names[url]: (url, "This machine") for url in new}:

@@ -59,7 +59,12 @@ async def with_loss_report(
 async def add_loss_report(
     question: Question, platform: SurveyedPlatform, run: RepairRun, seconds: float
 ) -> Question:
-    """List and compare the copies of the data, and attach the report that fits the question."""
+    """List and compare the copies of the data, and return the question with their loss report.
+
+    A question about histories compares these with each other. Beside a quorum, the leaving members
+    are compared with it. Otherwise the likely source of the rebuild is compared with the newest
+    copy, and kept copies become further answers unless the user has named a backup.
+    """
     async with open_survey(platform, run) as survey:
         survey.seconds = seconds
         if question.topic is Topic.HISTORY:
@@ -79,7 +84,11 @@ async def add_loss_report(
 
 
 async def report_of_kept_copies(platform: RepairPlatform, run: RepairRun) -> LossReport | None:
-    """Return a report that offers kept copies, if the members have no data to start with."""
+    """Return a report that offers kept copies, if the members have no data to start with.
+
+    Return None if there is a quorum, separate histories, an interrupted rebuild or an unmounted
+    disk, if members are only unreachable, or if no kept copy is worth offering.
+    """
     picture = platform.picture
     if picture.has_quorum or picture.histories or picture.is_rebuilding:
         return None
@@ -106,10 +115,10 @@ def command_for_kept_copy(platform: RepairPlatform) -> Callable[[str], Command]:
 
 @asynccontextmanager
 async def open_survey(platform: SurveyedPlatform, run: RepairRun) -> AsyncIterator[LossSurvey]:
-    """Provide a list of the copies of the data: members, and without a quorum backups and kept
-    copies.
+    """Provide a survey of the members' copies of the data, with open connections to compare them.
 
-    Their connections stay open for the comparison.
+    If there is neither a quorum nor a choice of histories, it also has the kept copies, and with a
+    cluster file the backups.
     """
     picture = platform.picture
     needs_source = not (picture.has_quorum or picture.histories)
@@ -141,9 +150,7 @@ async def open_survey(platform: SurveyedPlatform, run: RepairRun) -> AsyncIterat
 async def add_diagnosed(
     survey: LossSurvey, platform: RepairPlatform, connection: ClusterConnection
 ) -> None:
-    """Add the members' copies of the data to a survey, and what the diagnosis found wrong with
-    them.
-    """
+    """Add the members' copies of the data to a survey, with the faults that the diagnosis found."""
     evidence = platform.diagnosis.evidence
     for name in platform.picture.names(lambda member: member.host is not HostState.UP):
         survey.add_cause(name, DataTrouble.UNREACHABLE)
@@ -191,7 +198,11 @@ async def report_of_leaving_members(survey: LossSurvey, question: Question) -> L
 def likely_source(
     survey: LossSurvey, question: Question, platform: RepairPlatform, run: RepairRun
 ) -> str:
-    """Name the copy that a "yes" would rebuild from, or none if only its plan can tell."""
+    """Name the copy that a "yes" would rebuild from, or return "" if only its plan can tell.
+
+    That is the snapshot of an interrupted restore, the file of --backup, or the member or backup
+    with the highest revision. The first two are also added to the survey.
+    """
     repairs = repairs_in(question)
     restore = unfinished(platform.context.state) if isinstance(platform, OwnMembers) else None
     if restore and any(repair.move.cure is Cure.FINISH_REBUILD for repair in repairs):
@@ -212,7 +223,10 @@ def likely_source(
 
 
 def add_plain_file(survey: LossSurvey, name: str) -> None:
-    """Add a snapshot file to the survey, if it can be read at once. Others wait for the plan."""
+    """Add a snapshot to the survey, if `name` is a plain database file on this machine.
+
+    Any other, such as an encrypted or stored backup, is skipped: only the plan reads it.
+    """
     with suppress(OSError, Corrupt), BoltFile.open(Path(name)) as database:
         written = datetime.fromtimestamp(Path(name).stat().st_mtime, UTC)
         row = ListedCopy(name, CopyOrigin.BACKUP, read_revisions(database).current, written)
@@ -227,7 +241,8 @@ def restores_backup(repair: Repair) -> bool:
 def offering_kept(question: Question, loss: LossReport) -> Question:
     """Return the question with its loss, and an answer for each kept copy that beats the backup.
 
-    No option alone chooses such a copy.
+    These are added only if its last answer is `restore latest`. Each needs --backup with the copy's
+    name, so --accept-data-loss alone chooses none of them.
     """
     *others, last = question.answers
     if not (isinstance(last, Repair) and restores_backup(last) and loss.offers):

@@ -27,8 +27,9 @@ REJOIN_INSTEAD = Remedy(
 
 
 def unless_alive(question: Question, probes: LostMemberProbes, remedy: Remedy) -> Question:
-    """Return the question about lost hosts, or one that offers no removal if a probe found one
-    alive.
+    """Return the question about lost hosts, with a caution about those that were not probed.
+
+    If a probe has found a member alive, return a question that only has a task with `remedy`.
     """
     if not probes.alive:
         return replace(question, caution=probes.caution)
@@ -51,8 +52,10 @@ async def probed(step: NextStep, probes: LostMemberProbes, context: ClusterConte
 async def probed_external(
     question: Question, silent: Iterable[MatchedMember], evidence: ClusterEvidence
 ) -> Question:
-    """Probe the silent members from the hosts that answer, and apply that to the question about
-    them.
+    """Probe the silent members from the hosts that answer, and return the question about them.
+
+    If one is alive, the question no longer offers to give them up. The probes of the diagnosis are
+    reused if they were for the same members and URLs.
     """
     urls = {member.name: member.peer_urls for member in silent}
     shells = {member.machine.name: member.machine.run for member in evidence.installed}
@@ -85,8 +88,11 @@ async def require_left_out_lost(
 def left_out_urls(
     rebuild: Rebuild, left_out: Collection[str], stored: Iterable[StoredMember]
 ) -> dict[str, set[str]]:
-    """Return the peer URLs of the left-out members, but none that another member or cluster has
-    now.
+    """Return the peer URLs at which to probe each member that a rebuild leaves out.
+
+    They come from the `stored` member list, or from `initial-cluster` for a member that it lacks.
+    URLs of the rebuilt members are dropped, and so is a member at whose URL another cluster
+    answers.
     """
     known: dict[str, Iterable[str]] = {}
     taken: set[str] = set()

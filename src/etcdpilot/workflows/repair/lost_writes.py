@@ -17,10 +17,11 @@ from etcdpilot.workflows.repair.interface import ForeignCluster, RepairRun
 
 
 def losses_to_settle(diagnosis: Diagnosis, step: NextStep | None, run: RepairRun) -> list[Finding]:
-    """Return the findings about lost writes that the user must accept, once no other repair is
-    left.
+    """Return the findings about lost writes to settle now, or none while another repair is left.
 
-    Nobody is asked about a mere suspicion.
+    Without --accept-data-loss, these are only the errors, and only once no failing member needs a
+    person: nobody is asked about a mere suspicion. With it, suspicions count too, and it is enough
+    that all voters are up.
     """
     losses = [finding for finding in diagnosis.findings if finding.denies is HealthQuestion.DATA]
     if step is not None and not isinstance(step, ManualTask):
@@ -39,7 +40,9 @@ def settle_losses(
 ) -> None:
     """Ask whether the cluster shall go on without lost writes, and record a "yes".
 
-    Otherwise raise the question. Going back to a copy is a command of its own.
+    Otherwise raise the question. Going back to a copy is a command of its own, so also raise an
+    error if the user has named a --backup and this run has changed nothing. A dry run raises
+    LeftUnhealthy instead of recording.
     """
     if run.backup and not run.report.changes and isinstance(cluster, SelectedCluster):
         raise use_restore(run.backup, "The members work")  # whoever names it wants its keys
@@ -58,7 +61,11 @@ def settle_losses(
 
 
 def is_chosen(losses: list[Finding], run: RepairRun) -> bool:
-    """Tell whether an earlier answer in this run has given up these writes."""
+    """Tell whether an earlier answer in this run has given up these writes.
+
+    It has if the user chose a history and other data was given up, or allowed a start behind the
+    backup and that is the only loss.
+    """
     names_history = run.has_chosen_history or any(option[0] == "--member" for option in run.options)
     if names_history and run.report.given_up:
         return True

@@ -48,11 +48,11 @@ class StepFinder:
     attempts: Attempts
 
     async def step_in(self, picture: Picture) -> NextStep | None:
-        """Return the first repair, question or task that the table and the platform offer for a
-        picture.
+        """Return the first repair, question or task that the table and the platform offer.
 
-        A candidate whose plan is refused is skipped. If all are, the first refusal becomes the
-        task.
+        A candidate is skipped if it was tried, would not help, or its plan is refused. If only a
+        person is left to help, the first refusal becomes the task. Return None if no move gives a
+        step.
         """
         obstacles: list[ManualTask] = []
         for move in moves(picture):
@@ -115,9 +115,10 @@ class StepFinder:
         )
 
     async def question_about_histories(self, picture: Picture) -> NextStep:
-        """Ask whose data to keep, if members have diverged. Each history has one answer.
+        """Return the question whose data to keep, with one answer for each diverged history.
 
-        If no history has a write, return the repair without asking.
+        If no history has a write, return the repair without asking, unless it needs other options
+        than --rebuild.
         """
         diagnosis = self.platform.diagnosis
         histories = sides_of(diagnosis.evidence)
@@ -157,7 +158,9 @@ class StepFinder:
 def rejoining_after(move: Move, picture: Picture) -> tuple[str, ...]:
     """Name the members that must be able to rejoin before the first of them is removed.
 
-    During an alarm, nothing holds a removal up: clients can write again only after it.
+    These are the members that stay in the cluster and must rejoin, if the move removes one of them.
+    Name none for any other move, and during an alarm: clients can write again only after the
+    removal.
     """
     if move.cure is not Cure.REMOVE or picture.is_full or picture.is_corrupt:
         return ()
@@ -166,7 +169,10 @@ def rejoining_after(move: Move, picture: Picture) -> tuple[str, ...]:
 
 
 def after_obstacles(step: NextStep, obstacles: Sequence[ManualTask]) -> NextStep:
-    """Add to a question about a loss why the repair that loses less was refused."""
+    """Add to each answer of a question about a loss why the first gentler repair was refused.
+
+    Any other step is returned unchanged.
+    """
     if not (obstacles and isinstance(step, Question) and step.topic is Topic.DATA_LOSS):
         return step
     why = Remedy(*obstacles[0].remedy.lines()[:1])
@@ -192,7 +198,8 @@ def answers_in(*steps: NextStep | None) -> list[Repair | ManualTask]:
 def needing(answer: Repair | ManualTask, *options: Option) -> Repair | ManualTask:
     """Return the answer with the command-line options that give it without a prompt.
 
-    They include the consent to a rebuild, so `--rebuild` is no longer needed beside them.
+    They come before its own, and include the consent to a rebuild, so its own `--rebuild` is
+    dropped. A task is returned unchanged.
     """
     if isinstance(answer, ManualTask):
         return answer
@@ -203,7 +210,8 @@ def needing(answer: Repair | ManualTask, *options: Option) -> Repair | ManualTas
 def require_choice_honoured(repair: Repair, platform: RepairPlatform, run: RepairRun) -> None:
     """Raise Refused if this repair would discard the data of a member that --member names.
 
-    An equal log does not prove equal values.
+    A removal and a rejoin do that. So does clearing CORRUPT, for members that do not work. A member
+    without any write is exempt, but not one with an equal log, which does not prove equal values.
     """
     cure, names = repair.move
     if cure is Cure.DISARM:
@@ -228,9 +236,9 @@ def repairs_in(question: Question) -> list[Repair]:
 
 
 def is_about_loss(question: Question) -> bool:
-    """Tell whether an answer to this question can lose writes.
+    """Tell whether a question is about a loss or histories, or one of its answers rebuilds.
 
-    To call a host lost also allows a rebuild without its writes.
+    To call a host lost can allow a rebuild without its writes.
     """
     rebuilds = any(repair.move.cure in REBUILDS for repair in repairs_in(question))
     return rebuilds or question.topic in (Topic.DATA_LOSS, Topic.HISTORY)

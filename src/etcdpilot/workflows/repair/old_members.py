@@ -48,7 +48,10 @@ class OldMembers:
     stamp: str = field(default_factory=new_stamp)
 
     async def carry_out(self, repair: Repair, state: LockedState) -> None:
-        """Stop the old members by a checked plan and, once it is compared, rename their data."""
+        """Stop the old members by a checked plan.
+
+        Their data is renamed too, but only if none of them ran when it was compared.
+        """
         self.state = state
         context = context_for_files(state, self.take)
         await follow(

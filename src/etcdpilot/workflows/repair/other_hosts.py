@@ -38,9 +38,10 @@ def hosts_read(config: ClientConfig) -> list[str]:
 
 
 async def add_hosts(hosts: Sequence[str], config: ClientConfig, run: RepairRun) -> None:
-    """Try to log in to these hosts, and let later rounds use those that have a member.
+    """Try to log in to these hosts, and let later rounds use those with a member of this cluster.
 
-    If this machine has a member too, it must then be reachable by SSH as well.
+    If members were so far read only on this machine, it must be reachable by SSH too, or no host is
+    added. The user is told why a host is not used.
     """
     own = [] if any(member.host for member in config.installed) else hosts_read(config)
     async with logged_in(logins_of([*own, *hosts]), run.adoption) as opened:
@@ -56,7 +57,7 @@ async def add_hosts(hosts: Sequence[str], config: ClientConfig, run: RepairRun) 
 
 
 async def why_not_used(login: HostArgument, host: SshHost, config: ClientConfig) -> str:
-    """Return why a host is of no use to the repair, or an empty text if it has a member."""
+    """Return why a host is of no use to the repair, or "" if it has a member of this cluster."""
     try:
         await asyncio.wait_for(host.shell.open(), scaled(LOGIN_SECONDS))
         members = await members_on(host, login)

@@ -36,7 +36,8 @@ OF_MEMBERS = (Cure.REMOVE, Cure.REJOIN, Cure.REPLACE_HOST, Cure.PROMOTE)
 def is_narrow(repair: Repair) -> bool:
     """Tell whether a repair has a plan of its own that touches only the members of its move.
 
-    Its command is then only how a person would do it by hand.
+    Those are a start by `apply`, setting data aside, and changes of the membership. The command is
+    then only how a person would do it by hand.
     """
     is_start = repair.move.cure is Cure.START and repair.command == Command("apply")
     return is_start or repair.move.cure in (*OF_MEMBERS, Cure.SET_ASIDE)
@@ -46,9 +47,11 @@ def is_narrow(repair: Repair) -> bool:
 async def open_cure(
     repair: Repair, cluster: SelectedCluster, inputs: PlanningInput, picture: Picture
 ) -> AsyncIterator[Change]:
-    """Provide the `Change` that makes a repair: that of its command, or a narrower one.
+    """Provide the `Change` that makes a repair for a cluster file.
 
-    The narrower one is used if the command would do more than the move.
+    Starts, changes of the membership and setting data aside get a plan for only the move's members,
+    because their commands would do more. Other repairs get the change of their command. So do those
+    of members that follow a manager, except a removal. DISARM only clears the alarm.
     """
     command, (cure, names) = repair.command or REPAIR, repair.move
     if cure is Cure.DISARM:
@@ -83,7 +86,9 @@ class CurePlanner:
     async def __call__(self, context: ClusterContext) -> Plan:
         """Observe the cluster, and plan what is left of the move.
 
-        Once the move is made, a second plan tells the hosts and the consumers of new members.
+        Once a move other than a start is made, return the rest of what `apply` would do, such as
+        telling hosts and consumers of new members. If that would touch running members, the member
+        list or users, only write the IDs of joined members to their hosts.
         """
         await include_returned_hosts(context)
         inputs = with_trusted_cas(context, await look_at_whole_cluster(context))
@@ -100,8 +105,10 @@ class CurePlanner:
         return cures.marker_plan(inputs, names if cure in OF_MEMBERS else ())
 
     def plan(self, inputs: PlanningInput, done: Sequence[Step]) -> Plan:
-        """Plan the start, removal, rejoin or setting aside, without what the `done` steps have
-        made.
+        """Plan the start, removal, rejoin or setting aside, without what is `done` already.
+
+        A member cannot join during a change of `tls.mode`. The plan then finishes that change if
+        the user has allowed it, and otherwise only removes the member.
         """
         command, (cure, names) = self.repair.command or REPAIR, self.repair.move
         if cure is Cure.SET_ASIDE:
@@ -127,8 +134,9 @@ class CurePlanner:
     def leaving_id(self, inputs: PlanningInput) -> str:
         """Return the ID of the member that the move removes, or an empty text if it removes none.
 
-        A learner whose data is sound stays, and goes on joining. If the member works again, raise
-        StalePlanError.
+        A learner whose data may be sound stays for a rejoin or promotion, and goes on joining.
+        Raise StalePlanError if the member was no working voter when the move was chosen, and is one
+        now.
         """
         cure, (name,) = self.repair.move
         member, entry = self.picture.member(name), self.chosen_from.entries.get(name)
@@ -144,9 +152,7 @@ class CurePlanner:
 
 
 def disarming() -> Change:
-    """Return the change that clears the alarm CORRUPT, if all voters are seen to have the same
-    data.
-    """
+    """Return the change that clears the alarm CORRUPT, if all voters show the same data."""
 
     async def plan(context: ClusterContext) -> Plan:
         """Plan to clear the alarm, but refuse unless the voters' hashes are seen to agree."""

@@ -75,7 +75,8 @@ class OwnMembers:
     def require_routes(self, move: Move) -> None:
         """Raise an error if the move concerns running members that this machine has no route to.
 
-        A member that we cannot ask may well be healthy.
+        A member that we cannot ask may well be healthy. A rebuild needs routes to all running
+        members. Any other move is checked only if all its members run.
         """
         running = {name for name, host in self.inputs.observed.reachable.items() if host.runs}
         if move.cure is Cure.REBUILD:
@@ -86,7 +87,10 @@ class OwnMembers:
     async def would_help(self, repair: Repair) -> bool:
         """Tell whether the repair has anything useful to do, by planning it without any change.
 
-        Raises the refusal of that plan.
+        Raises the refusal of that plan. A rebuild, a new host and setting data aside help unless
+        refused. Other plans must have steps, and not only start members that are known to fail. For
+        work that other commands have left, the plan must also leave running members, the member
+        list and users alone.
         """
         self.require_routes(repair.move)
         command = repair.command or REPAIR
@@ -122,7 +126,14 @@ class OwnMembers:
         return replace(step, remedy=Remedy(step.label, command), command=command)
 
     async def works_by_hand(self, repair: Repair) -> bool:
-        """Tell whether the repair's own command, typed by a user, would make just this move."""
+        """Tell whether the repair's own command, typed by a user, would make just this move.
+
+        It would not if the cluster file has unapplied edits, or a history was chosen. Except for a
+        restore, unreachable hosts outside the member list must not block its lock. A start or a
+        change of the membership also needs a cluster without other damaged members or unfinished
+        changes. Then a trial plan decides; a command with a placeholder instead needs all other
+        members to work, and no alarm.
+        """
         command, wanted, picture = repair.command or REPAIR, self.inputs.wanted, self.picture
         if self.goal.left or command == REPAIR or repair.consent.keeps:
             return False
@@ -188,8 +199,10 @@ class OwnMembers:
         return plan
 
     def has_failed_to_free_space(self) -> bool:
-        """Tell whether the last command was a failed `recover nospace`, and nothing is left to
-        free.
+        """Tell whether the last command was a failed `recover nospace`, and nothing can be freed.
+
+        That means no member is worth defragmenting. Return False if this run has measured the
+        database.
         """
         if self.diagnosis.evidence.space:  # a measurement outranks the last run
             return False
@@ -200,7 +213,12 @@ class OwnMembers:
         return bool(last and last.error and last.command == "recover nospace" and not has_room)
 
     def is_in_vain(self, plan: Plan, repair: Repair) -> bool:
-        """Tell whether a plan only starts members that are known to fail, or to find no quorum."""
+        """Tell whether a plan only starts members that are known to fail, or to find no quorum.
+
+        A member that was killed, or crashed for no known reason, may start the next time. A plan
+        that also corrects something is not in vain if it is for the move's members alone, or begins
+        without a quorum.
+        """
         steps = [planned.step for planned in plan.steps]
         others = (step for step in steps if not isinstance(step, StartMembers))
         corrects = not all(isinstance(step, EnableServices) for step in others)

@@ -126,8 +126,10 @@ class OwnMoves:
     def membership_changes(
         self, cause: Finding, cure: Cure, member: MemberPicture
     ) -> Iterator[NextStep]:
-        """Yield the repair that removes this member or lets it rejoin, or the question that
-        precedes it.
+        """Yield the repair that removes this member or lets it rejoin, or a question before it.
+
+        It asks before it removes a working learner that somebody else has added, and before a join
+        during a change of `tls.mode`.
         """
         name = member.name
         if cure is Cure.REMOVE and member.is_well and is_added_by_others(name, self.inputs):
@@ -158,10 +160,10 @@ class OwnMoves:
         )
 
     def task_to_make_voter(self, cause: Finding, name: str) -> Iterator[ManualTask]:
-        """Yield the manual steps that turn somebody else's learner into our voter, if there are
-        any.
+        """Yield the manual steps that turn somebody else's learner into our voter.
 
-        Its service and its data are not taken over.
+        Its service and its data are not taken over. Yield nothing for members that follow a
+        manager, or whose platform has no shell.
         """
         abilities = self.inputs.wanted.abilities
         if abilities.follows_manager or not abilities.has_shell:
@@ -182,7 +184,10 @@ class OwnMoves:
     def host_replacements(self, cause: Finding, name: str, picture: Picture) -> Iterator[NextStep]:
         """Yield the repair for a member whose host is lost: move it to another host, or remove it.
 
-        If it needs a host and none is on offer, yield the question for one.
+        It is removed if the cluster file lacks it, or only a manager adds members. A move is taken
+        back if the member still works on its old host. Otherwise it gets a free host from
+        --new-host or the cluster file, unless its platform needs none. Without one, yield the
+        question for a host.
         """
         wanted, old = self.inputs.wanted, retired(name)
         offered = (*self.new_hosts, self.hosts_in_file.get(name))
@@ -212,10 +217,11 @@ class OwnMoves:
             yield Question(cause, Topic.LOST_HOST, "", (move, remove) if can_leave else (move,))
 
     def renewals(self, cause: Finding, *, is_after_start: bool = False) -> Iterator[NextStep]:
-        """Yield the repairs that give members valid certificates, the gentlest first and a new CA
-        last.
+        """Yield the repairs that give members valid certificates, the gentlest first.
 
-        `is_after_start`: a start has installed the certificates of the cluster file already.
+        A new CA comes last, as a question, and only if no CA can sign. If a rescue was interrupted,
+        only finishing it is offered. `is_after_start` says that a start has installed the
+        certificates of the cluster file already.
         """
         rescue = Command("pki rescue --new-ca")
         answer = replace(Repair.by(cause, rescue, loses=NEW_CA), options=(("--new-ca",),))
@@ -246,10 +252,11 @@ class OwnMoves:
     def rebuilds(
         self, cause: Finding, lost: tuple[str, ...], picture: Picture
     ) -> Iterator[NextStep]:
-        """Yield the questions that lead to a rebuild: from the members' data first, then from a
-        backup.
+        """Yield the questions that lead to a rebuild: from the members' data, then from a backup.
 
-        Tasks come before them if a disk is not mounted, or all members are `lost`.
+        Tasks come before them if a disk is not mounted, or all members are `lost`. If the user has
+        chosen a member with data from before a restore, the only question is whether to go back to
+        that.
         """
         if self.has_unmounted_disk():  # that disk may have the newest data
             for fault in faults_in(self.diagnosis):
@@ -282,7 +289,12 @@ class OwnMoves:
             yield Question(cause, Topic.DATA_LOSS, text, tuple(answers))
 
     def rebuild_commands(self, picture: Picture) -> dict[Option, Command]:
-        """Return the commands that could rebuild the cluster, by the option that allows each."""
+        """Return the commands that could rebuild the cluster, by the option that allows each.
+
+        --rebuild allows `recover quorum`, or `recover data` if members are damaged and no history
+        is chosen. It is left out during an interrupted rebuild. --accept-data-loss allows `restore
+        latest`, unless a history is chosen.
+        """
         recover = Command("recover quorum").option("--member", picture.kept)
         if not picture.kept and damaged_members(picture, self.inputs):
             recover = Command("recover data")
@@ -294,9 +306,7 @@ class OwnMoves:
         return commands
 
     def rebuild_from_put_back(self, cause: Finding, name: str, lost: tuple[str, ...]) -> Repair:
-        """Return the repair that rebuilds from a member whose pre-restore data a person has put
-        back.
-        """
+        """Return the repair that rebuilds from a member whose pre-restore data was put back."""
         command = Command("recover quorum --member {}", name).option("--lost", *lost)
         purpose = f"Rebuild the cluster from the data of {name}, which is {BEFORE}"
         repair = Repair.by(cause, command, purpose, "Writes since then are lost.")
@@ -342,7 +352,10 @@ class OwnMoves:
     def copies_with_later_writes(self, restore: Restore) -> list[DataCopy]:
         """Return the old members' data that may have writes from after this restore began.
 
-        A recovery compares the logs by itself, but only after it has stopped their members.
+        Before the restored cluster starts, these are the old members that are up, or have run
+        again. A recovery compares the logs by itself, but only after it has stopped their members,
+        so only running members of given-up histories count. Once it has no such logs, every
+        unsettled old copy counts.
         """
         evidence, logs = self.diagnosis.evidence, restore.source.old_logs
         old = [copy for copy in evidence.copies if copy.kind is CopyKind.RETURNED]
@@ -360,7 +373,8 @@ class OwnMoves:
     def cures_for(self, fault: Finding) -> Iterator[NextStep]:
         """Yield the repairs or questions for one fault of a cluster whose members all work.
 
-        Examples are fragmentation, drifted files, an aging CA and past crashes.
+        Those exist for a full or fragmented database, drifted files, an old peer URL, certificates
+        and CAs, and past crashes. Yield nothing for any other fault.
         """
         ailment = fault.facts.ailment
         if fault.rule in FULL:
@@ -432,7 +446,10 @@ class OwnMoves:
 
 
 def damaged_members(picture: Picture, inputs: PlanningInput) -> set[str]:
-    """Name the members that have data, and cannot start with it."""
+    """Name the reachable members that have damaged data, and so cannot start.
+
+    Members whose data is lost, or only lists them at another address, are left out.
+    """
     unusable = set(picture.names(lambda member: member.data is Data.UNUSABLE))
     unusable = {
         each for each in unusable if host_name(each, inputs.observed) in inputs.observed.reachable

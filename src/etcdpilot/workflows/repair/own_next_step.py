@@ -110,7 +110,8 @@ async def own_platform(
 async def input_for_plans(context: ClusterContext, diagnosis: Diagnosis) -> PlanningInput:
     """Return the planner's input of a diagnosis, or observe again if plans need more.
 
-    They need the hosts of members that are leaving, and give those members other names.
+    They do if members are leaving, or one has answered under a name without an endpoint: plans need
+    the hosts of leaving members, and give those members other names.
     """
     inputs = diagnosis.inputs
     assert inputs is not None
@@ -121,7 +122,12 @@ async def input_for_plans(context: ClusterContext, diagnosis: Diagnosis) -> Plan
 
 
 async def own_next_step(platform: OwnMembers, run: RepairRun | None = None) -> NextStep | None:
-    """Return the next repair, question or task for a cluster file, or None if it is healthy."""
+    """Return the next repair, question or task for a cluster file, or None if it is healthy.
+
+    Obstacles such as an outdated state come before the rule table. A question gets the probes of
+    silent hosts and the best backup. A question or a task begins with the stop of members that run
+    with the data from before a restore.
+    """
     context, inputs, diagnosis = platform.context, platform.inputs, platform.diagnosis
     if not diagnosis.is_bad and is_healthy(platform.picture):
         return None
@@ -149,10 +155,10 @@ async def own_next_step(platform: OwnMembers, run: RepairRun | None = None) -> N
 
 
 def obstacle_before_goal(context: ClusterContext, diagnosis: Diagnosis) -> ManualTask | None:
-    """Return a task if no repair can even be aimed, or None.
+    """Return a task if a person must act before any repair can be planned, or None.
 
-    That is so if the state is outdated or unusable, the cluster does not exist or is being
-    destroyed, or a member runs without its disk.
+    That is so if the state is outdated, unusable or not shared yet, the cluster does not exist or
+    is being destroyed, or a member runs without its disk.
     """
     desired, unmounted = diagnosis.evidence.desired, unmounted_under_member(diagnosis)
     cause = unmounted or next(iter(diagnosis.findings), INTERRUPTED)
@@ -177,10 +183,11 @@ def obstacle_before_goal(context: ClusterContext, diagnosis: Diagnosis) -> Manua
 
 
 def entry_step(platform: OwnMembers) -> NextStep | None:
-    """Return what must be settled before the rule table is asked, or None.
+    """Return the task or question that must be settled before the rule table is asked, or None.
 
     That is a failing API of Kubernetes, hosts of another state, an unfinished first start or
-    migration, or a refused password.
+    migration, or a refused password. During an interrupted rebuild or with separate histories, only
+    the first counts.
     """
     inputs, cause = platform.inputs, cause_of(platform.diagnosis, Move(Cure.CALL_PERSON))
     for name, host in inputs.observed.hosts:  # give up no member because Kubernetes fails
@@ -212,7 +219,9 @@ def entry_step(platform: OwnMembers) -> NextStep | None:
 async def without_any_host(question: Question, platform: OwnMembers) -> Question:
     """Reword the question about lost hosts for a cluster in which no member's host answers.
 
-    "Yes" then leads to the old host of a moved member, or to a restore on new members.
+    "Yes" leads to the old host of a moved member, if that has data. For a cluster of one host, it
+    leads to a restore on the new members of the cluster file, or the manager words the answers if
+    there are none. Otherwise the question is unchanged.
     """
     context, inputs = platform.context, platform.inputs
     if remedy := await recovery_on_old_host(context, inputs):
@@ -231,7 +240,10 @@ async def without_any_host(question: Question, platform: OwnMembers) -> Question
 
 
 def stops_of_returned(inputs: PlanningInput) -> Remedy:
-    """Return the commands that stop the members from before a restore, which may accept writes."""
+    """Return the commands that stop the members which run with the data from before a restore.
+
+    Those may accept writes. The remedy is empty if none runs.
+    """
     lines: list[str | Command] = []
     for name in returned_names(inputs):
         machine = inputs.wanted.machine(name)
@@ -247,7 +259,8 @@ def without_ca_key(
 ) -> SelectedCluster:
     """Ask whether the CA key of an adopted cluster is lost, and write that into its cluster file.
 
-    Return the cluster as the edited file describes it.
+    Return the cluster as the edited file describes it. Without a "yes", the question raises
+    Refused. A dry run raises `error` and edits nothing.
     """
     from etcdpilot.clusterfile.edit import with_edit
 

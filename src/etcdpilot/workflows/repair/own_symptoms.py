@@ -63,8 +63,9 @@ def own_symptoms(
 def relevant_names(inputs: PlanningInput) -> set[str]:
     """Name the members that a repair considers: those of the member list and the cluster file.
 
-    The successor of a moving member counts only once that member has left, or if it has joined,
-    was removed again, or its host is silent.
+    The successor of a moving member counts if it is listed, or once that member has left the list.
+    While that member still votes, it also counts if its host is silent, or it has joined and was
+    removed again.
     """
     wanted, listed = inputs.wanted, inputs.observed.membership.names
     without_predecessor = {name for name in wanted.names if retired(name) not in listed}
@@ -104,7 +105,9 @@ def own_member(
 def is_unusable(name: str, inputs: PlanningInput) -> bool:
     """Tell whether a member that is down cannot start with its data, by the planner's facts.
 
-    This adds what a diagnosis leaves out, which does not read the logs of leaving members.
+    That is so if its data is lost or cannot start, or lists an old address while all members have
+    new ones. For a leaving member, a crash on its data counts too: a diagnosis does not read those
+    logs.
     """
     if name in data.lost_data(inputs) or not data.can_start(name, inputs.observed):
         return True
@@ -131,7 +134,8 @@ def with_removed_data(inputs: PlanningInput) -> set[str]:
 def silent_hosts(inputs: PlanningInput) -> set[str]:
     """Name the members whose hosts are unreachable, or whose pods no node takes.
 
-    Such a pod does not count if an unfinished change of its placement may be at fault.
+    During a rollout, such a pod counts only if its placement is known to be unchanged, because the
+    change may be at fault. It always counts if other members run without a quorum.
     """
     observed, hosts = inputs.observed, inputs.observed.reachable
     may_be_change = observed.membership.quorum.holds or not any(

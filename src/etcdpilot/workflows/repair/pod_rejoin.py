@@ -39,7 +39,7 @@ class ChartRejoin(VolumeRejoin):
             await self.supervisor.renew(self.member.place.host)
 
     def can_learn(self) -> bool:
-        """Tell whether the member may join as a learner. Bitnami's charts allow that since 11."""
+        """Tell whether it may join as a learner: always, except in Bitnami's charts before 11."""
         return super().can_learn() or self.is_since_11
 
     async def start(self) -> None:
@@ -52,7 +52,11 @@ class ChartRejoin(VolumeRejoin):
             await self.supervisor.renew(self.member.place.host)
 
     async def obstacle(self) -> str:
-        """Say that the pod's image cannot be pulled, once that has failed too often."""
+        """Say that the pod's image cannot be pulled, once that has failed too often.
+
+        Each call looks at the pod once. Until more than `MOST_FAILED_PULLS` looks have shown that,
+        return "".
+        """
         pods = (report_of(each, "", ()) for each in with_etcd(await self.supervisor.pods()))
         own = (pod for pod in pods if pod.name == self.member.place.host)
         self.failed_pulls += any(each.condition is PodCondition.NO_IMAGE for each in own)
@@ -73,8 +77,10 @@ class EmptyDirRejoin(ChartRejoin):
     keeps_volume = False
 
     async def take(self, step: ChangeVolumes) -> None:
-        """Make the whole rejoin in one step: remove the member, replace the pod, and wait until it
-        votes.
+        """Make the whole rejoin in one step, whatever its action.
+
+        Remove the member, replace the pod, add the member unless Bitnami's script does, and wait
+        until it votes. Raise HostFailed if it does not join.
         """
         self.is_given_up = False  # the new pod has other data, so a later plan leaves it alone
         await with_retries(self.remove)

@@ -12,10 +12,11 @@ from etcdpilot.workflows.repair.symptoms import cause_of
 
 
 async def replace_pod(cluster: ForeignCluster, name: str, run: RepairRun) -> bool:
-    """Let this member of a StatefulSet rejoin with empty data, unless it works.
+    """Let this member of a StatefulSet rejoin with empty data, unless it is a working voter.
 
     The request gives up the member's data, but chooses between no histories. Return False if it has
-    no pod on a node, so that only the member list can be changed.
+    no pod on a node, so that only the member list can be changed, and True otherwise. Raise Refused
+    if a rejoin is not safe now.
     """
     assert cluster.pods is not None
     diagnosis = await diagnose_external_cluster(cluster.config, cluster.name)

@@ -102,8 +102,8 @@ class ChartRepair:
     ) -> tuple[DataCopy, ...]:
         """Compare the unusable volumes with a working member.
 
-        Return its copy first, and then theirs. Its WAL is read only if that can decide, because it
-        takes another pod.
+        Return its copy first, and then theirs, each with the verdict. The working member's WAL is
+        read only if a verdict is still unknown, because that takes another pod.
         """
         serving = replace(working, runs=True).with_files(await data_served_by(client))
         serving = replace(serving, log=await log_served_by(client))
@@ -122,7 +122,11 @@ class ChartRepair:
         return judged((serving, *copies))
 
     def require_safe_rollout(self) -> None:
-        """Refuse to resume a rollout that would delete the emptyDirs of most members."""
+        """Refuse to resume a rollout that would delete the emptyDirs of most members.
+
+        A rollout with pods left is safe only with three or more members, and a readiness probe that
+        does more than open a port.
+        """
         template = part(self.chart.stateful_set, "spec", "template")
         probe = part(etcd_container(template), "readinessProbe")
         is_paced = len(self.members) > 2 and probe and "tcpSocket" not in probe
@@ -145,7 +149,8 @@ class ChartRepair:
         """Wait until the StatefulSet's rollout is complete, or its next pod fails.
 
         A pod that is ready again lets a halted rollout go on. The next round repairs a pod that
-        fails. The `working` pods may be unready until their next probe.
+        fails. The `working` pods may be unready until their next probe. Return at once without a
+        rollout, and raise an error if it does not end in time.
         """
         api, name = self.chart.api, name_of(self.chart.stateful_set)
         if not is_rolling(self.found.group):
@@ -172,7 +177,11 @@ class ChartRepair:
         raise self.chart.failure("finished their rollout")
 
     def require_safe_stop(self) -> None:
-        """Refuse if the chart would discard data, or not come back, after all pods have stopped."""
+        """Refuse if the chart would discard data, or not come back, after all pods have stopped.
+
+        It would if scaling down deletes the claims. With several members, it also would with
+        Bitnami's disaster recovery, or if pods start in order and have a readiness probe.
+        """
         spec, pod = self.chart.stateful_set["spec"], self.found.pods[0]
         has_peers, values = len(self.members) > 1, []
         if part(spec, "persistentVolumeClaimRetentionPolicy").get("whenScaled") == "Delete":
@@ -194,7 +203,9 @@ class ChartRepair:
     async def stopping(self, tell: Callable[[str, str], None]) -> AsyncIterator[None]:
         """Wrap a rebuild: check first that all pods may stop, and start them again afterwards.
 
-        That also brings them back if a killed rebuild has stopped them.
+        That also brings them back if a killed rebuild has stopped them. After a rebuild, wait until
+        all are ready. After an error, they stay stopped if the rebuild has begun and must be
+        finished.
         """
         chart = self.chart
         self.require_safe_stop()

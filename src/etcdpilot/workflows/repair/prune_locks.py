@@ -28,7 +28,7 @@ Confirm = Callable[[], Awaitable[None]]
 async def own_cluster_locked(
     context: ClusterContext, silent: Collection[str]
 ) -> AsyncIterator[Confirm]:
-    """Lock the state and the reachable hosts of a cluster file, for `backup prune`.
+    """Lock the state and the hosts of a cluster file, except the `silent`, for `backup prune`.
 
     It provides a function that confirms that the locks are still held.
     """
@@ -50,7 +50,9 @@ async def foreign_members_locked(
 ) -> AsyncIterator[Confirm]:
     """Take the locks of a repair without a cluster file, and provide a function that confirms them.
 
-    A rebuild locks this machine and the hosts, and a rejoin has its lock in etcd.
+    A rebuild locks this machine and the hosts, and a rejoin has its lock in etcd. A local host is
+    locked only by root. The lock in etcd is skipped if etcd refuses or fails, but not if it is
+    held.
     """
     context = pruner.context
     async with AsyncExitStack() as held:

@@ -70,9 +70,7 @@ class Rebuild:
     prune: Command = PRUNE  # for the kept copies beside these members
 
     def other_founders(self) -> tuple[str, ...]:
-        """Name the members that the option `initial-cluster` lists, and that this rebuild does not
-        have.
-        """
+        """Name the members that an option `initial-cluster` lists, but this rebuild lacks."""
         names = set()
         for member in self.members.values():
             for pair in member.place.options.get("initial-cluster", "").split(","):
@@ -91,9 +89,11 @@ class Rebuild:
     async def steps(
         self, choose: Callable[[], Awaitable[NewCluster | None]]
     ) -> list[ChangeVolumes]:
-        """Return the steps of the rebuild that are left, and change nothing.
+        """Return the steps of the rebuild that are left, and change no member.
 
-        Unless an interrupted rebuild only has to be finished, `choose` reads the data and asks.
+        An interrupted rebuild that has begun on all its members only has to be finished. Otherwise
+        `choose` reads the data and asks, and there are no steps if it returns None. Raise Refused
+        if a disk lacks room.
         """
         self.before = await self.look()
         self.stamp = unfinished_stamp(self.before)
@@ -147,9 +147,7 @@ class Rebuild:
             raise
 
     async def call_off(self) -> None:
-        """Abandon the rebuild: start the stopped members with their old data, and remove the new
-        files.
-        """
+        """Abandon the rebuild: restart the members that it stopped, and remove the new files."""
         for name in reversed(self.stopped):
             await self.supervisor.start(name)
         await self.clear(self.before)
@@ -182,16 +180,12 @@ class Rebuild:
             self.new = await self.choose() or self.new
 
     async def stop_member(self, name: str) -> None:
-        """Stop one member, and remember it if it ran, so that calling the rebuild off starts it
-        again.
-        """
+        """Stop one member, and note it if it ran, so that `call_off` starts it again."""
         if await self.supervisor.stop(name):
             self.stopped.append(name)
 
     def units(self, names: Sequence[str]) -> Sequence[str]:
-        """Return the names to pass to the supervisor: all, or only the first if it treats them as
-        one.
-        """
+        """Return the names for the supervisor: all, or only the first if it treats them as one."""
         return names[:1] if self.is_one_unit else names
 
     async def changed_since_stop(self) -> tuple[str, ...]:
@@ -204,9 +198,10 @@ class Rebuild:
         await gather_all(*map(self.rescue, self.members.values()))
 
     async def rescue(self, member: MemberData) -> None:
-        """Copy the deleted data files that this member's process still has open.
+        """Copy the deleted data files that this member's process still has open, if it has any.
 
-        Its stop would free them.
+        Its stop would free them. Raise HostFailed if that cannot be checked, or the process has
+        exited meanwhile. A member without a source of logs is skipped.
         """
         if member.place.log == LogSource():
             return

@@ -135,7 +135,7 @@ class RebuildChange:
     async def take(self, step: ChangeVolumes) -> None:
         """Carry out one step of the rebuild.
 
-        Before the stop, check that the quorum has not come back.
+        Before the stop, raise StalePlanError if the quorum has come back.
         """
         is_first = step.action in (VolumeAction.STOP, VolumeAction.STOP_NODES)
         if is_first and not await self.is_needed(self.survivors):
@@ -161,8 +161,10 @@ class RebuildChange:
                 await self.note_places()
 
     def old_data_of(self, name: str) -> str:
-        """Return the path at which the swap keeps a member's old data, or the copy of its deleted
-        files.
+        """Return the path on its host at which a member's old data is kept.
+
+        That is the copy of its deleted files if one was saved, and otherwise where the swap moves
+        its data.
         """
         member = self.rebuild.members[name]
         on_host = (path for host, path in self.rebuild.rescued if host == member.place.host)
@@ -183,8 +185,7 @@ class RebuildChange:
         await self.rebuild.take(action)
 
     async def choose(self) -> NewCluster | None:
-        """Read the members' data, choose the source, get the consent, and return the cluster to
-        found.
+        """Read the data, choose the source, get the consent, and return the cluster to found.
 
         Return None if no rebuild is needed any more.
         """
@@ -222,9 +223,7 @@ class RebuildChange:
         return ForeignSurvivors(self.mirrored_members(), self.work)
 
     def mirrored_members(self) -> dict[str, MemberData]:
-        """Return the members, each with a local mirror, so that unchanged files are fetched only
-        once.
-        """
+        """Return the members with local mirrors, so that unchanged files are fetched only once."""
         members = {}
         for number, (name, member) in enumerate(self.rebuild.members.items()):
             mirror = self.mirrors.setdefault(name, DataMirror(self.work / f"mirror-{number}"))
@@ -241,7 +240,10 @@ class RebuildChange:
         return self.readings
 
     async def read(self) -> ForeignSurvivors:
-        """Read the data of all members and the user's backup, and return what can be salvaged."""
+        """Read the data of all members and the user's backup, and return what can be salvaged.
+
+        Raise HostFailed if the files of any member cannot be copied.
+        """
         run, survivors = self.run, self.new_survivors()
         options = (*run.options, *self.repair.options)
         survivors.named = next(
@@ -260,11 +262,12 @@ class RebuildChange:
         return survivors
 
     def consent_needed(self, survivors: ForeignSurvivors) -> dict[Option, str]:
-        """Return the options that this rebuild needs, each with a sentence about the loss that it
-        allows.
+        """Return the options that this rebuild needs, each with a sentence about what it loses.
 
-        Every rebuild drops the old revisions, but only with sound data would the user not expect
-        that.
+        Left-out members need --lost, or --rebuild with --data-dir. Several members need --rebuild,
+        and known lost writes --accept-data-loss. Every rebuild drops the old revisions, but
+        --delete-history is needed only for sound data and without any other reason, where the user
+        would not expect that.
         """
         needs: dict[Option, str] = {}
         for name in self.left_out:
@@ -286,7 +289,7 @@ class RebuildChange:
 
     @property
     def insists_on_backup(self) -> bool:
-        """Tell whether `--backup` is the source, whatever the members have."""
+        """Tell whether --backup names a kept copy that is the source, whatever the members have."""
         return must_go_back(self.run)
 
     def candidates(self, survivors: ForeignSurvivors) -> SourceCandidates:
@@ -296,7 +299,8 @@ class RebuildChange:
     def wish(self, survivors: ForeignSurvivors) -> SourceWish:
         """Return what the user has said about the source: the member to keep, or a snapshot.
 
-        A name that leaves no choice only says which member the data belongs to.
+        With --data-dir, or if it names the only member, --member is no choice of a source: it only
+        says which member the data belongs to.
         """
         keeps, named = self.repair.consent.keeps, survivors.named
         if self.is_directory or [*survivors.members] == [named]:
@@ -314,9 +318,7 @@ class RebuildChange:
     async def loss_report(
         self, survivors: ForeignSurvivors, decision: SourceDecision
     ) -> LossReport:
-        """Return the report for the user: all copies of the data, and what this decision would
-        lose.
-        """
+        """Return the report of all copies of the data, and of what this decision would lose."""
         members, sites = self.rebuild.members, []
         for name, member in members.items():
             beside = (
@@ -340,7 +342,8 @@ class RebuildChange:
     def ask_history(self, survivors: ForeignSurvivors) -> None:
         """Show the members' diverged data, and ask whose is kept. The answer becomes this repair.
 
-        It covers the writes of the others that were shown.
+        Only members with writes are offered, unless none has any. The answer covers the writes of
+        the others that were shown.
         """
         self.run.user.show_copies(survivors, None)
         written = [survivor.copy for survivor in survivors.usable if not survivor.copy.has_no_write]
@@ -402,8 +405,9 @@ class RebuildChange:
     ) -> dict[str, tuple[str, ...]]:
         """Return the peer URLs of each new member, the `best` one first, and note who is left out.
 
-        They come from the member list in the data, or else from the member's options. The list of a
-        backup counts last: it may be of another cluster.
+        They come from the member list in the data. The member's options count if it is not listed,
+        or if the rebuild trusts them. The list of a backup is read only if there is no other list
+        and no options: it may be of another cluster. Raise Refused if nothing shows a member's URL.
         """
         members = self.rebuild.members
         stored = survivors.member_list(best)

@@ -51,7 +51,7 @@ class VolumeRejoin:
     async def plan(self, cure: Cure, context: ClusterContext) -> Plan:
         """Observe the cluster, and plan the member's rejoin or removal.
 
-        Plan nothing if it has recovered.
+        Plan nothing if it is a working voter, unless it still has data that a person has given up.
         """
         name, urls = self.member.place.name, self.member.place.peer_urls
         context.wanted = context.hosts.wanted = with_newcomer(context.wanted, name, urls)
@@ -64,8 +64,9 @@ class VolumeRejoin:
         return volume_plan(inputs, joiner, has_old_id=not self.old_data, joins=cure is Cure.REJOIN)
 
     async def take(self, step: ChangeVolumes) -> None:
-        """Carry out one step of the rejoin: set the data aside, add the member, start it, or
-        promote it.
+        """Carry out one step of the rejoin.
+
+        The steps remove the member and set its data aside, add it, start it empty, and promote it.
         """
         match step.action:
             case VolumeAction.SET_ASIDE:
@@ -83,7 +84,7 @@ class VolumeRejoin:
                     await self.begin_again()
 
     async def begin_again(self) -> None:
-        """Make the change plan again, because a start script has interfered with the join.
+        """Raise StalePlanError for a new plan, because a start script has disturbed the join.
 
         After three joins, remove the member and raise HostFailed.
         """
@@ -111,10 +112,10 @@ class VolumeRejoin:
         await self.member.run("blocking", SET_ASIDE, self.old_data[-1])
 
     async def add(self, step: ChangeVolumes) -> MemberAdded:
-        """Add the member to the member list, as a voter only if the plan says so and that is still
-        safe.
+        """Add the member to the member list, after removing any entry with its peer URLs.
 
-        A script may have enlarged the list since the plan was made.
+        It is added as a learner, unless the plan says voter and the quorum would hold if it never
+        starts. A script may have enlarged the list since the plan was made.
         """
         await self.remove()
         listed = len((await self.client.cluster.list()).members)
@@ -151,7 +152,7 @@ class VolumeRejoin:
     # A platform may have its own ways for these.
 
     async def obstacle(self) -> str:
-        """Say why waiting for the member's start is in vain. The base class knows no reason."""
+        """Say why waiting for the member's start is in vain. The base class always returns ""."""
         return ""
 
     async def vacate(self) -> None:
@@ -172,7 +173,7 @@ class VolumeRejoin:
         await self.supervisor.start(self.member.place.name)
 
     async def is_ready(self) -> bool:
-        """Tell whether the platform counts the member as ready. Only pods have such a test."""
+        """Tell whether the platform counts the member as ready: always, except for pods."""
         return True
 
 

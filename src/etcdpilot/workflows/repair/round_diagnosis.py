@@ -21,7 +21,10 @@ from etcdpilot.workflows.repair.space import can_be_measured, with_space_forecas
 async def diagnose_foreign(
     cluster: ForeignCluster, run: RepairRun, effort: Effort | None
 ) -> Diagnosis:
-    """Diagnose a cluster that somebody else runs, and measure its database if that is full."""
+    """Diagnose a cluster that somebody else runs.
+
+    If its database is full and all voters are up, also measure what a compaction would free.
+    """
     from etcdpilot.workflows.doctor.external import diagnose_external_cluster
 
     diagnosis = await diagnose_external_cluster(
@@ -40,7 +43,8 @@ async def find_own_step(
 ) -> tuple[RepairPlatform, NextStep | None]:
     """Diagnose a cluster that has a cluster file, and return its platform and its next step.
 
-    An error gets the advice of `doctor`, because the state or the whole site may be lost.
+    An error gets the advice of `doctor`, because the state or the whole site may be lost. If the CA
+    key of an adopted cluster is missing, ask whether it is lost, and begin again.
     """
     try:
         return await open_and_find_step(cluster, run, effort)
@@ -78,5 +82,8 @@ async def open_and_find_step(
 
 
 def is_gone(member: MemberPicture) -> bool:
-    """Tell whether a member was left out with its host, so that a restore must leave it out too."""
+    """Tell whether a member is not in the member list, and its host is not up.
+
+    A restore must then leave it out too.
+    """
     return member.host is not HostState.UP and member.seat is Seat.OUT

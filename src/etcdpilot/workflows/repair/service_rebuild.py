@@ -75,16 +75,15 @@ class ServiceRebuild(HostRebuild):
     # What is rebuilt.
 
     def new_survivors(self) -> ForeignSurvivors:
-        """Return an empty collector of the members' data, which can also take snapshots of running
-        ones.
-        """
+        """Return an empty collector of the members' data, with snapshots of those that answer."""
         serving = [name for name in self.rebuild.members if name in self.answering]
         return ForeignSurvivors(self.mirrored_members(), self.work, serving, self.snapshot_of)
 
     async def snapshot_of(self, name: str) -> Path:
-        """Take a snapshot from a running member whose files lack something, and return its file.
+        """Take a snapshot from a running member, and return its file.
 
-        After the member's stop, its last snapshot is returned.
+        Once the rebuild has begun to stop members, return the last snapshot of this one, if it gave
+        any.
         """
         if name not in self.snapshots or not self.has_stopped:
             folder, clock = self.work / "snapshots" / name, self.context.clock
@@ -123,11 +122,11 @@ class ServiceRebuild(HostRebuild):
     def peer_urls(
         self, survivors: ForeignSurvivors, best: str, source: RestoreSource
     ) -> dict[str, tuple[str, ...]]:
-        """Return the peer URLs of each new member: from its options or the member list, whichever
-        fit.
+        """Return the peer URLs of each new member: from its options, or from the member list.
 
         The options count, because its host may have a new address. But etcd ignores them after its
-        first start, so the member list counts if only that leads to the member.
+        first start, so the member list counts if only that leads to the member. Raise Refused if
+        the members would not find each other.
         """
         peer_urls = super().peer_urls(survivors, best, source)
         for member in self.evidence.installed:
@@ -142,8 +141,8 @@ class ServiceRebuild(HostRebuild):
     def consent_needed(self, survivors: ForeignSurvivors) -> dict[Option, str]:
         """Return the options that this rebuild needs, each with the loss that it allows.
 
-        Also a single member needs --rebuild. But who accepts the loss of a backup expects a new
-        cluster.
+        Even a single member needs --rebuild, and none --delete-history. But --rebuild is dropped if
+        a --backup needs --accept-data-loss: who accepts that expects a new cluster.
         """
         needs = super().consent_needed(survivors)
         needs.pop(DELETE_HISTORY, None)
@@ -153,8 +152,9 @@ class ServiceRebuild(HostRebuild):
         return needs
 
     async def choose(self) -> NewCluster | None:
-        """Choose the cluster to found, and add the former cluster IDs and left-out members for its
-        record.
+        """Choose the cluster to found, with the former IDs and left-out members for its record.
+
+        Those of earlier rebuilds are included. Return None if no rebuild is needed any more.
         """
         if (new := await super().choose()) is None:
             return None
@@ -205,10 +205,10 @@ class ServiceRebuild(HostRebuild):
                 await super().make(action)
 
     async def stop(self) -> None:
-        """Export the v2 keys, make the needed edits, and then stop the control planes and the
-        members.
+        """Export the v2 keys, remove `force-new-cluster`, and stop control planes and members.
 
-        A survivor serves nothing after a restart, so what can fail is tried while it runs.
+        A survivor serves nothing after a restart, so what can fail is tried while it runs. If the
+        stop fails, the control planes start again.
         """
         await self.keep_v2_keys()
         await self.make_edits()
@@ -230,7 +230,11 @@ class ServiceRebuild(HostRebuild):
             self.run.report.note_correction(change)
 
     async def keep_v2_keys(self) -> None:
-        """Export the v2 keys to a file while a member still serves, and say how to import them."""
+        """Export the v2 keys to a file while a member still serves, and say how to import them.
+
+        Do nothing if there are none, no member answers, or the export fails: the user has accepted
+        their loss.
+        """
         if not (self.answering and any(self.survivors.v2_keys.values())):
             return
         with suppress(ClusterFailed):  # their loss has the user's consent
@@ -250,7 +254,8 @@ class ServiceRebuild(HostRebuild):
     async def wait_for_new_cluster(self) -> None:
         """Wait until most members have a leader, and check that they show the rebuilt data.
 
-        No API server may write to data that is not the new one.
+        No API server may write to data that is not the new one. Raise ClusterFailed after
+        `START_SECONDS`.
         """
         written, clock = self.rebuild.written, self.context.clock
         cluster, deadline = next(iter(written.values())), clock.monotonic() + START_SECONDS
@@ -268,9 +273,7 @@ class ServiceRebuild(HostRebuild):
         )
 
     def advice_afterwards(self) -> Iterator[Remedy]:
-        """Yield what the user must do after the rebuild, for kubelets, clients and left-out
-        members.
-        """
+        """Yield what the user must do afterwards about kubelets, clients and left-out members."""
         if self.supervisor.control_planes:
             yield Remedy(
                 "Restart the kubelets of the workers, and API servers on nodes without a member."
@@ -289,7 +292,10 @@ class ServiceRebuild(HostRebuild):
 
 
 def require_distinct(peer_urls: Mapping[str, tuple[str, ...]], hosts: set[str]) -> None:
-    """Refuse peer URLs at which the new members would not find each other."""
+    """Refuse peer URLs at which the new members would not find each other.
+
+    Those are a URL that occurs twice, and only loopback URLs if the members are on several `hosts`.
+    """
     everyone = list(chain.from_iterable(peer_urls.values()))
     for name, urls in peer_urls.items():
         is_local = len(hosts) > 1 and all(each.is_loopback for each in urls_in(*urls))
@@ -303,7 +309,10 @@ def require_distinct(peer_urls: Mapping[str, tuple[str, ...]], hosts: set[str]) 
 
 
 def require_readable(source: RestoreSource, evidence: ClusterEvidence) -> None:
-    """Refuse a backup of a newer release than any that the members are known to have run."""
+    """Refuse a backup of a newer minor release than any that the members are known to have run.
+
+    It passes if its own release or those of all members are unknown.
+    """
     texts = [each.version for each in statuses_of(evidence).values()]
     texts += [member.log.version for member in failed_members(evidence)]
     newest = max((Version.parse(each) for each in texts if PATTERN.fullmatch(each)), default=None)

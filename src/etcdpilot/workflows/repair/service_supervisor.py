@@ -77,7 +77,8 @@ class ServiceSupervisor:
     async def require_own_data(self, name: str, last_served: str) -> None:
         """Raise Refused if this member's files name another data directory than it has last used.
 
-        `last_served` is the directory that its log shows, if it does not run.
+        `last_served` is the directory that its log shows, if it does not run. That one counts only
+        if its database is newer than the configured one, or the configured one is missing.
         """
         member = self.members[name]
         await require_same_mount(member)

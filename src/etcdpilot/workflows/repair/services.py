@@ -85,9 +85,10 @@ class ServiceMembers(ForeignMembers):
             self.note_old_members()
 
     def joins_rebuild(self, member: InstalledMember) -> bool:
-        """Tell whether a rebuild includes this member.
+        """Tell whether a rebuild includes this member: it does unless etcd has removed it.
 
-        One that was removed may have been meant to leave.
+        Such a member may have been meant to leave. If there are separate histories, it is included
+        too.
         """
         target = target_of(member)
         own = (
@@ -112,7 +113,10 @@ class ServiceMembers(ForeignMembers):
         return {(member.host, member.where) for member in self.founders if member.name in waiting}
 
     def note_strangers(self) -> None:
-        """Note unrelated clusters, and that the members whose addresses they have are not there."""
+        """Note unrelated clusters, and count members at their addresses as unreachable.
+
+        A member that was found on a host keeps its symptoms.
+        """
         self.strangers = strangers_among(self.diagnosis.evidence.copies)
         urls = self.rebuild.foreign_urls = self.peer_urls_of_strangers
         gone = {
@@ -164,10 +168,11 @@ class ServiceMembers(ForeignMembers):
         )
 
     def with_other_hosts(self, step: NextStep | None) -> NextStep | None:
-        """Replace a question, a rebuild or a task by a try of the hosts that the user has not
-        named.
+        """Replace a step by a try of the members' hosts that the user has not named.
 
-        That happens once, and only if the fault concerns the whole cluster.
+        That happens once in a run, and only without a quorum, during a rebuild, or with separate
+        histories or returned old members. A repair with a trial plan stays. So does a task if a
+        failed member here has a known cause, unless the members are split.
         """
         picture = self.picture
         is_local = isinstance(step, Repair) and step.means is Means.PLAN
@@ -210,8 +215,9 @@ class ServiceMembers(ForeignMembers):
         return by_adoption(Finding.error("CLU-002", CLUSTER, what))
 
     def newcomers(self) -> dict[str, str]:
-        """Pair the members that a rebuild has left out with the hosts of --new-host, once all
-        others work.
+        """Map the members that a rebuild has left out to the hosts of --new-host, in name order.
+
+        The result is empty until all other members work, or if the cluster cannot be adopted.
         """
         is_ready = self.picture.has_quorum and all(
             member.is_well for member in self.picture.members
@@ -247,14 +253,22 @@ class ServiceMembers(ForeignMembers):
 
     @property
     def needs_adoption(self) -> bool:
-        """Tell whether the new cluster needs certificates that cannot be issued in place."""
+        """Tell whether the new cluster needs certificates that cannot be issued in place.
+
+        It needs new ones if their dates block connections, or moved members have unusable ones.
+        Issuing them in place takes --ca-key. Return False if the members' files cannot be edited.
+        """
         has_moved = self.symptoms.has_moved
         lacks_certificates = any(map(is_blocking, self.faults)) or (has_moved and self.leaves)
         can_issue = self.leaves and self.cluster.ca_key
         return self.has_files and bool(lacks_certificates) and not can_issue
 
     def obstacles(self, cause: Finding) -> Iterator[ManualTask]:
-        """Yield the tasks that a person must settle before a rebuild stops any member."""
+        """Yield the tasks that a person must settle before a rebuild stops any member.
+
+        They are for an unmounted disk, members that only a person starts, and each member that
+        cannot be rebuilt.
+        """
         if any(start.unmounted for start in self.diagnosis.evidence.starts):
             yield self.task(next((each for each in self.faults if each.rule == DISK_FAULT), cause))
         if not all(member.manager.can_start for member in self.founders):
@@ -265,8 +279,11 @@ class ServiceMembers(ForeignMembers):
                 yield ManualTask(cause, Remedy(what, "Then run this again."))
 
     def task(self, fault: Finding) -> ManualTask:
-        """Return the task for a fault, with the steps of a rebuild by hand if only a person starts
-        members.
+        """Return the task for a fault that `repair` cannot cure.
+
+        It gets the steps of a rebuild by hand if only a person starts members, and too few have
+        data for a quorum. It does not for separate histories, a missing login, or if a correction
+        may bring the quorum back.
         """
         picture, evidence = self.picture, self.diagnosis.evidence
         is_unmanaged = any(not member.manager.can_start for member in evidence.installed)
@@ -317,9 +334,7 @@ class ServiceMembers(ForeignMembers):
             await self.rebuild_for(repair, run).carry_out(state)
 
     def rebuild_for(self, repair: Repair, run: RepairRun) -> ServiceRebuild:
-        """Prepare the rebuild of these services, and announce the edits that they need before a
-        start.
-        """
+        """Prepare the rebuild of these services, and announce removals of `force-new-cluster`."""
         edits = {}
         for member in self.founders:
             if needed := edits_before_start(member):

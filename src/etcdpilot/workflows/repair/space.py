@@ -46,8 +46,9 @@ CONSENT = ("--delete-history",)
 def ways_to_free_space(cause: Finding, evidence: ClusterEvidence) -> Iterator[Repair | Question]:
     """Yield the repairs for a full database, the mildest first.
 
-    They compact old history, ask to compact all of it, or ask to raise the quota. After a
-    measurement, only the one that helps is offered.
+    Without a measurement, they compact old history, and then ask to compact all of it. After one,
+    only the compaction that helps is offered. If none does, ask to raise the quota, if the cluster
+    file sets it.
     """
     forecast = evidence.space
     compactions = [forecast.choice] if forecast else [*Compaction]
@@ -77,7 +78,8 @@ async def with_space_forecast(
 ) -> Diagnosis:
     """Add to the diagnosis of a full database what fills it, and which compaction frees enough.
 
-    Return it unchanged if no database is full, or if its keys cannot be read.
+    Return it unchanged if no database is full, a voter is down, no quota is known, or the keys
+    cannot be read.
     """
     fullest = fullest_member(diagnosis.evidence) if can_be_measured(diagnosis) else None
     if fullest is None:
@@ -96,7 +98,10 @@ async def with_space_forecast(
 
 
 def fullest_member(evidence: ClusterEvidence) -> tuple[MemberStatus, int] | None:
-    """Return the status and the quota of the member that uses most of its quota, or None."""
+    """Return the status and the quota of the member that uses most of its quota.
+
+    Return None if no member with a known quota has answered.
+    """
     known = []
     for name, status in statuses_of(evidence).items():
         quota = quota_of(name, status, evidence) or 0
@@ -110,7 +115,8 @@ async def evidence_with_forecast(
 ) -> ClusterEvidence:
     """Add an estimate of the database's size after a mild and after a complete compaction.
 
-    Once this run has made a compaction, its real result counts instead.
+    Once this run has made a compaction, its real result counts instead. The keys are read only if
+    the space in use is near the quota; otherwise a defragmentation is enough.
     """
     from etcdpilot.observing.keys.compaction import estimate_compaction
     from etcdpilot.observing.keys.key_history import oldest_revision

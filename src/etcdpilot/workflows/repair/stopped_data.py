@@ -46,8 +46,10 @@ class StoppedByUser:
     files: tuple[str, ...] | None = None  # at the first look
 
     async def stop(self, name: str) -> bool:
-        """Stop nothing, but raise Refused if etcd runs with this data, or something keeps starting
-        it.
+        """Stop nothing, but raise an error if etcd runs with this data, or keeps restarting.
+
+        Files that have changed since the last call count as a start. Return False: it was not
+        running.
         """
         if any_has_deleted_data([self.data.place.data]):
             raise in_deleted_files(f"The etcd that runs with {self.data.place.data}").refusal.error
@@ -68,10 +70,11 @@ class StoppedByUser:
         """Do nothing: the user starts this member."""
 
     async def is_restarted(self) -> bool:
-        """Tell whether something keeps starting etcd with this data, such as a unit in a crash
-        loop.
+        """Tell whether something keeps starting etcd with this data, as in a crash loop.
 
-        A crash loop holds no lock. But each start writes a test file into the directory.
+        For a known container or unit, its engine or systemd tells. Otherwise the first look watches
+        the directory until it has been unchanged for `QUIET_SECONDS`: a crash loop holds no lock,
+        but each start writes a test file there.
         """
         member = self.installed
         if member and member.engine:
@@ -96,9 +99,10 @@ async def has_active_unit(member: InstalledMember) -> bool:
 
 
 async def repair_stopped(user: StoppedByUser, run: RepairRun, home: Path | None) -> tuple[str, ...]:
-    """Rebuild a stopped member's data directory if it needs that, and name the members left out.
+    """Rebuild a stopped member's data directory, and name the members that this leaves out.
 
-    The rule table decides. If its move is a start, nothing is changed.
+    It is rebuilt if its data is damaged, missing or has an alarm, or if the user passes --backup or
+    --rebuild. Otherwise nothing is changed. A dry run that would rebuild raises LeftUnhealthy.
     """
     name = user.data.place.name
 

@@ -54,7 +54,10 @@ INTERRUPTED = Finding("TOOL-001", Severity.ERROR, "cluster", "A repair was inter
 
 
 def faults_in(diagnosis: Diagnosis) -> list[Finding]:
-    """Return the errors of a diagnosis that a repair may cure, or must wait for."""
+    """Return the errors and critical findings that a repair may cure, or must wait for.
+
+    Those that remain although members work, such as a closed client port, are left out.
+    """
     return [
         finding
         for finding in diagnosis.findings
@@ -75,8 +78,10 @@ def denials_in(diagnosis: Diagnosis) -> list[Finding]:
 
 
 def is_beside_members(finding: Finding) -> bool:
-    """Tell whether a finding is about something else than a failing member, such as a client's
-    access.
+    """Tell whether a finding is about something other than a failing member.
+
+    That is so if it denies a health question although members work, or is about certificates issued
+    to clients.
     """
     return finding.denies is not None or finding.where == ISSUED
 
@@ -126,7 +131,10 @@ def member_symptoms(
 
 
 def blocks_rejoin(member: FailedMember) -> bool:
-    """Tell whether an empty member could not start on this host either, as on a full disk."""
+    """Tell whether an empty member could not start on this host either.
+
+    That is so if its disk is full or read-only, it cannot bind a port, or its data is locked.
+    """
     faults, evidence = {each.fault for each in member.faults}, member.examination
     lacks_room = StartFault.DISK_FULL in faults and is_full(evidence)
     return bool(
@@ -150,7 +158,9 @@ def unmounted_under_member(diagnosis: Diagnosis) -> Finding | None:
 def cause_of(diagnosis: Diagnosis, move: Move) -> Finding:
     """Return the finding to show as the reason for a move.
 
-    Some members that do not vote have no finding, and get one here.
+    An error that this cure is for comes first, such as an alarm, and then one of the move's
+    members. Any error will do without a quorum, or for a move without members. A member without any
+    finding gets one that says it does not vote. The last resort says that a repair was interrupted.
     """
     faults = faults_in(diagnosis)
     rules = CAUSES.get(move.cure, ())

@@ -34,7 +34,7 @@ class UnshownCopies:
         return ()
 
     def note(self, copies: Sequence[GivenUpCopy]) -> None:
-        """Write the note of these copies, if possible.
+        """Write the note of these copies, and ignore a failure.
 
         A full or read-only home must not stop the repair.
         """

@@ -66,7 +66,8 @@ def places_locked(
 ) -> AbstractContextManager[LockedState]:
     """Lock the state directory on this machine that stands for these data directories.
 
-    It is named after the first of their hosts, so that all commands on them take the same lock.
+    It is named after the alphabetically first of their hosts, so that all commands on them take the
+    same lock.
     """
     host = min(each.host or "this machine" for each in places)
     state = StateFolder((home or state_home()) / "hosts" / namespace / host)

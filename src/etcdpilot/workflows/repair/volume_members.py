@@ -55,8 +55,9 @@ class VolumeMembers(ForeignMembers, ABC):
         """
 
     def candidates_for(self, move: Move, picture: Picture) -> Iterator[NextStep]:
-        """Yield the repairs that could make this move: by edits first, then a rejoin or rebuild on
-        volumes.
+        """Yield the repairs that could make this move: edits, then a rejoin or rebuild on volumes.
+
+        No member rejoins twice in a run, or while a member with given-up data still serves.
         """
         yield from super().candidates_for(move, picture)
         cause = cause_of(self.diagnosis, move)
@@ -87,8 +88,7 @@ class VolumeMembers(ForeignMembers, ABC):
         return not self.symptoms.has_moved
 
     def honour_choice(self, run: RepairRun) -> None:
-        """Tell the classifier whose data --member keeps, and which copies the quorum may not
-        contain.
+        """Tell the classifier whose data --member keeps, and which copies the quorum may lack.
 
         So that member is never discarded, unless the others have its writes.
         """
@@ -127,10 +127,10 @@ class VolumeMembers(ForeignMembers, ABC):
     async def open_quorum(
         self, without: str = ""
     ) -> AsyncIterator[tuple[ClusterContext, CoreClient]]:
-        """Open the diagnosed cluster, with a client for a member that had a leader and is not
-        `without`.
+        """Open the diagnosed cluster, with a client for a member that had a leader.
 
-        Raise StalePlanError if another cluster answers now.
+        That is never `without`, and one that is about to stop only if there is no other. Its copy
+        is noted in `serving`. Raise StalePlanError if this cluster has no such member any more.
         """
         async with open_external(self.cluster.config) as context:
             connection = context.connection

@@ -13,10 +13,10 @@ from etcdpilot.model.spec.managers import setting_aside
 
 
 def steps_around_data_dir(members: Sequence[MatchedMember], evidence: ClusterEvidence) -> Remedy:
-    """Return the steps of a rebuild by hand: stop all, `repair --data-dir` on the best, rejoin the
-    rest.
+    """Return the steps of a rebuild by hand, for members that only a person starts.
 
-    Return nothing unless the data directory of a member is known.
+    They stop all members, run `repair --data-dir` on the one with the newest log, and let the rest
+    rejoin. Return nothing unless the data directory of a member is known.
     """
     read = [
         member for member in members if member.installed and not member.installed.is_data_guessed
@@ -80,7 +80,8 @@ def joining_again(member: MatchedMember, evidence: ClusterEvidence) -> Remedy:
 def progress_of(member: MatchedMember, evidence: ClusterEvidence) -> tuple[int, int]:
     """Return the term and the index at which a member's log ends, for finding the newest data.
 
-    The files of a running member are not read, so one that does not answer counts as the newest.
+    The files of a running member are not read, so one that runs and does not answer counts as the
+    newest. Return (0, 0) for a stopped member whose data was not read.
     """
     if status := statuses_of(evidence).get(member.name):
         return status.raft_term, status.raft_index
