@@ -54,7 +54,11 @@ async def with_copies(
     *,
     reads_volumes: bool = False,
 ) -> ClusterEvidence:
-    """Take the inventory of the members' data, and add the contested copies to the evidence."""
+    """Compare the members' data, and add the copies that a repair must choose between to the
+    evidence, such as those with writes that the quorum lacks.
+
+    With `reads_volumes`, temporary pods may be created to read volumes.
+    """
     inventory = Inventory(evidence, connection, context, reads_volumes)
     silent = (each for each in evidence.starts if not failed_member(each, evidence).works)
     returned = [member.name for member in evidence.returned]

@@ -151,8 +151,10 @@ async def finish_housekeeping(stage: Stage, first: Plan) -> Plan | None:
     """Plan once more after a change, and apply that plan if it is only housekeeping.
 
     Housekeeping writes what is known only afterwards, such as the IDs of new members. Returns the
-    plan if the cluster file asks for more than that, and otherwise None. A first start is not
-    planned again. Nor is a stage without steps, except in a repair: it returns `context.waiting`.
+    plan if the cluster file asks for more than that, and otherwise None.
+
+    If no step ran and this is no repair, nothing is planned: the result is the plan that was put
+    off for `apply`, if any. If `first`, the stage's initial plan, started a new cluster, it is None.
     """
     context = stage.context
     if not (context.done or stage.change.repair_id):
