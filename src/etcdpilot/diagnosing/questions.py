@@ -174,5 +174,8 @@ def restore_answer(evidence: ClusterEvidence, findings: Sequence[Finding]) -> He
     if backups.is_newest_present is False:
         return HealthAnswer.not_checked(f"this machine does not have the backup {newest.where}")
     proof = f"the newest verified backup is {age} old, at revision {newest.revision}"
+    if backups.is_newest_present is None and not quorum_of(evidence).holds:
+        # A mount can hang, so no store is read during an outage, when a wrong yes costs most.
+        return HealthAnswer.not_checked(f"no store is read without quorum; {proof}")
     unread = "" if backups.is_newest_present else "; its store was not read now"
     return HealthAnswer.yes(proof + unread)

@@ -174,6 +174,14 @@ def test_what_could_not_be_compared_or_found_is_no_yes():
     assert answer_to(HealthQuestion.RESTORE, cluster_evidence(**deleted)).reply is not Reply.YES
 
 
+def test_a_backup_whose_store_was_not_read_is_no_yes_during_an_outage():
+    known = desired(backups=Backups(BACKUP, timedelta(0), None))
+    serving = cluster_evidence(**known)
+    assert answer_to(HealthQuestion.RESTORE, serving).reply is Reply.YES
+    outage = replace(serving, members=())
+    assert answer_to(HealthQuestion.RESTORE, outage).reply is Reply.NOT_CHECKED
+
+
 def restarting_m2(*members):
     change = RunningChange("restart", 2, 4, frozenset({"m2"}))
     return during_change(replace(diagnosis_of(cluster_evidence(*members)), change=change))
