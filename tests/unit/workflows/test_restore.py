@@ -25,7 +25,7 @@ from etcdpilot.libs.snapshot.table_values import StoredLease
 from etcdpilot.model.errors import ClusterFailed
 from etcdpilot.model.etcd.revisions import RevisionFloor
 from etcdpilot.model.etcd.versions import Version
-from etcdpilot.model.knowledge import Known
+from etcdpilot.model.knowledge import Known, Unknown
 from etcdpilot.model.member_refs import earlier
 from etcdpilot.model.plans.plans import Plan
 from etcdpilot.model.reports.evidence import NOT_ASKED, ClusterEvidence
@@ -224,6 +224,16 @@ def test_each_unreachable_host_must_be_named_as_lost() -> None:
     cluster.restore = restore_of(cluster, "c")
     (refusal,) = plan(cluster).refusals
     assert refusal.invariant == "I18" and "--lost b" in str(refusal.remedy)
+
+
+def test_a_host_that_refuses_sudo_gets_its_own_remedy_before_it_is_called_lost(monkeypatch):
+    cluster = begun()
+    cluster.hosts["b"].reachable = False
+    without_sudo = [{"b": Unknown("sudo asks for a password.", "Allow sudo without one.")}]
+    grouping = "etcdpilot.planning.commands.restore_refusals.unreachable_by_cause"
+    monkeypatch.setattr(grouping, lambda *_: without_sudo)
+    (refusal,) = plan(cluster).refusals
+    assert str(refusal.remedy).startswith("Allow sudo") and "Start the" not in str(refusal.remedy)
 
 
 def test_continuing_a_restore_whose_last_check_failed_does_not_touch_members_that_are_in_use() -> (

@@ -73,12 +73,14 @@ def unreachable_host_refusals(inputs: RestoreInput) -> Iterator[Refusal]:
     again = replace(Command.recorded(inputs.restore.verb), again=True)
     for hosts in unreachable_by_cause(inputs.observed, unreachable):
         whose = f"their {machine}s" if len(hosts) > 1 else f"its {machine}"
+        causes = [line for host in hosts.values() for line in Remedy(host.remedy).lines()]
         yield Refusal(
             f"{listed(tuple(hosts))} cannot be stopped, because {whose} cannot be reached.",
             f"{shared_reason(hosts)}\nIf it still runs, the old cluster could continue next to the restored one.",
             Remedy(
-                f"Start the {machine}. If {gone} gone for good, leave each lost "
-                "member out and replace it later:",
+                *dict.fromkeys(map(Remedy, causes)),
+                ("" if causes else f"Start the {machine}. ")
+                + f"If {gone} gone for good, leave each lost member out and replace it later:",
                 again.option("--lost", *unreachable),
             ),
             NEEDED_HOST_UNREACHABLE,
