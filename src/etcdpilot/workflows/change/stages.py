@@ -154,7 +154,7 @@ async def finish_housekeeping(stage: Stage, first: Plan) -> Plan | None:
     plan if the cluster file asks for more than that, and otherwise None.
 
     If no step ran and this is no repair, nothing is planned: the result is the plan that was put
-    off for `apply`, if any. If `first`, the stage's initial plan, started a new cluster, it is None.
+    off for `apply`, if any. If `first`, the stage's first plan, started a new cluster, it is None.
     """
     context = stage.context
     if not (context.done or stage.change.repair_id):
