@@ -104,7 +104,7 @@ def repair(
                 carry_out(run, terminal, member)
         except BaseException as error:
             if not (isinstance(error, EtcdpilotError) and (report.causes or report.given_up)):
-                terminal.show_interruption()
+                terminal.show_interruption(report)
                 raise
             report.error = error
     terminal.show_summary(report)

@@ -288,6 +288,8 @@ FORMER_MACHINES = Note[MachineDocuments](
 UNSHOWN_COPIES = Note[tuple[GivenUpCopy, ...]](
     "unshown-copies.json", tuple[GivenUpCopy, ...], (), if_damaged=None
 )
+# The ID of the cluster that a repair has restored, until its summary is printed.
+UNSHOWN_RESTORE = Note("unshown-restore.json", str, "", if_damaged=None)
 # For each member and consumer, the first certificate to expire, as `upkeep run` last saw it.
 SEEN_CERTIFICATES = Note[Mapping[str, SeenCertificate]](
     "seen-certificates.json", dict[str, SeenCertificate], {}, if_damaged=None

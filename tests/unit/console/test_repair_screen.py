@@ -28,6 +28,7 @@ from etcdpilot.model.losses import (
 from etcdpilot.model.plans.events import Done, Failed, Planned
 from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.model.steps.steps import RestartMember
+from etcdpilot.workflows.repair.loop import continue_killed_repair
 from etcdpilot.workflows.repair.report import RepairReport
 from tests.support.terminal_session import screen_after
 from tests.support.way_back import HEADING
@@ -112,10 +113,44 @@ def test_the_tasks_stand_below_the_result_and_the_way_back(after_a_restore, caps
     assert said.endswith("Still to do:\n- Restart them.\n- Import the v2 keys.\n")
 
 
-def test_an_interrupted_repair_still_prints_its_tasks(after_a_restore, capsys):
-    after_a_restore.show_interruption()
+def test_an_interrupted_repair_prints_its_restore_the_way_back_and_its_tasks(
+    after_a_restore, capsys
+):
+    report = RepairReport(changes=["rebuild"])
+    report.given_up.append(Mock(GivenUpCopy, rank=1, is_of_kubernetes=False))
+    report.given_up[0].name = "a:/old"
+    after_a_restore.show_interruption(report)
     said = capsys.readouterr().out
-    assert "Look at it." in said and said.endswith("- Restart them.\n")
+    in_order = ("prod is restored.", "Old files: a: /old", HEADING, "Look at it.")
+    assert sorted(in_order, key=said.index) == [*in_order]
+    assert "Repaired" not in said and said.endswith("- Restart them.\n")
+
+
+@pytest.mark.parametrize("is_uncounted", [False, True])
+def test_the_result_says_if_writes_may_be_lost(after_a_restore, capsys, is_uncounted):
+    after_a_restore.has_uncounted_loss = is_uncounted
+    after_a_restore.show_summary(RepairReport(changes=["rebuild"]))
+    assert ("only the lost members had" in capsys.readouterr().out) == is_uncounted
+
+
+@pytest.mark.parametrize(("last_id", "is_shown"), [("c1", True), ("c2", False)])
+def test_the_next_repair_shows_the_restore_of_a_killed_one_once(
+    monkeypatch, tmp_path, last_id, is_shown
+):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    monkeypatch.setattr("etcdpilot.workflows.repair.loop.selection_key", lambda _: "prod")
+    last = Mock(cluster_id=last_id)
+    monkeypatch.setattr("etcdpilot.workflows.backup.restore.completed_restore", lambda _: last)
+    killed, second, third = (Mock(report=RepairReport()) for _ in range(3))
+    continue_killed_repair(Mock(), killed)
+    killed.report.note_restore("c1")
+
+    continue_killed_repair(Mock(), second)
+    second.report.note_shown()
+    continue_killed_repair(Mock(), third)
+
+    shown = [run.user.show_restored.called for run in (killed, second, third)]
+    assert shown == [False, is_shown, False]
 
 
 def test_the_status_line_leaves_no_trace_whoever_writes_next(monkeypatch):

@@ -21,6 +21,7 @@ from etcdpilot.model.units import plural
 from etcdpilot.planning.checks.applied_files import edit_lines
 from etcdpilot.workflows.repair.report import MadeMove, RepairReport
 
+UNCOUNTED_LOSS = "Writes that only the lost members had are lost, if there were any."
 PICTURE_FIELDS = ("host", "service", "data", "seat")
 
 
@@ -31,6 +32,7 @@ class Ending:
     restored: RestoreOutcome | None = None
     findings: tuple[str, ...] = ()  # as text, with their remedies
     shows_details: bool = False
+    has_uncounted_loss: bool = False  # too few WALs were left to show all acknowledged writes
 
 
 def report_text(report: RepairReport, ending: Ending | None = None) -> str:
@@ -38,6 +40,8 @@ def report_text(report: RepairReport, ending: Ending | None = None) -> str:
     ending = ending or Ending()
     records = record_lines(report, ending)
     result = result_lines(report, ending.restored)
+    if ending.has_uncounted_loss and (ending.restored or report.is_rebuilt_in_place):
+        result.append(wrapped("  " if result else "", UNCOUNTED_LOSS))
     if result:
         records = [f"  {line}" for line in records]
     paragraphs = (
@@ -45,6 +49,22 @@ def report_text(report: RepairReport, ending: Ending | None = None) -> str:
         way_back_text(report.ways_back),
         *ending.findings,
         tasks_text(tasks_left(report, ending.restored)),
+    )
+    return "\n\n".join(filter(None, paragraphs))
+
+
+def interruption_text(report: RepairReport, ending: Ending) -> str:
+    """Sum up an interrupted repair: what it has restored, the way back, and the tasks."""
+    restored = ending.restored
+    lines: list[str] = []
+    if restored is not None:
+        lines += (wrapped("", clean(each)) for each in (restored.verdict, *restored.losses))
+        lines += (f"Old files: {clean(row)}" for row in kept_rows(restored.kept))
+    paragraphs = (
+        "\n".join(lines),
+        way_back_text(report.ways_back),
+        *ending.findings,
+        tasks_text(restored.tasks if restored else ()),
     )
     return "\n\n".join(filter(None, paragraphs))
 
@@ -67,7 +87,7 @@ def result_lines(report: RepairReport, restored: RestoreOutcome | None) -> list[
 
 def record_lines(report: RepairReport, ending: Ending) -> list[str]:
     """List what was changed beyond the plans, and where the old files and the backup are."""
-    if not report.changes:
+    if not (report.changes or ending.restored):
         return []
     changes = [change for change in report.changes if change not in report.steps]
     if report.steps and (report.error is not None or ending.shows_details):

@@ -56,6 +56,7 @@ class RepairTerminal:
     wal_dir: str | None = None
     tools_image: str = ""
     restored: RestoreOutcome | None = None  # until the summary has shown it
+    has_uncounted_loss: bool = False  # by the last comparison of the copies
     printer: PlanPrinter | None = None  # of the last change
 
     @contextmanager
@@ -123,7 +124,9 @@ class RepairTerminal:
         """Print how the copies of the data compare with `best`, which a rebuild would use."""
         from etcdpilot.console.copy_table import copy_table
 
-        self.screen.print_comparison(copy_table(copies, best))
+        table = copy_table(copies, best)
+        self.has_uncounted_loss = table.has_uncounted_loss
+        self.screen.print_comparison(table)
 
     def show_loss(self, loss: LossReport) -> None:
         """Show what a decision would lose, unless this was the last loss shown."""
@@ -186,18 +189,22 @@ class RepairTerminal:
             click.echo(dump(reports.report_document(report)))
             return
         self.sum_up_steps()
-        screen = self.screen
-        ending = reports.Ending(self.restored, tuple(screen.held_back), screen.shows_details)
-        screen.print_paragraph(reports.report_text(report, ending))
+        self.screen.print_paragraph(reports.report_text(report, self.ending))
         if report.error is not None:
-            screen.close_gap()
+            self.screen.close_gap()
 
-    def show_interruption(self) -> None:
-        """Print what only the summary would have said: the next run no longer knows it."""
+    def show_interruption(self, report: RepairReport) -> None:
+        """Print what the summary would have said of a restore, the way back and the tasks."""
         self.sum_up_steps()
-        self.screen.release_held_back()
-        if self.restored is not None:
-            self.screen.print_paragraph(reports.tasks_text(self.restored.tasks))
+        text = "" if self.call.wants_json else reports.interruption_text(report, self.ending)
+        if text:
+            self.screen.print_paragraph(text)
+
+    @property
+    def ending(self) -> reports.Ending:
+        """Return what this terminal has kept for the summary."""
+        findings, shows_details = tuple(self.screen.held_back), self.screen.shows_details
+        return reports.Ending(self.restored, findings, shows_details, self.has_uncounted_loss)
 
 
 def unmarked(advice: Advice) -> str:

@@ -212,8 +212,8 @@ class RepairLoop:
     ) -> tuple[RepairPlatform, NextStep | None]:
         """Diagnose the cluster. Return its platform, and the next step or None if it is healthy."""
         run = self.run
-        if not run.dry_run:
-            run.report.continue_earlier(selection_key(cluster))
+        if not run.dry_run and run.report.unshown is None:
+            continue_killed_repair(cluster, run)
         if not isinstance(cluster, ForeignCluster):
             return await find_own_step(cluster, run, self.effort)
         from etcdpilot.workflows.repair.foreign_next_step import foreign_next_step
@@ -424,6 +424,20 @@ def rules_out_other_moves(error: EtcdpilotError) -> bool:
     lacks_room = "disks" in error.facts  # any other move would fill the same disk
     is_cut_off = "peer_urls" in error.facts  # or would need the same connection
     return is_declined or lacks_room or is_cut_off or isinstance(error, LockLost)
+
+
+def continue_killed_repair(cluster: SelectedCluster | ForeignCluster, run: RepairRun) -> None:
+    """Add to this repair's summary what an earlier one did not live to print.
+
+    That is the way back, and the losses and tasks of its restore, unless another one has followed.
+    """
+    run.report.continue_earlier(selection_key(cluster))
+    if run.report.restored_id and not isinstance(cluster, ForeignCluster):
+        from etcdpilot.workflows.backup.restore import completed_restore
+
+        last = completed_restore(cluster.state)
+        if last is not None and last.cluster_id == run.report.restored_id:
+            run.user.show_restored(cluster)
 
 
 def selection_key(cluster: SelectedCluster | ForeignCluster) -> str:

@@ -282,6 +282,8 @@ class OwnMembers:
         cluster = self.goal.cluster
         run.user.show_restored(cluster)
         completed = restore.completed_restore(cluster.state)
+        if completed:
+            run.report.note_restore(completed.cluster_id)
         if completed and completed.v2_before:
             importing = Command("kv import {} --api v2", completed.v2_before)
             run.report.afterwards.append(Remedy("To write back the v2 keys:", importing))

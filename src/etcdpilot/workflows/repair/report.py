@@ -58,12 +58,21 @@ class RepairReport:
     given_up: list[GivenUpCopy] = field(default_factory=list)
     way_to: Callable[[GivenUpCopy], WayBack] = by_repair  # for the cluster as it was seen last
     unshown: UnshownCopies | None = None
+    restored_id: str = (
+        ""  # of the cluster that this repair, or a killed one before it, has restored
+    )
 
     def continue_earlier(self, selection: str) -> None:
-        """Take over the copies of a repair that was killed before its summary, once."""
-        if self.unshown is None:
-            self.unshown = UnshownCopies(selection)
-            self.given_up += self.unshown.read()
+        """Take over the copies and the restore of a repair that was killed before its summary."""
+        self.unshown = UnshownCopies(selection)
+        self.given_up += self.unshown.read()
+        self.restored_id = self.unshown.restored_id()
+
+    def note_restore(self, cluster_id: str) -> None:
+        """Record a finished restore, also on disk for a run that follows a kill."""
+        self.restored_id = cluster_id
+        if self.unshown is not None:
+            self.unshown.note_restore(cluster_id)
 
     def note_given_up(self, copies: Iterable[GivenUpCopy]) -> None:
         """Record copies whose writes were given up, also on disk for a run that follows a kill."""
@@ -72,8 +81,8 @@ class RepairReport:
             self.unshown.note(self.given_up)
 
     def note_shown(self) -> None:
-        """Forget the given-up copies on disk, because the summary has printed their way back."""
-        if self.unshown is not None and self.given_up:
+        """Forget the given-up copies and the restore on disk: the summary has printed them."""
+        if self.unshown is not None and (self.given_up or self.restored_id):
             self.unshown.forget()
 
     @property

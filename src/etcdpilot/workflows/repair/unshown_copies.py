@@ -1,4 +1,4 @@
-"""Remembers what a repair has given up, until its summary has shown the way back.
+"""Remembers what a repair has given up or restored, until its summary has shown that.
 
 A repair makes several changes, and sums them up at its end. If it is killed before that, the next
 one may have nothing left to do. The note stays on this machine, so no store can delay a repair.
@@ -13,7 +13,7 @@ from etcdpilot.libs.durable_files import make_directory
 from etcdpilot.model.errors import EtcdpilotError
 from etcdpilot.model.state.restore_record import GivenUpCopy
 from etcdpilot.state.directory import StateFolder, state_home
-from etcdpilot.state.records import UNSHOWN_COPIES
+from etcdpilot.state.records import UNSHOWN_COPIES, UNSHOWN_RESTORE
 
 
 class UnshownCopies:
@@ -42,6 +42,18 @@ class UnshownCopies:
             make_directory(self.folder)
             StateFolder(self.folder).note(UNSHOWN_COPIES, tuple(copies))
 
+    def restored_id(self) -> str:
+        """Return the ID of the cluster that an earlier repair has restored, or "" for none."""
+        with suppress(OSError, EtcdpilotError):
+            return StateFolder(self.folder).read(UNSHOWN_RESTORE)
+        return ""
+
+    def note_restore(self, cluster_id: str) -> None:
+        """Note a restore whose losses and tasks were not shown yet, and ignore a failure."""
+        with suppress(OSError, EtcdpilotError):
+            make_directory(self.folder)
+            StateFolder(self.folder).note(UNSHOWN_RESTORE, cluster_id)
+
     def forget(self) -> None:
-        """Delete the note, once the way back has been shown."""
+        """Delete the notes, once the summary has been shown."""
         shutil.rmtree(self.folder, ignore_errors=True)
