@@ -29,9 +29,9 @@ def assert_healthy_on(user, host):
 @pytest.mark.parametrize(
     ("step", "kind", "command"),
     [
-        ("start", "damage", "repair --yes"),
+        ("start", "damage", "repair --yes --details"),
         ("promote", "damage", f"member replace etcd-0 {NEW_HOST}"),
-        ("promote", "wipe", "repair --yes"),
+        ("promote", "wipe", "repair --yes --details"),
     ],
 )
 def test_a_new_member_that_loses_its_data_joins_anew(begin, step, kind, command):
