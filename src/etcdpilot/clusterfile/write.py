@@ -136,7 +136,7 @@ name: {name}
 etcd:
   version: {version}
 {source}
-  # Options of etcd itself. `etcdpilot apply --dry-run` shows what a change would restart.
+  # Options of etcd itself. `etcdpilot plan` shows what a change would restart.
   options:
     quota-backend-bytes: 8GiB
     auto-compaction-mode: periodic
@@ -163,7 +163,7 @@ _PODS = """\
 name: {name}
 etcd:
   version: {version}
-  # Options of etcd itself. `etcdpilot apply --dry-run` shows what a change would restart.
+  # Options of etcd itself. `etcdpilot plan` shows what a change would restart.
   options:
     quota-backend-bytes: 2GiB
     auto-compaction-mode: periodic
