@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping
+from datetime import datetime
 from enum import Enum
 
 from etcdpilot.libs.values import dataclass
@@ -49,6 +50,18 @@ class LastRevision:
 
     reached: int
     revision: int
+
+
+Processes = frozenset[tuple[int, float]]  # the ID of each member, and when its process started
+
+
+@dataclass(frozen=True, slots=True)
+class MatchingKeys:
+    """Records that all members that answered had the same keys, with this digest."""
+
+    digest: HashOfPresentKeys
+    processes: Processes
+    compared_at: datetime
 
 
 Hash = HashOfKeys | HashOfPresentKeys

@@ -32,7 +32,6 @@ from etcdpilot.model.sentences import listed
 from etcdpilot.model.steps.correction_steps import RecordCorrections
 from etcdpilot.model.steps.member_steps import MoveLeader
 from etcdpilot.model.steps.steps import MoveData
-from etcdpilot.observing.members.evidence import look_at_members
 from etcdpilot.observing.starts.failed_starts import examine
 from etcdpilot.planning.checks import copies as checks
 from etcdpilot.planning.checks import stops
@@ -40,6 +39,7 @@ from etcdpilot.planning.checks.copies import AffectedMembers
 from etcdpilot.planning.checks.general_checks import preceded_by
 from etcdpilot.workflows.change.failed_starts import locate_member, runs_on_deleted_data
 from etcdpilot.workflows.change.inventory import Inventory, unread
+from etcdpilot.workflows.change.matching_keys import look_and_compare
 from etcdpilot.workflows.change.returned_members import answering_on_left_hosts
 
 if TYPE_CHECKING:
@@ -325,7 +325,7 @@ async def evidence_for_plan(
     Files are read only of members that do not respond.
     """
     wanted = context.wanted
-    evidence = await look_at_members(context.connection, wanted.roster, effort=effort)
+    evidence = await look_and_compare(context, effort)
     evidence = replace(evidence, managed=wanted.has_hosts, installed=context.installed)
     evidence = replace(evidence, shown_manager=wanted.manager if wanted.has_hosts else None)
     may_mount = reads_volumes or bool(affected.starting)

@@ -31,6 +31,7 @@ from etcdpilot.workflows.context.state_places import state_of
 if TYPE_CHECKING:
     from etcdpilot.applying.host_lock import HeldLock
     from etcdpilot.hosts.member_data import MemberData
+    from etcdpilot.model.etcd.comparison import MatchingKeys
     from etcdpilot.model.plans.plans import Plan
     from etcdpilot.model.reports.clearance import Clearance
     from etcdpilot.model.reports.copies import DataCopy
@@ -73,6 +74,7 @@ class ClusterContext:
     volume_copies: tuple[DataCopy, ...] = ()  # of a chart, which only `repair` reads
     given_up: tuple[GivenUpCopy, ...] = ()  # by the plan that has passed the gate last
     clearance: Clearance | None = None  # from the planner to the gate, for one plan
+    matching_keys: MatchingKeys | None = None  # from one plan of a change to the next
     left_hosts_asked: bool = False  # whether they are back, which is asked once
     installed: tuple[InstalledMember, ...] = ()  # of an external cluster, where they are seen
 
