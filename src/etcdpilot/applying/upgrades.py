@@ -74,6 +74,7 @@ async def save_in_any_store(step: SaveSnapshot, context: StepContext) -> None:
     now, cluster_id = context.clock.now(), as_hex(made.cluster_id or 0)
     found = LastBackup(made.name, saved.where, made.revision, made.taken_at, now, cluster_id)
     note_backup(context.state, found)
+    context.snapshots.append(saved.where)
     for warning in saved.warnings:
         context.tell(warning)
 

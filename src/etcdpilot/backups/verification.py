@@ -50,7 +50,7 @@ from etcdpilot.model.inputs import BACKUP_MANIFEST
 from etcdpilot.model.sentences import quoted
 from etcdpilot.model.units import plural, time_text
 
-ABANDONED = "It is from before a restore, and may have changes that this restore has undone."
+ABANDONED = "It is from before an earlier restore, and may have changes which that one has undone."
 WITHOUT_CHECKSUM = (
     "It has no checksum, like a copy of member/snap/db. Damage inside a value cannot be seen, and the newest writes "
     "may be only in the WAL."

@@ -267,7 +267,8 @@ class Finder:
                 opening = snapshot_named(word, where.store, where.cluster)
                 found = await stack.enter_async_context(opening)
             for note in () if quiet else found.notes:
-                click.echo(clean(f"{found.name}: {note}"), err=True)
+                mark = "! " if note.startswith("! ") else ""
+                click.echo(clean(f"{mark}{found.name}: {note.removeprefix(mark)}"), err=True)
             yield found
 
     async def v2_export(self, word: str, manifest: Manifest | None) -> bytes:

@@ -18,6 +18,7 @@ from etcdpilot.diagnosing.membership import obstacle
 from etcdpilot.model.advice import Command, Remedy, mention
 from etcdpilot.model.code_names import (
     ALARM_COMES_FIRST,
+    CERTIFICATE_EXPIRY,
     LEADER_MUST_HAND_OVER,
     LEARNER_NOT_CAUGHT_UP,
     NEEDED_HOST_UNREACHABLE,
@@ -31,6 +32,7 @@ from etcdpilot.model.findings import Finding, Severity
 from etcdpilot.model.knowledge import Known
 from etcdpilot.model.reports.backups import FORK_ADVICE, MISSING_STORE_ADVICE, repair_advice
 from etcdpilot.model.reports.evidence import ClusterEvidence
+from etcdpilot.model.steps.certificate_steps import IssueOperatorCertificate
 from etcdpilot.model.steps.steps import StartMembers
 from etcdpilot.model.units import plural, roughly, time_text
 
@@ -114,8 +116,11 @@ def refused(evidence: ClusterEvidence) -> Iterator[Finding]:
 
 
 def differs(evidence: ClusterEvidence) -> Iterator[Finding]:
-    """Steps that only start members are left out: another finding reports already that these are
-    down."""
+    """Report that `apply` has work to do.
+
+    Other findings report members that are down, and an expired certificate of ours. So steps that
+    only start members do not count, nor does a plan that begins by renewing that certificate.
+    """
     if evidence.desired is None or evidence.desired.is_changing or evidence.desired.restoring:
         return
     steps = [each.step for each in evidence.desired.plan.steps]
@@ -126,13 +131,19 @@ def differs(evidence: ClusterEvidence) -> Iterator[Finding]:
     if interrupted := evidence.desired.interrupted:
         what = f"A change was interrupted at this step: {interrupted}."
         yield Finding.error("TOOL-001", CLUSTER, what, why, DRIFT.advice("Finish it"))
-    else:
+    elif not (isinstance(steps[0], IssueOperatorCertificate) and has_expired(evidence)):
         what = "The cluster differs from its cluster file."
         remedy = Remedy(
             "See all differences: " + Command("plan"),
             "If the file is right, apply it: " + Command("apply"),
         )
         yield Finding.warning("TOOL-002", CLUSTER, what, why, remedy)
+
+
+def has_expired(evidence: ClusterEvidence) -> bool:
+    """Tell whether a certificate was found to have expired."""
+    expiries = (each for each in evidence.findings if each.rule == CERTIFICATE_EXPIRY)
+    return any(each.severity is Severity.CRITICAL for each in expiries)
 
 
 def shared_zone(evidence: ClusterEvidence) -> Iterator[Finding]:

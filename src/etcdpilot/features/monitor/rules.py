@@ -189,7 +189,7 @@ def member_alerts(cluster: MonitoredCluster) -> Iterator[Alert]:
         f"{cluster.line(Command('member replace {}', member))}. If it was removed, write the configuration of "
         f"Prometheus again: {cluster.line(Command('monitor scrape'))}",
         ("CLU-004", "DATA-001"),
-        command=cluster.line(Command("apply") if cluster.managed else Command("doctor")),
+        command=cluster.line(Command("repair") if cluster.managed else Command("doctor")),
     )
     yield elections_alert(cluster)
     restarts = f"changes({of('process_start_time_seconds')}[15m])"

@@ -62,7 +62,7 @@ def still_holds(earlier: MatchingKeys, evidence: ClusterEvidence) -> bool:
 
 
 def processes_in(evidence: ClusterEvidence) -> Processes | None:
-    """Identify the processes of the answering members. Return None if one does not tell its start."""
+    """Identify the processes that answer. Return None if one does not tell its start."""
     processes = set()
     for member in evidence.members:
         if not isinstance(member.status, Known):

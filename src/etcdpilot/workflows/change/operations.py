@@ -182,6 +182,7 @@ def make_executor(context: LockedContext, recorded: RecordedState) -> StepExecut
     executor.lock = context.lock
     executor.own_units = context.own_units  # a later plan may be the one that starts the members
     executor.kept_at = context.kept_at
+    executor.snapshots = context.snapshots
     executor.installed = context.installed
     executor.change_volumes = context.change_volumes
     return executor

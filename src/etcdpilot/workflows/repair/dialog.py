@@ -35,6 +35,7 @@ class RepairDialog:
         """
         await self.user.ask(context, plan)
         self.report.kept_at = context.kept_at
+        self.report.snapshots = context.snapshots
         has_own = any(isinstance(each.step, SaveSnapshot) for each in plan.steps)
         if self.saves and self.report.backup is None and not has_own:
             await self.save_snapshot(context)

@@ -45,6 +45,7 @@ class RepairReport:
     steps: list[str] = field(default_factory=list)  # those changes that were shown as progress
     kept: list[tuple[str, str]] = field(default_factory=list)  # a host or a member, and a path
     kept_at: dict[str, str] = field(default_factory=dict)  # as the present change fills it
+    snapshots: list[str] = field(default_factory=list)  # likewise
     unverified: dict[str, WrittenCluster] = field(default_factory=dict)  # by rebuilt member
     edits: tuple[SettingChange, ...] = ()  # of the cluster file, which it has not applied
     unfinished: list[Remedy] = field(default_factory=list)  # the work of other commands
@@ -100,6 +101,8 @@ class RepairReport:
         self.changes.append(step.title)
         self.steps.append(step.title)
         self.kept += self.files_kept_by(step)
+        if self.snapshots and self.backup is None:
+            self.backup = self.snapshots[0]
         if isinstance(step, CorrectMembers):
             for correction in step.corrections:
                 self.changes += describe_changes(correction)

@@ -83,9 +83,9 @@ class VolumeMembers(ForeignMembers, ABC):
             )
         )
 
+    @abstractmethod
     def can_rebuild(self) -> bool:
-        """Tell whether a rebuild can help. It cannot if the members have new addresses."""
-        return not self.symptoms.has_moved
+        """Tell whether the members' volumes allow a rebuild."""
 
     def honour_choice(self, run: RepairRun) -> None:
         """Tell the classifier whose data --member keeps, and which copies the quorum may lack.
