@@ -163,7 +163,8 @@ def test_a_database_full_of_history_is_healed_and_one_full_of_keys_gets_a_diff(s
     assert repair in fill_until_unhealed(site, "same", "repair --yes")
     site.run("docker exec etcd etcdctl get same --rev 2")
     site.run(
-        f"etcdpilot {repair} >said & for _ in $(seq 3000); do grep -q 1/ said && break; sleep 0.02; done; kill -9 $!"
+        f"etcdpilot {repair} --details >said & "
+        "for _ in $(seq 3000); do grep -q 1/ said && break; sleep 0.02; done; kill -9 $!"
     )
     site.pilot(repair)
     site.down_and_up("etcd")

@@ -52,7 +52,7 @@ from etcdpilot.workflows.change.interface import Change
 from etcdpilot.workflows.change.plan_loop import plan_if_allowed, require_no_refusals
 from etcdpilot.workflows.commands.table import open_change
 from etcdpilot.workflows.context.cluster_context import open_external
-from etcdpilot.workflows.context.external import open_endpoints, open_members
+from etcdpilot.workflows.context.external import open_endpoints
 from etcdpilot.workflows.members.in_place import (
     change_for,
     correct_in_place,
@@ -425,7 +425,6 @@ class ForeignMembers:
             async with open_endpoints(self.cluster.config) as connection:
                 if await is_leaderless_minority(connection, self.diagnosis.quorum.voters):
                     return True
-            async with open_members(self.cluster.config) as (_, connection):
                 members = (await look_at_members(connection, effort=Effort.NONE)).members
                 foreign = {stranger.url for stranger in self.strangers}
                 if any(

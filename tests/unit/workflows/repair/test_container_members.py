@@ -222,7 +222,8 @@ async def test_a_quorum_is_given_up_only_for_the_named_member(seen_as, fate, opt
     },
 )
 async def test_a_cluster_that_has_recovered_is_not_rebuilt(monkeypatch, before, now, is_needed):
-    monkeypatch.setattr(foreign_members, "open_members", lambda _: nullcontext((None, None)))
+    monkeypatch.setattr(foreign_members, "open_endpoints", lambda _: nullcontext())
+    monkeypatch.setattr(foreign_members, "is_leaderless_minority", AsyncMock(return_value=False))
     monkeypatch.setattr(foreign_members, "look_at_members", AsyncMock(return_value=now))
     platform = await containers(before)
     assert await platform.needs_rebuild(unattended(), None) is is_needed
