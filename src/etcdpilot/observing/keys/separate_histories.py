@@ -21,7 +21,7 @@ from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.observing.members.member_status import DECIDING_SECONDS, read_a_key
 
 LARGEST_SORTED = 128 << 20  # etcd loads all values to sort them
-PAGE_KEYS = 10_000
+PAGE_KEYS, PAGE_BYTES = 10_000, 64 << 20
 FIRST_KEY = TO_THE_END = b"\0"
 
 
@@ -136,12 +136,13 @@ async def oldest_differences(
         return await client.kv.range(
             start,
             range_end=TO_THE_END,
-            limit=PAGE_KEYS,
+            limit=limit,
             revision=revision,
             keys_only=True,
             timeout=DECIDING_SECONDS,
         )
 
+    limit = await keys_of_a_page(member)
     oldest: list[KeyValue] = []
     start = FIRST_KEY
     while True:
@@ -155,6 +156,21 @@ async def oldest_differences(
         if last is None or (not oldest and own.count == theirs.count):
             return oldest
         start = last + b"\0"
+
+
+async def keys_of_a_page(member: CoreClient) -> int:
+    """Return how many keys to ask for at once.
+
+    etcd loads the values of all keys of a page into its memory, even if it returns only the keys.
+    """
+    status = await member.maintenance.status(timeout=DECIDING_SECONDS)
+    if status.most_in_use <= PAGE_BYTES:
+        return PAGE_KEYS
+    everything = await member.kv.range(
+        FIRST_KEY, range_end=TO_THE_END, count_only=True, timeout=DECIDING_SECONDS
+    )
+    fitting = PAGE_BYTES * everything.count // status.most_in_use
+    return min(PAGE_KEYS, max(1, fitting))
 
 
 async def counterparts(

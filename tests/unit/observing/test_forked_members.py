@@ -1,0 +1,50 @@
+"""Looking for an older fork does not make a member load its whole database."""
+
+from types import SimpleNamespace
+
+import pytest
+
+from etcdpilot.libs.key_value import KeyValue
+from etcdpilot.observing.keys.separate_histories import PAGE_BYTES, PAGE_KEYS, oldest_differences
+
+
+class Member:
+    """Answers ranges as etcd does, and notes the bytes of values that it loads for each."""
+
+    def __init__(self, keys, value_size, without=()):
+        self.kvs = [
+            KeyValue(b"/%06d" % number, b"", number + 2, number + 2, 1, 0)
+            for number in range(keys)
+            if number not in without
+        ]
+        self.value_size, self.loaded = value_size, []
+        self.kv = self.maintenance = self
+
+    async def status(self, **_):
+        return SimpleNamespace(most_in_use=len(self.kvs) * self.value_size)
+
+    async def range(self, start, *, limit=0, count_only=False, **_):
+        rest = [each for each in self.kvs if each.key >= start]
+        page = [] if count_only else rest[: limit or None]
+        self.loaded.append(len(page) * self.value_size)
+        return SimpleNamespace(kvs=page, count=len(rest), more=len(page) < len(rest))
+
+
+@pytest.mark.parametrize(("keys", "value_size"), [(2000, 1 << 20), (20_000, 100_000)])
+async def test_equal_members_with_large_values_load_one_small_page(keys, value_size):
+    one, other = Member(keys, value_size), Member(keys, value_size)
+    assert await oldest_differences(one, other, keys + 1) == []
+    assert 0 < sum(one.loaded) <= PAGE_BYTES
+    assert 0 < sum(other.loaded) <= PAGE_BYTES
+
+
+async def test_small_values_give_the_whole_sample():
+    one, other = Member(3 * PAGE_KEYS, 5000), Member(3 * PAGE_KEYS, 5000)
+    await oldest_differences(one, other, 1)
+    assert other.loaded == [PAGE_KEYS * 5000]
+
+
+async def test_a_missing_key_is_found_beyond_the_first_page():
+    one, other = Member(2000, 1 << 20), Member(2000, 1 << 20, without={1900})
+    assert [each.key for each in await oldest_differences(one, other, 2001)] == [b"/001900"]
+    assert max(one.loaded + other.loaded) <= PAGE_BYTES
