@@ -34,7 +34,7 @@ def test_apply_stops_an_old_majority_also_on_a_host_that_has_left_the_cluster_fi
         host.unplug()
     lost = ("--lost", replaced, "--lost", waiting)
     site.run("recover", "quorum", *lost, "--yes-i-mean", "prod", timeout=400)
-    site.run("member", "replace", replaced, spare.address, "--yes", code=None, timeout=400)
+    site.run("member", "replace", replaced, spare.address, "--yes", code=5, timeout=400)
     if other == "removed":  # then no change is open, and neither host is in the cluster file
         site.run("member", "remove", waiting, "--yes")
     for host in hosts[1:]:
