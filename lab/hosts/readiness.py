@@ -62,9 +62,10 @@ def _no_cgroups() -> str | None:
     root = Path("/sys/fs/cgroup")
     if not (root / "cgroup.controllers").exists() and not (root / "systemd").is_dir():
         return "systemd needs control groups, but /sys/fs/cgroup/cgroup.controllers and /sys/fs/cgroup/systemd are missing"
+    name = f"lab-probe-{os.getpid()}"  # the other processes of a test run ask at the same moment
     try:
-        cgroups.make_cgroup("lab-probe")
-        cgroups.remove_cgroup("lab-probe")
+        cgroups.make_cgroup(name)
+        cgroups.remove_cgroup(name)
     except OSError as problem:
         return (
             f"could not create a control group (is this a container without delegation?): {problem}"
