@@ -139,12 +139,7 @@ class ClusterLock(HeldLock):
         """Take the lock on all hosts that can be reached. Refused if another command holds it, or
         without a majority."""
         self._confirmed = now
-        found = await asyncio.gather(*(self._acquire_on(name) for name in self.all_names))
-        answers = {
-            name: answer
-            for name, answer in zip(self.all_names, found, strict=True)
-            if answer is not None
-        }
+        answers = await self._acquire_on_all()
         refuse_if_held(answers, self._clock, expires=self._expires)
         # without any host it is for the plan to say what that means; `confirm` lets nothing be
         # changed
@@ -254,6 +249,37 @@ class ClusterLock(HeldLock):
                             self._restarted.add(name)
                         return answer
         return None
+
+    async def _acquire_on_all(self) -> dict[str, LockState]:
+        """Return the answer of each host that gives one, and keep the lock fresh meanwhile.
+
+        The login to a host that drops all packets can take longer than the lock lasts.
+        """
+        tasks = {name: asyncio.create_task(self._acquire_on(name)) for name in self.all_names}
+        try:
+            while True:
+                _, waiting = await asyncio.wait(tasks.values(), timeout=RENEW_SECONDS)
+                results = {name: task.result() for name, task in tasks.items() if task.done()}
+                answers = {name: each for name, each in results.items() if each is not None}
+                if not waiting:
+                    return answers
+                await self._renew_taken(answers)
+        finally:
+            await cancel_all(*tasks.values())
+
+    async def _renew_taken(self, answers: Mapping[str, LockState]) -> None:
+        """Renew the lock on the hosts that have given it. A majority of them confirms it."""
+        asked = Moment.now(self._clock)
+        if self._silent_for(asked) > STALE_SECONDS:
+            return  # `confirm` reports it
+        holding = [name for name, answer in answers.items() if isinstance(answer, Ours)]
+        renewals = await asyncio.gather(*map(self._renew_on, holding))
+        renewed = {}
+        for name, answer in zip(holding, renewals, strict=True):
+            if answer is not None and name in self.names:
+                renewed[name] = answer
+        if self._prove(renewed):
+            self._confirmed = asked
 
     async def _acquire_on(self, name: str, *, take_over: bool = True) -> LockState | None:
         try:

@@ -6,7 +6,7 @@ import asyncio
 import shutil
 import subprocess
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -448,3 +448,29 @@ def test_a_former_controller_cannot_take_the_lock_again(
     noted = (tmp_path / "lib" / "prod.controller").read_text()
     for line in (first, second, third, Controller().line("another")):
         assert is_superseded(noted, line) == (line in (first, third))
+
+
+@pytest.mark.parametrize(("seconds_of_a_round", "is_kept"), [(5, True), (STALE_SECONDS + 1, False)])
+async def test_the_lock_stays_fresh_while_a_login_times_out_unless_the_controller_is_suspended(
+    monkeypatch, seconds_of_a_round, is_kept
+):
+    hosts = Hosts()
+
+    async def time_out(*_, **__):
+        """Let time pass in rounds, and after each give the controller its chance to renew."""
+        for _ in range(STALE_SECONDS // seconds_of_a_round + 2):
+            hosts.clock.running += seconds_of_a_round
+            asked = hosts.b.asked
+            for _ in range(20):
+                await asyncio.sleep(0.002)
+                if hosts.b.asked > asked + 1:
+                    break
+        raise HostFailed("c", "The host does not answer.")
+
+    monkeypatch.setattr("etcdpilot.applying.host_lock.RENEW_SECONDS", 0.001)
+    monkeypatch.setattr(hosts.c, "acquire", time_out)
+    hosts.c.reachable = False
+    held = await hosts.locked()
+    assert hosts.owners == ["me", "me", ""]
+    with nullcontext() if is_kept else pytest.raises(LockLost):
+        await held.confirm()
