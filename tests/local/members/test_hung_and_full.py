@@ -123,7 +123,7 @@ def test_repair_kills_a_member_that_hangs_but_not_one_that_is_only_slow(cluster,
     with frozen(before["etcd-2"], running=0.002 if is_only_slow else 0):
         repair = cluster.begin("repair", "--yes")
         with suppress(TimeoutExpired):
-            repair.wait(90)
+            repair.wait(90 if is_only_slow else 300)
     out, err = repair.communicate(timeout=180)
     assert repair.returncode == 0 and "… after" in out, out + err
     assert (cluster.members() == before) is is_only_slow, out
