@@ -256,16 +256,18 @@ class ClusterLock(HeldLock):
         The login to a host that drops all packets can take longer than the lock lasts.
         """
         tasks = {name: asyncio.create_task(self._acquire_on(name)) for name in self.all_names}
+        waiting = set(tasks.values())
+        answers: dict[str, LockState] = {}
         try:
-            while True:
-                _, waiting = await asyncio.wait(tasks.values(), timeout=RENEW_SECONDS)
+            while waiting:
+                _, waiting = await asyncio.wait(waiting, timeout=RENEW_SECONDS)
                 results = {name: task.result() for name, task in tasks.items() if task.done()}
                 answers = {name: each for name, each in results.items() if each is not None}
-                if not waiting:
-                    return answers
-                await self._renew_taken(answers)
+                if waiting:
+                    await self._renew_taken(answers)
         finally:
             await cancel_all(*tasks.values())
+        return answers
 
     async def _renew_taken(self, answers: Mapping[str, LockState]) -> None:
         """Renew the lock on the hosts that have given it. A majority of them confirms it."""
