@@ -59,7 +59,9 @@ def pilot(lab, words):
 
 
 def findings(lab):
-    return json.loads(pilot(lab, "doctor -o json").stdout)["findings"]
+    report = json.loads(pilot(lab, "doctor -o json").stdout)
+    assert "findings" in report, report
+    return report["findings"]
 
 
 @only_long

@@ -16,7 +16,7 @@ from lab.support.waits import until
 
 
 @only_long
-def test_one_restore_brings_back_all_writes_for_a_client_with_its_old_certificate(
+def test_the_advised_restore_brings_back_all_writes_for_a_client_with_its_old_certificate(
     three_hosts: Lab, tmp_path: Path
 ) -> None:
     (private, public), lost, second = new_key(), tmp_path / "lost", tmp_path / "second"
@@ -57,6 +57,9 @@ def test_one_restore_brings_back_all_writes_for_a_client_with_its_old_certificat
     new = Site(three_hosts, tmp_path / "new").write(old.file.read_text())
     step = json.loads(new.run("doctor", "-o", "json", code=1).stdout)["next_step"]
     advice = re.search("restore --at .*", step["remedy"])[0]
-    new.run(*advice.replace("FILE", str(key)).split(), "--yes-i-mean", "prod")
+    refusal = new.run(*advice.replace("FILE", str(key)).split(), "--yes-i-mean", "prod", code=3)
+    assert "BAK-017" in refusal.stderr  # the first store might only be unmounted
+    advice = re.search("restore .* --revision .*", refusal.stderr)[0]
+    new.run(*advice.split(), "--yes-i-mean", "prod")
     assert etcdctl("get", "--prefix", "/app/") == written and written.count("value") == 10
     new.run("plan", "--exit-code", **unlocked)

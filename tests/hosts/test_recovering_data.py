@@ -1,5 +1,5 @@
-"""All members of a cluster that was built by hand are damaged. The two commands that `doctor`
-advises bring back every key."""
+"""All members of a cluster that was built by hand are damaged. The command that `doctor`
+advises offers a rebuild, and `recover data` brings back every key."""
 
 import shlex
 
@@ -41,7 +41,8 @@ def test_the_data_of_all_members_is_fetched_salvaged_and_only_renamed(three_host
 
     advised = shlex.split(lines_of(problems_over_ssh(site, hosts)[0])[0])
     binaries = ("--etcd-dir", str(ETCD.directory))
-    assert "--rebuild" in site.run(*advised[1:], *binaries, "--dry-run", code=3).stderr
+    planned = site.run(*advised[1:], *binaries, "--dry-run", code=1).stdout
+    assert "will be rebuilt from the data of etcd-2" in planned
     adopted = site.run("adopt", *(each.address for each in hosts), *binaries)
     assert "etcdpilot repair\n" in adopted.stderr
     site.write(adopted.stdout)

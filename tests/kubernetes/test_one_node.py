@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import signal
 from collections.abc import Iterator
 from pathlib import Path
@@ -69,8 +68,11 @@ def test_expired_certificates_of_etcd_are_found_and_renewed(cluster: Kubeadm, la
     expire(node, *files, "apiserver-etcd-client.crt")
     assert node.kill("kube-apiserver") == 1
 
-    first, *_ = problems_on(node)
-    assert first["severity"] == "critical" and all(file in json.dumps(first) for file in files)
+    first, *others = problems_on(node)
+    assert (first["rule"], first["severity"]) == ("TLS-001", "critical")
+    # Files that end in different seconds get separate findings, each with all commands.
+    named = " ".join(each["what"] for each in (first, *others) if each["rule"] == "TLS-001")
+    assert all(file in named for file in files), named
     over_ssh, *_ = problems_in(laptop.json_output("doctor", "--host", node.address))
     assert (over_ssh["rule"], over_ssh["commands"]) == (first["rule"], first["commands"])
     follow(node, first)
