@@ -73,7 +73,7 @@ def call_with_client(
 
 
 def delete_all_keys(cluster: LocalCluster) -> None:
-    call_with_client(cluster, lambda client: client.kv.delete(b"", prefix=True))
+    call_with_client(cluster, lambda client: client.kv.delete(b"", prefix=True, timeout=60))
 
 
 @dataclass

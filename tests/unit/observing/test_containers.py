@@ -23,7 +23,7 @@ from etcdpilot.model.state.installed import FileRole, HostInspection, StartFile
 from etcdpilot.observing.certificates.external_certificates import look_at_external_certificates
 from etcdpilot.observing.installed.container_views import with_container, with_inner_view
 from etcdpilot.observing.installed.containers import find_containers
-from etcdpilot.observing.installed.own_machine import members_at
+from etcdpilot.observing.installed.own_machine import members_at, one_of_each_cluster
 from etcdpilot.observing.probes.served_certificates import port_at
 from etcdpilot.observing.starts.container_endings import container_crash
 from etcdpilot.observing.starts.log_endings import log_report
@@ -185,6 +185,39 @@ def test_a_local_endpoint_stands_for_it_only_by_a_published_port():
     members = found("etcd", PortBindings={"2379/tcp": [{"HostPort": "12379"}]})
     assert members_at([Endpoint.parse("127.0.0.1:12379")], members) == members
     assert not members_at([Endpoint.parse("127.0.0.1:2379")], members)
+
+
+def started_with(name, peers, project, network):
+    """`peers`: a name and a port for each, such as "a1 b2"."""
+    entries = ",".join(f"{each[0]}=http://10.0.0.1:238{each[1]}" for each in peers.split())
+    labels = PROJECT | {"com.docker.compose.project": project}
+    options = (f"--name={name}", f"--initial-cluster={entries}")
+    (member,) = found("etcd", *options, labels=labels, NetworkMode=network)
+    return member
+
+
+@pytest.mark.parametrize("network", ["bridge", "host"])
+@pytest.mark.parametrize(
+    ("members", "clusters"),
+    [
+        pytest.param({"a": "a1 b2", "b": "a1 b2", "c": "a1 b2 c3"}, 1, id="added"),
+        pytest.param({"a": "a1 b2 c3", "d": "a1 b2 d4"}, 1, id="replaced"),
+        pytest.param({"a": "a4 b2 c3", "b": "a1 b5 c3"}, 1, id="each has a new address"),
+        pytest.param({"a": "a1 b2", "c": "c3 d4", "b": "a1 b2 c3 d4"}, 1, id="linked by the last"),
+        pytest.param({"a": "a1 b2", "c": "c3 d4"}, 2, id="nothing in common"),
+        pytest.param({"a": "a1 x9", "c": "c3 x9"}, 2, id="neither names the other"),
+        pytest.param({"a": "a1 b2", "b": "a3 b4 c5"}, 2, id="only the same names"),
+    ],
+)
+def test_members_with_different_initial_clusters_can_be_one_cluster(members, clusters, network):
+    containers = [started_with(name, peers, "app", network) for name, peers in members.items()]
+    assert len(one_of_each_cluster(containers)) == clusters
+
+
+def test_members_of_two_projects_are_not_linked_by_a_common_peer():
+    one = started_with("a", "a1 b2", "app", "bridge")
+    other = started_with("c", "a1 b2 c3", "copy", "bridge")
+    assert len(one_of_each_cluster([one, other])) == 2
 
 
 @pytest.mark.parametrize(

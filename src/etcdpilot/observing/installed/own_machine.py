@@ -80,15 +80,54 @@ def silent_containers(urls: Sequence[str]) -> tuple[InstalledMember, ...]:
 
 
 def one_of_each_cluster(found: Iterable[InstalledMember]) -> tuple[InstalledMember, ...]:
-    return tuple({cluster_of(each): each for each in found}.values())
+    return tuple(cluster[-1] for cluster in by_cluster(found))
+
+
+def by_cluster(found: Iterable[InstalledMember]) -> list[list[InstalledMember]]:
+    """Group the members by the cluster that their options describe, in the order of `found`."""
+    clusters: list[list[InstalledMember]] = []
+    for member in found:
+        linked = [each for each in clusters if any(are_peers(member, other) for other in each)]
+        if not linked:
+            clusters.append([member])
+            continue
+        first, *rest = linked
+        for cluster in rest:
+            first.extend(cluster)
+            clusters.remove(cluster)
+        first.append(member)
+    return clusters
+
+
+def are_peers(one: InstalledMember, other: InstalledMember) -> bool:
+    """Tell whether two members belong to one cluster, by their `initial-cluster`.
+
+    The lists differ if one was added later, or has a new address. Then one must name the other,
+    and they must agree on the URL of at least one member.
+    """
+    if cluster_of(one) == cluster_of(other):
+        return True
+    if one.name == other.name or project_of(one) != project_of(other):
+        return False
+    is_named = one.name in peer_names(other) or other.name in peer_names(one)
+    common = set(one.urls("initial-cluster")) & set(other.urls("initial-cluster"))
+    return is_named and bool(common)
+
+
+def peer_names(etcd: InstalledMember) -> frozenset[str]:
+    return frozenset(each.partition("=")[0].strip("\"'") for each in etcd.urls("initial-cluster"))
+
+
+def project_of(etcd: InstalledMember) -> tuple[str, ...]:
+    """Return what identifies its project of Compose, or nothing."""
+    return etcd.engine.compose[:4] if etcd.engine else ()
 
 
 def cluster_of(etcd: InstalledMember) -> object:
     """Two projects of Compose may have the same names, and unrelated members the same URL."""
     peers = frozenset(etcd.urls("initial-cluster"))
     if etcd.engine and etcd.engine.address is not None:
-        project = etcd.engine.compose[:4]
-        names = frozenset(each.partition("=")[0].strip("\"'") for each in peers)
+        project, names = project_of(etcd), peer_names(etcd)
         # Where names are unique, different URLs for the same ones are a mistake.
         is_unique = project or etcd.engine.unit in names
         return (project, names if is_unique else peers) if len(peers) > 1 else etcd.where
@@ -166,8 +205,11 @@ def members_at(
     endpoints: Sequence[Endpoint], found: Sequence[InstalledMember]
 ) -> tuple[InstalledMember, ...]:
     """Those of the cluster at these endpoints."""
-    ours = {cluster_of(each) for each in found if is_reached_at(each, endpoints)}
-    return tuple(each for each in found if cluster_of(each) in ours)
+    ours = []
+    for cluster in by_cluster(found):
+        if any(is_reached_at(each, endpoints) for each in cluster):
+            ours += cluster
+    return tuple(each for each in found if each in ours)
 
 
 def is_reached_at(etcd: InstalledMember, endpoints: Sequence[Endpoint]) -> bool:
