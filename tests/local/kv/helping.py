@@ -73,7 +73,8 @@ def call_with_client(
 
 
 def delete_all_keys(cluster: LocalCluster) -> None:
-    call_with_client(cluster, lambda client: client.kv.delete(b"", prefix=True, timeout=60))
+    """On a busy machine, etcd may need longer for many keys than its own time limit allows."""
+    call_with_client(cluster, lambda x: x.kv.delete(b"", prefix=True, timeout=60, repeat=True))
 
 
 @dataclass
