@@ -239,9 +239,9 @@ def test_upkeep_drills_the_chain_and_a_new_recorder_closes_its_gap(cluster):
 
 
 def test_a_timeline_that_a_restore_has_ended_is_not_taken_for_the_present_one(cluster):
-    assert "before a restore" not in export(cluster, *MOMENT).err
+    assert "earlier restore" not in export(cluster, *MOMENT).err
     cluster.run("restore", "latest", "--yes-i-mean", "dev")
-    assert all("before a restore" in export(cluster, *words).err for words in (SNAPSHOT, MOMENT))
+    assert all("earlier restore" in export(cluster, *words).err for words in (SNAPSHOT, MOMENT))
     export(cluster, "--at", datetime.now(UTC).isoformat(), code=2)
     listed = cluster.run("backup", "list", "-o", "json").document
     assert listed["latest"] in listed["abandoned"] and listed["periods"][0]["abandoned"]
