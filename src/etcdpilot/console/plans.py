@@ -33,6 +33,7 @@ from etcdpilot.model.units import plural, size
 
 if TYPE_CHECKING:
     from etcdpilot.model.etcd.etcd_option_table import Option
+    from etcdpilot.model.state.membership import Quorum
 
 
 def plan_text(plan: Plan, *, details: bool = False) -> str:
@@ -95,11 +96,25 @@ def step_lines(plan: Plan, *, details: bool) -> Iterator[str]:
         short = f"{each.step.title}, because {reason}" if reason else each.step.title
         yield wrapped(f"{number:>3}. ", clean(str(each.step) if details else short))
         after = each.leaves.quorum
+        forecast = forecast_text(before, after)
         if details and each.leaves != each.relies_on:
-            yield f"     {clean(str(each.leaves))}    {quorum_text(after)}"
+            yield f"     {clean(str(each.leaves))}    {forecast}"
         elif after != before:
-            yield f"     → {quorum_text(after)}"
+            yield f"     → {forecast}"
         before = after
+
+
+def forecast_text(before: Quorum, after: Quorum) -> str:
+    """Word the quorum that a step will leave.
+
+    A plan does not count on voters that have no leader now. But they can elect one with the
+    members that the step starts, so "no quorum" would be a wrong forecast.
+    """
+    running = after.answering + after.leaderless
+    starts_voters = after.answering > before.answering
+    if starts_voters and running >= after.needed and not after.holds:
+        return f"{running} of {after.voters} voters up, enough to elect a leader"
+    return quorum_text(after)
 
 
 def shown_reasons(plan: Plan) -> Iterator[str]:

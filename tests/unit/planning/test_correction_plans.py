@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from etcdpilot.console.plans import plan_text
 from etcdpilot.model.corrections import CorrectionFacts, MemberCorrection
 from etcdpilot.model.edits import EditTarget, Rejoin
 from etcdpilot.model.knowledge import Known
@@ -200,3 +201,15 @@ def test_no_majority_switches_to_other_data_while_the_others_run(states, switchi
 def test_only_an_edit_of_a_manifest_announces_a_restart_of_the_api_server(is_static_pod, describe):
     plan = plan_for("vvv", [describe(A, is_static_pod=is_static_pod)])
     assert any("kube-apiserver" in str(each) for each in plan.warnings) == is_static_pod
+
+
+@pytest.mark.parametrize(
+    ("states", "forecast"),
+    [
+        ("ddd", "2 of 3 voters up, enough to elect a leader"),
+        ("ddddd", "no quorum (2 of 5 voters up but leaderless, 3 needed)"),
+    ],
+)
+def test_the_forecast_counts_a_member_that_waits_for_a_leader(states, forecast):
+    plan = plan_for(states, [idle(B)], standings=((A, Standing.NO_LEADER),))
+    assert plan_text(plan).endswith(f"→ {forecast}")
