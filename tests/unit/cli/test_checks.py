@@ -114,6 +114,17 @@ def test_the_report_shows_the_measurements_of_each_host():
     assert "good enough for a small load" in text
 
 
+def test_the_report_says_once_what_several_hosts_share_and_keeps_what_differs():
+    hosts = tuple(replace(host, writes=(0.02 + n / 100,) * 100) for n, host in enumerate(HOSTS))
+    closed = replace(LINKS[0], blocked=((2380, "No route to host"),))
+    links = (closed, replace(closed, target="etcd-2"))
+    findings = host_findings(hosts, links, (), Load.SMALL)
+    text = " ".join(hosts_text(HostReport(Load.SMALL, hosts, links, findings)).split())
+    assert text.count("DISK-002") == text.count("Give etcd an SSD") == 1
+    assert "etcd-2: The disk is slow: fsync p99 is above 40 ms" in text
+    assert "filter of the host of etcd-1" in text and "filter of the host of etcd-2" in text
+
+
 def test_measuring_a_disk_leaves_no_files(tmp_path: Path):
     data = tmp_path / "does" / "not" / "exist"
     words = ["sh", "-c", MEASURE, "sh", *arguments(str(data), [], ["localhost", "no.invalid"])]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -52,6 +52,8 @@ def hosts(call: Invocation, load: str) -> None:
 
 def as_text(report: HostReport) -> str:
     from etcdpilot.console.diagnosis import finding_text
+    from etcdpilot.model.advice import Remedy
+    from etcdpilot.model.reports.finding_groups import folded, merged
 
     parts = []
     if report.hosts:
@@ -68,7 +70,10 @@ def as_text(report: HostReport) -> str:
             for link in report.links
         ]
         parts.append(columns(("from", "to", "round trip", "loss"), rows))
-    parts += [finding_text(finding) for finding in report.findings]
+    for group in folded(report.findings):
+        remedies = dict.fromkeys(finding.remedy for finding in group.alike)
+        parts.append(finding_text(replace(merged(group.alike), remedy=Remedy(*remedies))))
+        parts += map(finding_text, group.consequences)
     if report.findings:
         parts.append(more_about([report.findings[0].rule]))
     else:
