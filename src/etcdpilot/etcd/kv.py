@@ -12,7 +12,7 @@ from etcdpilot.etcd.errors import Unavailable
 from etcdpilot.etcd.keys import HasLeaseId, as_bytes, key_range, lease_id
 from etcdpilot.etcd.methods import COMPACT, DELETE_RANGE, PUT, RANGE, RANGE_LOCAL, TXN, TXN_OF_READS
 from etcdpilot.etcd.other_names import no_argument
-from etcdpilot.etcd.range_pages import Pager
+from etcdpilot.etcd.range_pages import LARGEST_PAGE, LARGEST_PAGE_OF_KEYS, Pager
 from etcdpilot.etcd.txn import (
     Delete,
     Get,
@@ -126,7 +126,8 @@ class Kv(Part):
         timeout: float | None = None,
     ) -> AsyncGenerator[tuple[KeyValue, ...], None]:
         """As `scan`, but one page at a time."""
-        pager = Pager(*key_range(key, not range_end, range_end))
+        largest = LARGEST_PAGE_OF_KEYS if keys_only else LARGEST_PAGE
+        pager = Pager(*key_range(key, not range_end, range_end), largest)
         while not pager.is_done:
             request = pb.RangeRequest(
                 key=pager.start,

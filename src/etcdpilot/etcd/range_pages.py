@@ -16,6 +16,8 @@ from etcdpilot.model.etcd.answers import RangeResult
 # the size of the values is not known before they are read.
 PAGE_BYTES = 4 * 1024 * 1024
 FIRST_PAGE, LARGEST_PAGE, GROWTH = 64, 10_000, 16
+# etcd loads the values of a page even if it returns only the keys, and does not tell their size.
+LARGEST_PAGE_OF_KEYS = 500
 CHEAP_TO_COUNT = 20_000  # keys
 
 

@@ -143,6 +143,15 @@ async def test_a_scan_of_large_values_holds_only_a_few_megabytes(
     assert max(pages[1:]) <= 4 * 1024 * 1024
 
 
+async def test_a_scan_of_keys_does_not_take_the_unseen_values_for_small(client: CoreClient) -> None:
+    keys = [b"names/%04d" % number for number in range(1200)]
+    for start in range(0, len(keys), 100):
+        await client.kv.txn(then=[Put(key, "value") for key in keys[start : start + 100]])
+    pages = [page async for page in client.kv.pages("names/", keys_only=True)]
+    assert [kv.key for page in pages for kv in page] == keys
+    assert max(map(len, pages)) <= 500
+
+
 async def test_a_compacted_revision_is_an_error_of_its_own(client: CoreClient) -> None:
     old = (await client.kv.put("c", "1")).header.revision
     new = (await client.kv.put("c", "2")).header.revision
