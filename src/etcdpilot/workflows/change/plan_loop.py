@@ -53,8 +53,9 @@ async def follow_plans(
     """Plan, ask and apply until nothing is left to do. Return the first plan and the last one.
 
     It plans again, a limited number of times, if a plan `continues` or becomes stale, but never for
-    a saved plan. `after_agreement` is called once, before the first step. If the stage `edits` the
-    cluster file, the user is asked even about a plan without steps.
+    a saved plan. At that limit it raises StalePlanError. `after_agreement` is called once, before
+    the first step. If the stage `edits` the cluster file, the user is asked even about a plan
+    without steps.
     """
     context = stage.context
     change = stage.change
@@ -78,6 +79,12 @@ async def follow_plans(
         except StalePlanError:
             if attempt == attempts or is_saved_plan:
                 raise
+    else:
+        raise StalePlanError(
+            f"The change is not finished after {attempts} plans.",
+            why="The cluster needed further steps after each of them.",
+            remedy=Remedy("Find out why, then run the same command again:", Command("doctor")),
+        )
     assert first is not None
     open_operations.close_finished_operations(context, change.command, plan)
     return first, plan
