@@ -32,14 +32,24 @@ async def die(*arguments, **options):
 setattr(owner, name, die)
 run()
 """
+WITH_EMPTY_LOGS = """
+from etcdpilot.__main__ import run
+from etcdpilot.kube.client import KubeApi
+async def logs(*arguments, **options):
+    return ""
+KubeApi.logs = logs
+run()
+"""
+
+
+def run_patched(release: ChartRelease, program: str, *words: str):
+    command = [sys.executable, "-c", program, *words, "--yes", *release.selection]
+    laptop = release.namespace.laptop
+    return laptop.lab.controller(command, cwd=laptop.folder, check=False, timeout=PATIENCE)
 
 
 def kill_repair(release: ChartRelease, after: str, *words: str) -> None:
-    command = [sys.executable, "-c", KILLED_AFTER, after, "repair", "--yes", *release.selection]
-    laptop = release.namespace.laptop
-    done = laptop.lab.controller(
-        [*command, *words], cwd=laptop.folder, check=False, timeout=PATIENCE
-    )
+    done = run_patched(release, KILLED_AFTER, after, "repair", *words)
     assert done.returncode in (-9, 137), done.stdout + done.stderr
 
 
@@ -89,6 +99,7 @@ def test_a_lost_quorum_is_rebuilt_although_the_repair_is_killed(namespace: Names
     release.lose_volumes(2)
     release.first_finding("removed")
     assert "--rebuild" in release.repair(code=3).stderr
+    assert "--rebuild" in run_patched(release, WITH_EMPTY_LOGS, "repair").stderr
     kill_repair(release, "drivers.chart_pods:ChartPods.stop", "--rebuild")
     kill_repair(release, "drivers.chart_pods:ChartPods.start", "--rebuild")
     release.repair("--rebuild")

@@ -7,6 +7,7 @@ that.
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import replace
 
+from etcdpilot.diagnosing.cluster_state import quorum_of
 from etcdpilot.diagnosing.histories import answering_copies
 from etcdpilot.diagnosing.pod_faults import (
     PodAdviser,
@@ -17,13 +18,16 @@ from etcdpilot.diagnosing.pod_faults import (
 )
 from etcdpilot.diagnosing.pod_rollouts import going_back
 from etcdpilot.etcd.client import CoreClient
+from etcdpilot.libs.identifiers import as_hex
 from etcdpilot.model.advice import Command, Remedy
 from etcdpilot.model.code_names import NO_LOGIN
 from etcdpilot.model.findings import Finding
+from etcdpilot.model.knowledge import Known
 from etcdpilot.model.next_step import ManualTask, Means, NextStep, Repair
 from etcdpilot.model.repair_picture import Cure, MemberPicture, Move, Picture, Seat
 from etcdpilot.model.reports.copies import may_set_aside
 from etcdpilot.model.reports.diagnosis import Diagnosis
+from etcdpilot.model.reports.evidence import MemberEvidence
 from etcdpilot.model.reports.histories import contested
 from etcdpilot.model.reports.starts import DataReport
 from etcdpilot.model.sentences import listed
@@ -66,7 +70,26 @@ async def chart_of(
 def is_unusable(pod: PodAdviser, data: DataReport) -> bool:
     """Tell whether a pod must rejoin: a finding says so, or it fails and its data explains that."""
     is_bad = pod.blames_data or bool(data.damage) or data.has_no_write
+    if not quorum_of(pod.evidence).holds:  # beside a quorum, its start script may still rejoin
+        is_bad = is_bad or any(has_removed(member, data) for member in pod.evidence.members)
     return pod.should_rejoin or (pod.is_suspect and is_bad)
+
+
+def has_removed(member: MemberEvidence, data: DataReport) -> bool:
+    """Tell whether this running member's own list shows that the owner of `data` was removed.
+
+    A pod's log shows that only now and then, between its restarts. The list needs no quorum, but
+    counts only if the member has applied as much of the raft log as `data` has.
+    """
+    if not (isinstance(member.status, Known) and isinstance(member.listed, Known)):
+        return False
+    if not data.member_id:
+        return False
+    status = member.status.value
+    is_same_cluster = as_hex(status.header.cluster_id) == data.cluster_id
+    is_current = 0 < data.logged <= status.raft_applied_index
+    listed_ids = {as_hex(entry.id) for entry in member.listed.value}
+    return is_same_cluster and is_current and data.member_id not in listed_ids
 
 
 class ChartMembers(VolumeMembers):
