@@ -143,7 +143,8 @@ def has_image(host: Host, name: str) -> bool:
 
 def load(image: PodImage, host: Host) -> None:
     present = set(host.output_of(f"{_CTR} content list --quiet").split())
-    archive = f"var/tmp/{image.layers[-1].digest.removeprefix('sha256:')}.tar"
+    digest = image.layers[-1].digest.removeprefix("sha256:")
+    archive = f"var/tmp/{digest}-{os.getpid()}.tar"  # several runs may share a kept Kubernetes
     _write(host.root / archive, image, present)
     host.run(f"{_CTR} images import /{archive} && rm -f /{archive}", timeout=PATIENCE)
 
